@@ -178,6 +178,10 @@ pub const LINK_BYTES: usize = 896;
 pub const LINK_BODY_BYTES: usize = 16 << 10;
 /// Milliseconds until a session of the console ends: a working day.
 pub const SESSION_MS: u64 = 12 * 60 * 60 * 1_000;
+/// Milliseconds that somebody may take at the company's sign-on.
+pub const SIGNING_ON_MS: u64 = 10 * 60 * 1_000;
+/// People whom a node sends to the company's sign-on, or takes from there, at the same moment.
+pub const SIGNING_ON: usize = 16;
 /// Characters of a session's cookie: browsers keep 4,096 bytes with its name. Longer, for a long token: nobody signs in with it.
 pub const SESSION_BYTES: usize = 3_900;
 /// Bytes of a form of the console. More: `MESSAGE_TOO_LARGE`.

@@ -28,6 +28,7 @@ pub use self::{
     principals::{Principals, Shown, Unauthenticated},
     roster::{NobodyLeft, Roster},
     sign_on::{
-        Claim, Issuer, KeyRings, Keys, KeysInvalid, SignOn, TokenRefused, fresh_for, is_issuer,
+        Claim, Configuration, Issuer, KeyRings, Keys, KeysInvalid, SIGNED_ON, SignOn, TokenRefused,
+        fresh_for, is_issuer,
     },
 };

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     clock::{Clock, SystemClock},
-    domain::Principal,
+    domain::{Millis, Principal},
 };
 
 /// Who may call now.
@@ -68,7 +68,7 @@ impl Roster {
         let principals = self.now();
         match (principals.authenticate(shown, insecure), shown.bearer) {
             (Err(Unauthenticated::TokenUnknown), Bearer::Token(token)) => {
-                self.signed_on(&principals, token)
+                self.signed_on(&principals, token, None)
             }
             (Err(proxied @ Unauthenticated::Proxied { .. }), _) => {
                 self.proxied.store(true, Relaxed);
@@ -81,7 +81,23 @@ impl Roster {
         }
     }
 
-    fn signed_on(&self, principals: &Principals, token: &[u8]) -> Result<Caller, Unauthenticated> {
+    /// Identifies somebody who has signed in to the console by an issuer's token at `begun`, until that session ends: the token itself may
+    /// have expired since.
+    pub fn in_session(
+        &self,
+        token: &[u8],
+        begun: Millis,
+        until: Millis,
+    ) -> Result<Caller, Unauthenticated> {
+        self.signed_on(&self.now(), token, Some((begun, until)))
+    }
+
+    fn signed_on(
+        &self,
+        principals: &Principals,
+        token: &[u8],
+        session: Option<(Millis, Millis)>,
+    ) -> Result<Caller, Unauthenticated> {
         let issuers = principals.issuers();
         if issuers.is_empty() {
             return Err(Unauthenticated::TokenUnknown);
@@ -96,7 +112,11 @@ impl Roster {
                 issuer: issuer.url.clone(),
             },
         })?;
-        let holder = signed.verify(issuer, &keys, self.clock.now())?;
+        let now = session.map_or_else(|| self.clock.now(), |(begun, _)| begun);
+        let mut holder = signed.verify(issuer, &keys, now)?;
+        if let Some((_, until)) = session {
+            holder.expires = until;
+        }
         principals.signed_on(issuer, &holder)
     }
 
@@ -187,7 +207,6 @@ mod tests {
 
     use super::*;
     use crate::admission::{Entry, Grant, Permission, Permissions, TokenHash};
-    use crate::domain::Millis;
 
     fn principals(some: &[(&str, Permission)]) -> Principals {
         let mut principals = Principals::default();

@@ -91,6 +91,8 @@ struct Shared {
     snapshots: Arc<Semaphore>,
     /// Lets one batch of reports at a time be judged.
     judging: Arc<Semaphore>,
+    /// Bounds how many people sign in to the console by an issuer at a time.
+    signing_on: Arc<Semaphore>,
 }
 
 /// Who calls, and until when.
@@ -127,6 +129,7 @@ impl Api {
             parts,
             snapshots: Arc::new(Semaphore::new(limits::SNAPSHOTS_READ)),
             judging: Arc::new(Semaphore::new(1)),
+            signing_on: Arc::new(Semaphore::new(limits::SIGNING_ON)),
         }))
     }
 

@@ -9,14 +9,21 @@ use super::{
     principals::{Noted, Reading, tables},
 };
 use crate::{
-    admission::{Claim, Issuer, SignOn, is_issuer},
+    admission::{Claim, Issuer, SIGNED_ON, SignOn, is_issuer},
     limits,
 };
 
 const TABLE: &str = "issuer";
 
 /// The keys of an issuer.
-pub(super) const ISSUER_KEYS: [&str; 4] = ["url", "audience", "ca_file", "jwks_url"];
+pub(super) const ISSUER_KEYS: [&str; 6] = [
+    "url",
+    "audience",
+    "ca_file",
+    "jwks_url",
+    "redirect_url",
+    "client_secret_file",
+];
 
 /// Reads all issuers, by their URLs. Invalid ones are noted and left out.
 pub(super) fn read(layers: &mut Layers) -> BTreeMap<String, Arc<Issuer>> {
@@ -73,6 +80,17 @@ fn issuer(layers: &mut Layers, place: &str, table: &Dict) -> Option<Issuer> {
     let ca_file = text("ca_file", &|_| true, "name a file with certificates in PEM");
     let expected = "expected the https address of its JWK set, or no such key: then its configuration document tells it";
     let jwks_url = text("jwks_url", &is_issuer, expected);
+    let back = |url: &str| is_issuer(url) && url.ends_with(SIGNED_ON);
+    let expected_back = format!(
+        "expected the address under which browsers reach the console, as the issuer knows it, such as \
+         \"https://refrain.example.org{SIGNED_ON}\""
+    );
+    let redirect_url = text("redirect_url", &back, &expected_back);
+    let client_secret_file = text(
+        "client_secret_file",
+        &|_| true,
+        "name a file with the secret",
+    );
     for (key, given, expected) in [("url", &url, expected), ("audience", &audience, name_it)] {
         if given.is_none() && !table.contains_key(key) {
             refuse(key, "not given".to_owned(), expected);
@@ -83,6 +101,8 @@ fn issuer(layers: &mut Layers, place: &str, table: &Dict) -> Option<Issuer> {
         audience: audience?,
         ca_file: ca_file.map(Into::into),
         jwks_url,
+        redirect_url,
+        client_secret_file: client_secret_file.map(Into::into),
     };
     if let Some(jwks_url) = issuer.jwks_url.as_deref().filter(|it| !issuer.may_ask(it)) {
         let expected = "expected an https address, since the issuer's own is one";

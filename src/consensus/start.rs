@@ -91,7 +91,8 @@ impl Consensus {
         let journal = Arc::new(journal.map_err(|e| refuse("journal")(e.into()))?);
         let index = covered.unwrap_or(0);
         let replica = Arc::new({
-            let logged = ends.last.map_or(0, |(_, index)| index);
+            // What is only in the log may never have been applied: rather tell of it twice.
+            let logged = log.committed().map_or(0, |(_, index)| index);
             Replica::new(content.state, journal.clone(), index, logged)
         });
         let machine = Machine::new(replica.clone(), snapshots.clone(), content.meta);

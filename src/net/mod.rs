@@ -7,6 +7,8 @@ mod listener;
 #[cfg(feature = "server")]
 mod lists;
 pub mod tls;
+#[cfg(feature = "server")]
+pub mod web;
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc, task};
 

@@ -15,6 +15,7 @@ fn root() -> &'static Path {
 fn pages() -> Vec<(PathBuf, String)> {
     let docs = fs::read_dir(root().join("docs")).unwrap();
     let docs = docs.map(|page| page.unwrap().path());
+    let docs = docs.filter(|page| page.extension().is_some_and(|it| it == "md"));
     let pages = docs.chain([root().join("README.md")]);
     pages
         .map(|path| (path.clone(), fs::read_to_string(path).unwrap()))

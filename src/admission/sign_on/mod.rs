@@ -7,6 +7,7 @@ mod token;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
+use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub(super) use self::{
@@ -29,6 +30,54 @@ pub struct Issuer {
     pub ca_file: Option<PathBuf>,
     /// Where its keys are; without it, its configuration document tells.
     pub jwks_url: Option<String>,
+    /// Where it sends people back to who sign in to the console with it; without it, nobody can.
+    pub redirect_url: Option<String>,
+    /// What the console shows it then, if it wants more than a proof that the same node asks.
+    pub client_secret_file: Option<PathBuf>,
+}
+
+/// The path of the console's page to which an issuer sends people back.
+pub const SIGNED_ON: &str = "/console/signed-on";
+
+/// What an issuer says of itself (`OpenID` Connect Discovery 1.0, 3).
+#[derive(Debug, Deserialize)]
+pub struct Configuration {
+    issuer: String,
+    pub jwks_uri: String,
+    /// Where people sign in.
+    pub authorization_endpoint: Option<String>,
+    /// Where a code becomes a token.
+    pub token_endpoint: Option<String>,
+    /// How the token endpoint wants to see a secret: `client_secret_basic`, if it doesn't say.
+    #[serde(rename = "token_endpoint_auth_methods_supported")]
+    secret_by: Option<Vec<String>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigurationInvalid {
+    #[error("its configuration document has no `issuer` and `jwks_uri`")]
+    Unreadable,
+    #[error(
+        "its configuration document is that of another issuer: configure its `url` as it stands there"
+    )]
+    OfAnother,
+}
+
+impl Configuration {
+    pub fn read(issuer: &Issuer, text: &[u8]) -> Result<Self, ConfigurationInvalid> {
+        let read: Self =
+            serde_json::from_slice(text).map_err(|_| ConfigurationInvalid::Unreadable)?;
+        if read.issuer != issuer.url {
+            return Err(ConfigurationInvalid::OfAnother);
+        }
+        Ok(read)
+    }
+
+    /// Whether the token endpoint takes a secret only in the form.
+    pub fn wants_secret_in_form(&self) -> bool {
+        let ways = self.secret_by.as_ref();
+        ways.is_some_and(|it| !it.iter().any(|way| way == "client_secret_basic"))
+    }
 }
 
 /// What a token has to say of its holder.
@@ -54,7 +103,12 @@ impl Issuer {
         format!("{url}/.well-known/openid-configuration")
     }
 
-    /// Whether keys may be fetched from there: over an encrypted connection, or from this machine if the issuer is on it too.
+    /// Whether it is on this machine, and not reached over an encrypted connection.
+    pub fn is_here(&self) -> bool {
+        is_here(&self.url)
+    }
+
+    /// Whether it may be asked there: over an encrypted connection, or from this machine if the issuer is on it too.
     pub fn may_ask(&self, url: &str) -> bool {
         is_encrypted(url) || (is_here(&self.url) && is_here(url))
     }

@@ -101,6 +101,8 @@ fn roster(principals: &[(&str, &[(&str, Claim)])]) -> Roster {
         audience: "refrain".to_owned(),
         ca_file: None,
         jwks_url: None,
+        redirect_url: None,
+        client_secret_file: None,
     });
     let mut known = Principals::default();
     for (name, claims) in principals {
@@ -349,6 +351,8 @@ fn issuers_are_asked_over_encrypted_connections_or_on_this_machine() {
         audience: "refrain".to_owned(),
         ca_file: None,
         jwks_url: None,
+        redirect_url: None,
+        client_secret_file: None,
     };
     assert!(issuer(URL).may_ask("https://keys.example/jwks"));
     assert!(!issuer(URL).may_ask("http://127.0.0.1/jwks"));

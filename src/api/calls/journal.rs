@@ -45,9 +45,12 @@ impl Api {
         &self,
         deadline: &Deadline,
     ) -> Result<ListJournalKeysResponse, Failure> {
-        // A node that is alone gets its key when it first signs, and a list without keys verifies nothing.
-        let _ = self.authority().journal_signer(deadline.step()).await;
-        let found = self.authority().journal_keys(deadline.step()).await?;
+        let mut found = self.authority().journal_keys(deadline.step()).await?;
+        if found.keys.is_empty() {
+            // A node that is alone gets its key when it first signs, and a list without keys verifies nothing.
+            let _ = self.authority().journal_signer(deadline.step()).await;
+            found = self.authority().journal_keys(deadline.step()).await?;
+        }
         let origin = origin(found.cluster_id);
         // An invalid key verifies nothing, and is left out.
         let listed = |key: &JournalKey| {

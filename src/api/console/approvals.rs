@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::{
     fields::Fields,
-    frame::{Notice, Place, time},
+    frame::{Notice, Place, known, time},
     overrides,
     visitor::Visitor,
 };
@@ -66,12 +66,13 @@ pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
         let listed = visitor
             .api
             .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
-        waiting.extend(listed.await?.changes.iter().map(|it| change(visitor, it)));
+        let listed = known(listed.await)?.unwrap_or_default();
+        waiting.extend(listed.changes.iter().map(|it| change(visitor, it)));
     }
     if visitor.may(overrides::LIST.permissions) {
         let call = visitor.call(overrides::LIST)?;
         let listed = visitor.api.list_overrides(call, ListOverridesRequest {});
-        let mut proposed = listed.await?.overrides;
+        let mut proposed = known(listed.await)?.unwrap_or_default().overrides;
         proposed.retain(|it| it.state() == OverrideState::Proposed);
         waiting.extend(proposed.iter().map(|it| {
             html! {

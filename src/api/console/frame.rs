@@ -99,8 +99,8 @@ impl Visitor {
                 main #main {
                     @match notice {
                         Notice::None => {}
-                        Notice::Done(said) => div.notice.good role="status" { (said) },
-                        Notice::Failed(failure) => (self::failed(failure)),
+                        Notice::Done(said) => div.notice.good role="status" data-said { (said) },
+                        Notice::Failed(failure) => div data-said { (self::failed(failure)) },
                     }
                     (content)
                 }
@@ -170,7 +170,15 @@ pub fn to(path: &str) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, path.to_owned())]).into_response()
 }
 
-fn failed(failure: &Failure) -> Markup {
+/// What a part of a page shows; nothing for who may not know it.
+pub fn known<T>(found: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match found {
+        Err(Failure::Denied(_)) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+pub fn failed(failure: &Failure) -> Markup {
     html! {
         div.notice.bad role="alert" { (explained(failure)) }
     }

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 use super::{
     fields::Fields,
-    frame::{Notice, names, table, time},
+    frame::{Notice, known, names, table, time},
     person::{self, Who},
     visitor::Visitor,
 };
@@ -46,7 +46,9 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
         ..Default::default()
     };
     let page = visitor.api.list_events(visitor.call(EVENTS)?, request);
-    let page = page.await?;
+    let Some(page) = known(page.await)? else {
+        return Ok(html! {});
+    };
     let against = against(visitor, who).await?;
     let reads = visitor.may(person::READ.permissions);
     let rows = page.events.iter().map(|event| {
@@ -64,7 +66,7 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
         section aria-labelledby="against" {
             h2 #against { "Used against their will" }
             @if against.is_empty() {
-                p.none { "No service has reported that." }
+                p.none { "No service has reported that for this address, number or account, as far as the newest " (limits::EVENTS_PAGE) " violations tell." }
             } @else {
                 (violations(&against))
             }
@@ -126,7 +128,7 @@ async fn against(visitor: &Visitor, who: &Who) -> Result<Vec<Event>, Failure> {
     let found = visitor
         .api
         .list_violations(visitor.call(VIOLATIONS)?, request);
-    let mut events = found.await?.events;
+    let mut events = known(found.await)?.unwrap_or_default().events;
     events.retain(|event| {
         let samples = event.violations.iter().flat_map(|it| &it.samples);
         samples.into_iter().any(|it| tokens.contains(&it.token))

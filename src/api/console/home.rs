@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::{
     anomalies, approvals, cluster,
-    frame::{Notice, Place},
+    frame::{Notice, Place, failed, known},
     history, overrides, person, services,
     visitor::Visitor,
 };
@@ -23,30 +23,45 @@ const FEW: u32 = 5;
 
 pub async fn show(visitor: Visitor) -> Response {
     let content = content(&visitor).await;
-    visitor.page(&PLACE, &Notice::None, content)
+    visitor.page(&PLACE, &Notice::None, Ok(content))
 }
 
-async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
+/// What was found, as far as the visitor may know it; the last failure is kept.
+fn part<T: Default>(found: Result<T, Failure>, failure: &mut Option<Failure>) -> T {
+    match known(found) {
+        Ok(found) => found.unwrap_or_default(),
+        Err(why) => {
+            *failure = Some(why);
+            T::default()
+        }
+    }
+}
+
+async fn content(visitor: &Visitor) -> Markup {
     let may = |place: &Place| visitor.may(place.permissions);
     let (mut alarms, mut waiting, mut lifted) = (Vec::new(), 0, Vec::new());
+    // The rest is shown, and most of all the alarms: one may be the reason.
+    let mut failure = None;
     if may(&cluster::PLACE) {
-        alarms = cluster::status(visitor).await?.alarms;
+        alarms = part(cluster::status(visitor).await, &mut failure).alarms;
     }
     if may(&approvals::PLACE) {
-        waiting = approvals::waiting(visitor).await?.len();
+        waiting = part(approvals::waiting(visitor).await, &mut failure).len();
     }
     if may(&overrides::PLACE) {
-        lifted = overrides::standing(visitor).await?;
+        lifted = part(overrides::standing(visitor).await, &mut failure);
         lifted.retain(|it| it.state() == OverrideState::Active);
     }
     let (mut violations, mut odd) = (Vec::new(), Vec::new());
     if may(&services::PLACE) {
-        violations = services::violations(visitor, "", FEW).await?;
-        odd = anomalies::newest(visitor, FEW).await?;
+        violations = part(services::violations(visitor, "", FEW).await, &mut failure);
+        odd = part(anomalies::newest(visitor, FEW).await, &mut failure);
     }
-    let calm = alarms.is_empty() && waiting == 0 && lifted.is_empty();
-    Ok(html! {
+    let whole = failure.is_none();
+    let calm = whole && alarms.is_empty() && waiting == 0 && lifted.is_empty();
+    html! {
         h1 { "Today" }
+        @if let Some(failure) = &failure { (failed(failure)) }
         @if may(&person::PLACE) {
             section {
                 form.row method="post" action=(person::PLACE.path) {
@@ -74,18 +89,18 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         @if may(&services::PLACE) {
             section aria-labelledby="against" {
                 h2 #against { "Data used against people's will" }
-                @if violations.is_empty() { p.none { "No service has reported that." } } @else {
+                @if violations.is_empty() { @if whole { p.none { "No service has reported that." } } } @else {
                     (history::violations(&violations))
                     p { a href=(services::PLACE.path) { "All of them" } }
                 }
             }
             section aria-labelledby="odd" {
                 h2 #odd { "Out of the ordinary" }
-                @if odd.is_empty() { p.none { "Nothing." } } @else {
+                @if odd.is_empty() { @if whole { p.none { "Nothing." } } } @else {
                     (anomalies::list(&odd))
                     p { a href=(anomalies::PLACE.path) { "All of them" } }
                 }
             }
         }
-    })
+    }
 }

@@ -16,6 +16,7 @@ mod purposes;
 mod services;
 pub mod session;
 mod sign_in;
+mod sign_on;
 mod visitor;
 
 use axum::{
@@ -26,6 +27,7 @@ use axum::{
 
 use self::{frame::Place, visitor::Visitor};
 use super::Api;
+use crate::admission::SIGNED_ON;
 
 /// The menu.
 const PLACES: [&Place; 9] = [
@@ -69,6 +71,8 @@ pub fn routes() -> Router<Api> {
         .route("/console/revision", get(revision))
         .route("/console/sign-in", post(sign_in::enter))
         .route("/console/sign-out", post(sign_in::leave))
+        .route(sign_on::BEGIN, get(sign_on::begin))
+        .route(SIGNED_ON, get(sign_on::end))
         .layer(from_fn(visitor::from_own_pages))
 }
 

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::{
     fields::Fields,
-    frame::{Notice, Place, day, names, sentence, table, time},
+    frame::{Notice, Place, day, failed, names, sentence, table, time},
     history,
     visitor::Visitor,
 };
@@ -59,9 +59,7 @@ impl Who {
     pub fn of(fields: &Fields) -> Self {
         let value = fields.get("who").to_owned();
         let kind = match fields.get("type") {
-            "" if value.contains('@') => "email",
-            "" if looks_like_phone(&value) => "phone",
-            "" => "account",
+            "" => guessed(&value),
             kind => kind,
         };
         let namespace = match fields.get("namespace") {
@@ -98,6 +96,17 @@ impl Who {
     }
 }
 
+/// What a text is, if nobody says it.
+fn guessed(value: &str) -> &'static str {
+    if value.contains('@') {
+        "email"
+    } else if looks_like_phone(value) {
+        "phone"
+    } else {
+        "account"
+    }
+}
+
 /// Whether it can be a telephone number, as people write them.
 fn looks_like_phone(value: &str) -> bool {
     let digits = value.bytes().filter(u8::is_ascii_digit).count();
@@ -128,13 +137,18 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
     } else {
         found(visitor, &who, fields.number("before")).await
     };
-    // What was typed in isn't lost where it can't be looked up.
-    let (notice, found) = match found {
-        Ok(found) => (notice, found),
-        Err(failure) => (Notice::Failed(failure), html! {}),
+    // What was typed in isn't lost where it can't be looked up, nor what was done before.
+    let (notice, found) = match (found, notice) {
+        (Ok(found), notice) => (notice, found),
+        (Err(failure), Notice::None) => (Notice::Failed(failure), html! {}),
+        (Err(failure), done) => (done, failed(&failure)),
     };
     let content = html! {
-        h1 { @if who.value.is_empty() { "Look somebody up" } @else { (plain(&who.value)) } }
+        h1 {
+            @if who.value.is_empty() { "Look somebody up" } @else {
+                (plain(&who.value)) " " small { (named_kind(&who.kind)) }
+            }
+        }
         (search)
         (found)
     };
@@ -166,6 +180,20 @@ async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fail
     })
 }
 
+/// The types of identifiers that people know.
+const KINDS: [(&str, &str); 4] = [
+    ("email", "E-mail address"),
+    ("phone", "Telephone number"),
+    ("account", "Account"),
+    ("device", "Device"),
+];
+
+fn named_kind(kind: &str) -> &str {
+    let mut known = KINDS.iter();
+    let known = known.find(|(known, _)| *known == kind);
+    known.map_or(kind, |(_, named)| named)
+}
+
 /// The form that everything begins with.
 async fn search(visitor: &Visitor, who: &Who) -> Markup {
     let namespaces = match visitor.call(NAMESPACES) {
@@ -175,13 +203,12 @@ async fn search(visitor: &Visitor, who: &Who) -> Markup {
         }
         Err(_) => Vec::new(),
     };
-    let kinds = [
-        ("", "E-mail, telephone or account"),
-        ("email", "E-mail address"),
-        ("phone", "Telephone number"),
-        ("account", "Account"),
-        ("device", "Device"),
-    ];
+    // What was guessed is guessed anew for the next text.
+    let chosen = if who.kind == guessed(&who.value) {
+        ""
+    } else {
+        &who.kind
+    };
     html! {
         section {
             form.row method="post" action=(PLACE.path) data-again[!who.value.is_empty()] {
@@ -190,11 +217,12 @@ async fn search(visitor: &Visitor, who: &Who) -> Markup {
                 }
                 label { "Which of them"
                     select name="type" {
-                        @for (kind, named) in kinds {
-                            option value=(kind) selected[kind == who.kind && !who.value.is_empty()] { (named) }
+                        option value="" { "E-mail, telephone or account" }
+                        @for (kind, named) in KINDS {
+                            option value=(kind) selected[kind == chosen] { (named) }
                         }
-                        @if !kinds.iter().any(|(kind, _)| *kind == who.kind) {
-                            option value=(who.kind) selected { (who.kind) }
+                        @if !chosen.is_empty() && !KINDS.iter().any(|(kind, _)| *kind == chosen) {
+                            option value=(chosen) selected { (chosen) }
                         }
                     }
                 }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::{
     fields::Fields,
-    frame::{Notice, Place, table},
+    frame::{Notice, Place, known, table},
     visitor::Visitor,
 };
 use crate::{
@@ -92,11 +92,9 @@ async fn namespaces(visitor: &Visitor) -> Result<Markup, Failure> {
     let listed = visitor
         .api
         .list_namespaces(visitor.call(NAMESPACES)?, ListNamespacesRequest {});
-    let listed = match listed.await {
-        Ok(listed) => listed,
-        // Who may ask in one namespace doesn't learn of the others.
-        Err(Failure::Denied(_)) => return Ok(html! {}),
-        Err(failure) => return Err(failure),
+    // Who may ask in one namespace doesn't learn of the others.
+    let Some(listed) = known(listed.await)? else {
+        return Ok(html! {});
     };
     let rows = listed
         .namespaces

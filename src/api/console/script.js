@@ -15,8 +15,8 @@
   const lost = document.getElementById('lost');
   const ended = document.getElementById('ended');
   let seen = document.body.dataset.revision;
-  // Nobody loses what they are writing, reading or about to press.
-  const busy = () => main.querySelector('details[open], :focus, [type=checkbox]:checked') || String(getSelection());
+  // Nobody loses what they are writing, reading or about to press, nor what became of the last thing they did.
+  const busy = () => main.querySelector('[data-said], details[open], :focus, [type=checkbox]:checked') || String(getSelection());
   const again = async () => {
     // A page about a person was asked for in a body: no address names anybody.
     const form = main.querySelector('form[data-again]');

@@ -6,11 +6,13 @@ use axum::{
     response::Response,
 };
 use maud::{Markup, html};
+use zeroize::Zeroizing;
 
 use super::{
     fields::Fields,
     frame::{self, bare, prose},
-    session,
+    session::{self, Held, SESSION},
+    sign_on,
     visitor::is_encrypted,
 };
 use crate::{
@@ -20,16 +22,19 @@ use crate::{
     limits,
 };
 
-/// Asks for a token. `ended`: there was a session.
-pub fn first(ended: bool, next: &str) -> Response {
+/// Asks for a token, or leads to the company's sign-on. `ended`: there was a session.
+pub fn first(api: &Api, ended: bool, next: &str) -> Response {
     let said = ended.then_some("Your session has ended, and nothing was changed. Sign in again.");
-    form(said, next)
+    form(api, said, next)
 }
 
-fn form(said: Option<&str>, next: &str) -> Response {
+pub fn form(api: &Api, said: Option<&str>, next: &str) -> Response {
     let content = html! {
         @if let Some(said) = said {
             p.notice.bad role="alert" { (said) }
+        }
+        @for issuer in sign_on::issuers(api) {
+            p { a.button href=(sign_on::begins_at(&issuer, next)) { "Sign in with " (sign_on::name(&issuer)) } }
         }
         form method="post" action="/console/sign-in" {
             input type="hidden" name="next" value=(next);
@@ -73,38 +78,62 @@ fn said(status: StatusCode, title: &str, why: &str) -> Response {
 
 /// Begins a session for whoever has a principal's token.
 pub async fn enter(State(api): State<Api>, headers: HeaderMap, fields: Fields) -> Response {
+    let token = fields.get("token").as_bytes();
+    welcome(
+        &api,
+        token,
+        None,
+        fields.get("next"),
+        is_encrypted(&headers),
+    )
+}
+
+/// Begins a session, if the token proves a principal. `signed_on`: the company's sign-on has given it just now.
+pub fn welcome(
+    api: &Api,
+    token: &[u8],
+    signed_on: Option<Millis>,
+    next: &str,
+    encrypted: bool,
+) -> Response {
     let parts = api.parts();
-    let next = fields.get("next");
     let next = if next.starts_with("/console") && next != "/console/sign-out" {
         next
     } else {
         "/console"
     };
-    let token = fields.get("token").as_bytes();
     let shown = Shown::by(Bearer::Token(token));
     if let Err(why) = parts.principals.authenticate(&shown, false) {
         let why = Failure::from(why).to_string();
-        return form(Some(&format!("You can't sign in with that: {why}.")), next);
+        return form(
+            api,
+            Some(&format!("You can't sign in with that: {why}.")),
+            next,
+        );
     }
     let mut nonce = [0; 24];
     parts.entropy.fill(&mut nonce);
     let Millis(now) = parts.clock.now();
-    let until = Millis(now + limits::SESSION_MS);
-    let session = parts.session_key.seal(token, until, nonce);
+    let held = Held {
+        until: Millis(now + limits::SESSION_MS),
+        signed_on,
+        token: Zeroizing::new(token.to_vec()),
+    };
+    let session = parts.session_key.seal(SESSION, &held, nonce);
     let Some(session) = session else {
         let why = "The token is too long for a session: use the program `refrain` with it.";
-        return form(Some(why), next);
+        return form(api, Some(why), next);
     };
-    with_session(frame::to(next), &session, &headers)
+    with_cookie(frame::to(next), SESSION, &session, encrypted)
 }
 
 /// Has the browser forget the session.
 pub async fn leave(headers: HeaderMap) -> Response {
-    with_session(frame::to("/console"), "", &headers)
+    with_cookie(frame::to("/console"), SESSION, "", is_encrypted(&headers))
 }
 
-fn with_session(mut answer: Response, session: &str, headers: &HeaderMap) -> Response {
-    let cookie = session::set(session, is_encrypted(headers));
+pub fn with_cookie(mut answer: Response, cookie: &str, value: &str, encrypted: bool) -> Response {
+    let cookie = session::set(cookie, value, encrypted);
     answer
         .headers_mut()
         .extend(cookie.map(|it| (header::SET_COOKIE, it)));

@@ -50,16 +50,23 @@ impl FromRequestParts<Api> for Visitor {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Response> {
-        let session = session::sent(&parts.headers);
+        let cookie = session::sent(&parts.headers, session::SESSION);
         let now = api.parts().clock.now();
-        let token = session.and_then(|it| api.parts().session_key.open(it, now));
-        let bearer = match &token {
-            Some(token) => Bearer::Token(token),
+        let session = cookie.and_then(|it| api.parts().session_key.open(session::SESSION, it, now));
+        let bearer = match &session {
+            Some(held) => Bearer::Token(&held.token),
             None => Bearer::Missing,
         };
-        let shown = gate::shown(&parts.headers, &parts.extensions, bearer);
         let (principals, insecure) = (&api.parts().principals, api.parts().insecure);
-        let caller = match principals.authenticate(&shown, insecure) {
+        let caller = if let Some(held) = &session
+            && let Some(begun) = held.signed_on
+        {
+            principals.in_session(&held.token, begun, held.until)
+        } else {
+            let shown = gate::shown(&parts.headers, &parts.extensions, bearer);
+            principals.authenticate(&shown, insecure)
+        };
+        let caller = match caller {
             Ok(caller) => caller,
             // No token helps here, or not yet.
             Err(
@@ -67,7 +74,7 @@ impl FromRequestParts<Api> for Visitor {
                 | Unauthenticated::Proxied { .. }
                 | Unauthenticated::IssuerAway { .. }),
             ) => return Err(sign_in::refused(&why.into())),
-            Err(_) => return Err(sign_in::first(session.is_some(), parts.uri.path())),
+            Err(_) => return Err(sign_in::first(api, cookie.is_some(), parts.uri.path())),
         };
         if is_local(&caller) && !names_this_machine(&parts.headers, &parts.uri) {
             return Err(sign_in::renamed());
@@ -79,7 +86,7 @@ impl FromRequestParts<Api> for Visitor {
                 pace: principals.pace(&caller),
                 caller,
             },
-            signed_in: token.is_some(),
+            signed_in: session.is_some(),
         })
     }
 }

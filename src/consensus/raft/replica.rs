@@ -26,7 +26,7 @@ pub struct Replica {
     progress: watch::Sender<Progress>,
     committed: watch::Sender<Revision>,
     applied_bytes: AtomicU64,
-    /// Up to where the log went when the node started.
+    /// Up to where the log was committed when the node started.
     logged: u64,
     stale_index: AtomicU64,
 }
@@ -34,7 +34,7 @@ pub struct Replica {
 impl Replica {
     /// Takes a state and its journal as they were at a log index.
     ///
-    /// What the log holds up to `logged` was applied in an earlier life of the node, and is no news.
+    /// What was committed up to `logged` was applied in an earlier life of the node, and is no news.
     pub fn new(state: State, journal: Arc<Journal>, index: u64, logged: u64) -> Self {
         let progress = Progress {
             index,

@@ -116,6 +116,17 @@ impl Trio {
         for place in 0..3 {
             trio.until_ready(place).await;
         }
+        eventually(
+            "each node has registered its key for checkpoints",
+            || async {
+                let keys = trio
+                    .output(0, ADA, &["journal", "keys", "-o", "json"])
+                    .stdout;
+                let keys = String::from_utf8(keys).unwrap();
+                (keys.matches("\"verifier_key\"").count() == 3).then_some(())
+            },
+        )
+        .await;
         trio
     }
 

@@ -145,7 +145,7 @@ pub async fn by_two_principals(site: &Site) {
     };
     let alone = ada.approve_change(approve.clone()).await;
     let alone = alone.unwrap_err();
-    assert!(alone.message().contains("two principals"), "{alone}");
+    assert!(alone.message().contains("somebody else has to"), "{alone}");
     bob.approve_change(approve).await.unwrap();
     let withdraw = WithdrawChangeRequest {
         change_id: ids[1].clone(),

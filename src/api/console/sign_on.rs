@@ -1,0 +1,258 @@
+//! Signing in by the company's own sign-on: there, and back with a code that becomes a token (`OpenID` Connect Core 1.0, 3.1, with PKCE).
+
+use std::{fs, sync::Arc};
+
+use anyhow::{Context as _, ensure};
+use axum::{extract::State, response::Response};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use form_urlencoded::{Serializer, byte_serialize};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+use zeroize::Zeroizing;
+
+use super::{
+    fields::Fields,
+    frame,
+    session::{self, Held, SIGNING_ON},
+    sign_in::{form, welcome, with_cookie},
+};
+use crate::{
+    admission::{Configuration, Issuer},
+    api::Api,
+    domain::Millis,
+    limits::{ISSUER_ANSWER_BYTES, ISSUER_TIMEOUT, SIGNING_ON_MS},
+    net::web::Web,
+};
+
+/// The page that leads to an issuer.
+pub const BEGIN: &str = "/console/sign-on";
+
+/// What is to be known again when somebody comes back.
+#[derive(Serialize, Deserialize)]
+struct Begun {
+    issuer: String,
+    /// Only who began can make a token of the code (RFC 7636).
+    verifier: String,
+    next: String,
+}
+
+/// The issuers with which people can sign in.
+pub fn issuers(api: &Api) -> Vec<Arc<Issuer>> {
+    let principals = api.parts().principals.now();
+    let issuers = principals.issuers().iter();
+    let issuers = issuers.filter(|it| it.redirect_url.is_some());
+    issuers.cloned().collect()
+}
+
+/// What people call it: its host.
+pub fn name(issuer: &Issuer) -> &str {
+    let (_, host) = issuer.url.split_once("://").unwrap_or_default();
+    host.split('/').next().unwrap_or_default()
+}
+
+pub fn begins_at(issuer: &Issuer, next: &str) -> String {
+    let fields = [("issuer", &*issuer.url), ("next", next)];
+    with_query(BEGIN, &fields)
+}
+
+fn with_query(url: &str, fields: &[(&str, &str)]) -> String {
+    let query = Serializer::new(String::new()).extend_pairs(fields).finish();
+    format!("{url}?{query}")
+}
+
+/// Sends the browser to the issuer.
+pub async fn begin(State(api): State<Api>, fields: Fields) -> Response {
+    let next = fields.get("next");
+    match lead_there(&api, fields.get("issuer"), next).await {
+        Ok(there) => there,
+        Err(error) => away(&api, &error, next),
+    }
+}
+
+async fn lead_there(api: &Api, issuer: &str, next: &str) -> anyhow::Result<Response> {
+    let (issuer, redirect_url) = find(api, issuer)?;
+    let url = {
+        let issuer = Arc::clone(&issuer);
+        let found = asked(api, move || configuration(&issuer)).await?;
+        found.1.authorization_endpoint
+    };
+    let url = url.context("it doesn't say where people sign in")?;
+    ensure!(
+        issuer.may_ask(&url),
+        "people would sign in at no https address"
+    );
+    let mut random = [0; 32 + 24];
+    api.parts().entropy.fill(&mut random);
+    let (verifier, nonce) = random.split_at(32);
+    let begun = Begun {
+        issuer: issuer.url.clone(),
+        verifier: URL_SAFE_NO_PAD.encode(verifier),
+        next: next.to_owned(),
+    };
+    let Millis(now) = api.parts().clock.now();
+    let held = Held {
+        until: Millis(now + SIGNING_ON_MS),
+        signed_on: None,
+        token: Zeroizing::new(serde_json::to_vec(&begun)?),
+    };
+    let nonce = nonce.try_into()?;
+    let cookie = api.parts().session_key.seal(SIGNING_ON, &held, nonce);
+    let cookie = cookie.context("the address to return to is too long")?;
+    let fields = [
+        ("response_type", "code"),
+        ("client_id", &*issuer.audience),
+        ("redirect_uri", &*redirect_url),
+        ("scope", "openid email profile"),
+        ("state", &*digest(&cookie)),
+        ("code_challenge", &*digest(&begun.verifier)),
+        ("code_challenge_method", "S256"),
+    ];
+    let there = frame::to(&with_query(&url, &fields));
+    Ok(with_cookie(
+        there,
+        SIGNING_ON,
+        &cookie,
+        is_encrypted(&redirect_url),
+    ))
+}
+
+/// Takes whoever comes back from the issuer.
+pub async fn end(
+    State(api): State<Api>,
+    headers: axum::http::HeaderMap,
+    fields: Fields,
+) -> Response {
+    let parts = api.parts();
+    let now = parts.clock.now();
+    let cookie = session::sent(&headers, SIGNING_ON);
+    // Nobody is signed in by a link that somebody else has sent.
+    let own = cookie.filter(|it| digest(it) == fields.get("state"));
+    let held = own.and_then(|it| parts.session_key.open(SIGNING_ON, it, now));
+    let begun = held.and_then(|it| serde_json::from_slice::<Begun>(&it.token).ok());
+    let Some(begun) = begun else {
+        let why = "That sign-in didn't begin in this browser, or it took too long. Try again.";
+        return form(&api, Some(why), "/console");
+    };
+    if fields.has("error") {
+        let why = [fields.get("error"), fields.get("error_description")].join(" ");
+        let why = format!("Your company's sign-on refused it: {}", why.trim());
+        return form(&api, Some(&why), &begun.next);
+    }
+    match redeem(&api, &begun, fields.get("code").to_owned()).await {
+        Ok((token, encrypted)) => {
+            let answer = welcome(&api, token.as_bytes(), Some(now), &begun.next, encrypted);
+            with_cookie(answer, SIGNING_ON, "", encrypted)
+        }
+        Err(error) => away(&api, &error, &begun.next),
+    }
+}
+
+/// What a token endpoint answers.
+#[derive(Deserialize)]
+struct Redeemed {
+    id_token: String,
+}
+
+/// Makes a token of a code. Also returns whether browsers reach the console over TLS.
+async fn redeem(api: &Api, begun: &Begun, code: String) -> anyhow::Result<(String, bool)> {
+    let (issuer, redirect_url) = find(api, &begun.issuer)?;
+    let encrypted = is_encrypted(&redirect_url);
+    let verifier = begun.verifier.clone();
+    let token = asked(api, move || {
+        let (web, configuration) = configuration(&issuer)?;
+        let url = configuration.token_endpoint.as_deref();
+        let url = url.context("it doesn't say where a code becomes a token")?;
+        ensure!(
+            issuer.may_ask(url),
+            "a code would become a token at no https address"
+        );
+        let mut form = vec![
+            ("grant_type", "authorization_code"),
+            ("code", &*code),
+            ("redirect_uri", &*redirect_url),
+            ("client_id", &*issuer.audience),
+            ("code_verifier", &*verifier),
+        ];
+        let secret = match &issuer.client_secret_file {
+            None => None,
+            Some(file) => {
+                let secret = fs::read_to_string(file).map(Zeroizing::new);
+                Some(secret.with_context(|| format!("cannot read {}", file.display()))?)
+            }
+        };
+        let secret = secret.as_ref().map(|it| it.trim());
+        let mut authorization = None;
+        if let Some(secret) = secret {
+            if configuration.wants_secret_in_form() {
+                form.push(("client_secret", secret));
+            } else {
+                // RFC 6749, 2.3.1.
+                let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
+                let pair = format!("{}:{}", encoded(&issuer.audience), encoded(secret));
+                authorization = Some(Zeroizing::new(format!("Basic {}", STANDARD.encode(pair))));
+            }
+        }
+        let authorization = authorization.as_ref().map(|it| it.as_str());
+        let answer = web.post(url, authorization, &form)?;
+        let answer: Redeemed = serde_json::from_slice(&answer).context("it gives no `id_token`")?;
+        Ok(answer.id_token)
+    });
+    Ok((token.await?, encrypted))
+}
+
+/// An issuer of a principal with which people can sign in, and where it sends them back to.
+fn find(api: &Api, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
+    let mut issuers = issuers(api).into_iter();
+    let issuer = issuers.find(|it| it.url == url);
+    let issuer = issuer.context("nobody signs in to the console with that issuer")?;
+    let redirect_url = issuer.redirect_url.clone().unwrap_or_default();
+    Ok((issuer, redirect_url))
+}
+
+fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, Configuration)> {
+    let web = Web::new(
+        issuer.ca_file.as_deref(),
+        issuer.is_here(),
+        ISSUER_TIMEOUT,
+        ISSUER_ANSWER_BYTES,
+    )?;
+    let (text, _) = web.get(&issuer.configuration_url())?;
+    let configuration = Configuration::read(issuer, &text)?;
+    Ok((web, configuration))
+}
+
+/// Asks an issuer, beside the calls. Anybody can begin to sign in, so only some at a time are served.
+async fn asked<T: Send + 'static>(
+    api: &Api,
+    ask: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let permit = Arc::clone(&api.0.signing_on).try_acquire_owned();
+    let permit = permit.context("too many people sign in at this moment")?;
+    let answer = spawn_blocking(move || {
+        let _permit = permit;
+        ask()
+    });
+    answer.await?
+}
+
+/// For when the issuer can't be used. Only the log says why: nobody is known yet.
+fn away(api: &Api, error: &anyhow::Error, next: &str) -> Response {
+    tracing::warn!(
+        why = format!("{error:#}"),
+        "nobody can sign in with an issuer"
+    );
+    let why = "Your company's sign-on can't be used at the moment; the node's log says why. Try again, or sign in with a token.";
+    form(api, Some(why), next)
+}
+
+fn digest(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(Sha256::digest(text))
+}
+
+fn is_encrypted(url: &str) -> bool {
+    url.starts_with("https:")
+}
