@@ -21,6 +21,8 @@ mod config;
 #[cfg(feature = "server")]
 mod consensus;
 #[cfg(feature = "server")]
+mod doctor;
+#[cfg(feature = "server")]
 mod domain;
 #[cfg(feature = "server")]
 mod feed;
@@ -50,6 +52,8 @@ mod server;
 pub mod stamp;
 #[cfg(feature = "server")]
 mod storage;
+#[cfg(feature = "server")]
+mod table;
 #[cfg(feature = "server")]
 mod traces;
 #[cfg(feature = "server")]
@@ -91,7 +95,7 @@ pub mod node {
         pub use crate::api::signed::decision_id;
     }
     pub mod consensus {
-        pub use crate::consensus::{Setting, Told, drift};
+        pub use crate::consensus::Setting;
     }
     pub mod domain {
         pub use crate::domain::{
@@ -99,6 +103,12 @@ pub mod node {
             Namespace, Principal, Proposal, PurposeName, Refusal, Region, ServiceName,
             SubjectToken, TokenKey, normalise, plain, value_sha256, without_country,
         };
+    }
+    pub mod doctor {
+        pub use crate::doctor::*;
+    }
+    pub mod table {
+        pub use crate::table::*;
     }
     pub mod words {
         pub use crate::words::*;

@@ -1,9 +1,37 @@
 //! What messages of the contract say, in words for people: for the program and the console.
 
+use prost_types::Timestamp;
+
 use crate::proto::v1::{
     AnomalyKind, EventKind, Identifier, MembershipAct, NamespaceSettings, Pending, Purpose, Reason,
     Signal, ViolationKind, identifier::Form, pending_change::Change,
 };
+
+/// A number in groups of three: `12,345`.
+pub fn grouped(number: u64) -> String {
+    indicatif::HumanCount(number).to_string()
+}
+
+/// How many of something: `1 row`, `2,000 rows`.
+pub fn counted(number: u64, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{} {noun}{plural}", grouped(number))
+}
+
+/// A number of bytes: `12.3 MiB`.
+pub fn size(bytes: u64) -> String {
+    indicatif::BinaryBytes(bytes).to_string()
+}
+
+/// A time in RFC 3339, or nothing.
+pub fn moment(time: Option<&Timestamp>) -> String {
+    time.map(ToString::to_string).unwrap_or_default()
+}
+
+/// What the wire calls `REASON_OPTED_OUT` is `OPTED_OUT` to people and in JSON.
+pub fn word<'a>(name: &'a str, prefix: &str) -> &'a str {
+    name.strip_prefix(prefix).unwrap_or(name)
+}
 
 /// Why a decision is what it is.
 pub fn why(reason: Reason) -> &'static str {

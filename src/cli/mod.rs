@@ -2,7 +2,7 @@
 //!
 //! A command is in the folder of its subject: `preferences` for one person, `registry` for the cluster's rules, `monitor` for
 //! events and violations, `proof` for receipts and the journal, `cluster` for nodes. `import`, `scrub`, `drop`, `backup`, `probe`,
-//! `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures) and in `table` (reading people's lists).
+//! `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
 
 mod backup;
 mod bench;
@@ -17,7 +17,6 @@ mod program;
 mod proof;
 mod registry;
 mod scrub;
-mod table;
 
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
 

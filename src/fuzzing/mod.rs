@@ -25,4 +25,6 @@ pub use self::{
     state::{commands, encodings, state_chunks},
     stored::{journal, small_files, snapshots},
 };
-pub use crate::{api::signed::fuzzed::links, config::settings, storage::log::fuzzed::log_records};
+pub use crate::{
+    api::signed::fuzzed::links, config::settings, storage::log::fuzzed::log_records, table::tables,
+};

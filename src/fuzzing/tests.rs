@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 type Target = fn(&[u8]);
 
 /// The targets, by the names of their files.
-const TARGETS: [(&str, Target); 16] = [
+const TARGETS: [(&str, Target); 17] = [
     ("bodies", super::bodies),
     ("commands", super::commands),
     ("encodings", super::encodings),
@@ -24,10 +24,8 @@ const TARGETS: [(&str, Target); 16] = [
     ("snapshots", super::snapshots),
     ("stamps", super::stamps),
     ("state_chunks", super::state_chunks),
+    ("tables", super::tables),
 ];
-
-/// The one that belongs to the program, which replays it.
-const OF_THE_PROGRAM: &str = "tables";
 
 fn folder(of: &str) -> PathBuf {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
@@ -37,7 +35,7 @@ fn folder(of: &str) -> PathBuf {
 #[test]
 fn no_target_is_forgotten() {
     let known = TARGETS.map(|(name, _)| name).into_iter();
-    let known: BTreeSet<String> = known.chain([OF_THE_PROGRAM]).map(str::to_owned).collect();
+    let known: BTreeSet<String> = known.map(str::to_owned).collect();
     for place in ["targets", "corpus"] {
         let there = fs::read_dir(folder(place)).expect("a folder").map(|entry| {
             let path = entry.expect("an entry").path();

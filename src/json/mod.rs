@@ -1,6 +1,8 @@
 //! The contract's messages as JSON: one mapping, read off their descriptors, for REST, receipts and `--output json`.
 
+pub mod event;
 mod items;
+mod members;
 
 use std::sync::LazyLock;
 
@@ -18,6 +20,7 @@ use serde::{
 use crate::proto::v1;
 
 pub(crate) use self::items::is_overfull;
+pub use self::members::{with, without};
 
 /// Where the JSON is read, which decides its form.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,10 +6,10 @@ use crate::{
 };
 
 /// What a room may use of the others, besides itself. `domain` lets all of that room in, `proto::v1` only that part.
-const ROOMS: [(&str, &[&str]); 24] = [
+const ROOMS: [(&str, &[&str]); 26] = [
     // The leaves: anybody may stand on them, and they stand on nothing but each other.
     ("clock", &[]),
-    ("json", &["limits", "proto::v1"]),
+    ("json", &["limits", "proto::v1", "words"]),
     ("limits", &[]),
     ("metrics", &[]),
     ("net", &[]),
@@ -90,6 +90,8 @@ const ROOMS: [(&str, &[&str]); 24] = [
             "stamp",
             "traces",
             "words",
+            "doctor",
+            "table",
             // How long calls may take is a setting.
             "config::Deadlines",
         ],
@@ -98,6 +100,21 @@ const ROOMS: [(&str, &[&str]); 24] = [
     (
         "receipt",
         &["domain", "json", "limits", "proof", "proto::v1"],
+    ),
+    // What the program and the console share.
+    (
+        "table",
+        &["clock", "domain", "json", "limits", "proto::v1", "words"],
+    ),
+    (
+        "doctor",
+        &[
+            "config",
+            "consensus",
+            "proto::v1",
+            "storage::space",
+            "words",
+        ],
     ),
     // Around it.
     // Who may call is a setting.

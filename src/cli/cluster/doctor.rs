@@ -1,24 +1,19 @@
 //! `refrain doctor`: which nodes differ from the others or from a template, or are not well, and what to do about it.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use refrain::{
     node::{
-        config::{Config, PRINCIPAL, PROXIED, ServeArgs, WITHOUT_SERVICES},
-        consensus::{Setting, Told, drift},
-        storage::space::ACCEPT_FROM,
+        config::{Config, PRINCIPAL, ServeArgs},
+        consensus::Setting,
+        doctor::{Finding, Severity, examine},
     },
-    proto::v1::{Member, StatusResponse},
+    proto::v1::StatusResponse,
 };
 use serde_json::{Value, json};
 
-use crate::cli::program::{Bad, Bold, Ended, Failure, Good, Paint, Session, counted, exit, size};
-
-/// Clocks further apart than this are reported, in milliseconds: ids and expiries depend on them.
-const CLOCKS_APART_MS: i64 = 1_000;
-/// Less room than this on a disk is reported, in bytes.
-const LITTLE_ROOM: u64 = 2 << 30;
+use crate::cli::program::{Bad, Bold, Ended, Failure, Good, Paint, Session, counted, exit};
 
 /// Finds nodes whose settings, version, key, clock or disk need attention
 ///
@@ -31,33 +26,11 @@ pub struct DoctorArgs {
     template: Option<PathBuf>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    /// It has to be fixed.
-    Fix,
-    /// It is worth a look.
-    Note,
-}
-
-impl Severity {
-    fn word(self) -> &'static str {
-        match self {
-            Self::Fix => "mend",
-            Self::Note => "note",
-        }
-    }
-}
-
-/// What is wrong.
-type Finding = (Severity, String);
-
 impl DoctorArgs {
     pub async fn run(self, session: &Session) -> Ended {
         let template = self.template.map(template).transpose()?;
         let status = session.client.cluster_status().await?;
-        let mut findings = examine(&status, template.as_deref());
-        findings.sort();
-        findings.dedup();
+        let findings = examine(&status, template.as_deref());
         let json = json!({
             "nodes": status.members.len(),
             "findings": findings.iter().map(|(severity, finding)| json!({
@@ -90,138 +63,6 @@ fn template(path: PathBuf) -> Result<Vec<Setting>, Failure> {
     Ok(settings)
 }
 
-fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Finding> {
-    let fix = |what: String| (Severity::Fix, what);
-    let note = |what: String| (Severity::Note, what);
-    let mut findings: Vec<Finding> = Vec::new();
-    findings.extend(status.alarms.iter().cloned().map(fix));
-    let nodes: Vec<&Member> = status.members.iter().filter(|it| it.reachable).collect();
-    let told: Vec<(u64, Vec<Setting>)> = nodes.iter().map(|node| settings(node)).collect();
-    let all = told.iter();
-    let all = all.map(|(node, settings)| Told {
-        node: *node,
-        settings,
-    });
-    let drifts = drift(&all.collect::<Vec<_>>());
-    findings.extend(drifts.iter().map(|it| fix(it.alarm())));
-    if let Some(template) = template {
-        for (node, settings) in nodes.iter().zip(&told) {
-            findings.extend(unlike(node, &settings.1, template).map(fix));
-        }
-    }
-    if let Some(apart) = differ(&nodes, |node| node.version.clone()) {
-        findings.push(note(format!(
-            "the nodes run different versions ({apart}): finish the upgrade"
-        )));
-    }
-    if let Some(apart) = differ(&nodes, |node| node.key_fingerprint.clone()) {
-        findings.push(fix(format!(
-            "the nodes have different token keys ({apart}): give all of them the cluster's, and restart those that had another"
-        )));
-    }
-    let settings = told.iter().flat_map(|(_, settings)| settings);
-    let unlisted = settings.filter(|it| it.name == WITHOUT_SERVICES);
-    findings.extend(unlisted.map(|it| {
-        note(format!(
-            "these principals may call themselves any service, and so use its overrides: {}; list the services of each \
-             under `services` in the nodes' configuration",
-            it.value
-        ))
-    }));
-    let proxied = nodes.iter().zip(&told);
-    let proxied = proxied.filter(|(_, (_, told))| told.iter().any(|it| it.name == PROXIED));
-    findings.extend(proxied.map(|(node, _)| {
-        note(format!(
-            "{} has refused calls that came through a proxy: it knows no principals, and can't tell who makes them; configure \
-             principals",
-            node.node_id
-        ))
-    }));
-    findings.extend(clocks(&nodes).into_iter().map(note));
-    for node in &nodes {
-        let (id, free) = (&node.node_id, node.disk_free_bytes);
-        if free < ACCEPT_FROM {
-            findings.push(fix(format!(
-                "{id} has {} left on its disk: below {} it can't lead; make room",
-                size(free),
-                size(ACCEPT_FROM)
-            )));
-        } else if free < LITTLE_ROOM {
-            findings.push(note(format!("{id} has {} left on its disk", size(free))));
-        }
-    }
-    findings
-}
-
-fn settings(node: &Member) -> (u64, Vec<Setting>) {
-    let id = u64::from_str_radix(&node.node_id, 16).unwrap_or_default();
-    let settings = node.settings.iter().map(|it| Setting {
-        name: it.name.clone(),
-        value: it.value.clone(),
-        own: it.own,
-    });
-    (id, settings.collect())
-}
-
-/// The settings of a node that are not the template's.
-fn unlike<'a>(
-    node: &'a Member,
-    settings: &'a [Setting],
-    template: &'a [Setting],
-) -> impl Iterator<Item = String> + 'a {
-    template.iter().filter(|it| !it.own).filter_map(|wanted| {
-        let has = settings.iter().find(|it| it.name == wanted.name)?;
-        (has.value != wanted.value).then(|| {
-            format!(
-                "{}: {} is `{}`, and `{}` in the template: set it there as the template says, and restart that node",
-                node.node_id, wanted.name, has.value, wanted.value
-            )
-        })
-    })
-}
-
-/// The values that the nodes have, each with its nodes; none if all have the same.
-fn differ(nodes: &[&Member], of: impl Fn(&Member) -> String) -> Option<String> {
-    let mut said: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for node in nodes {
-        said.entry(of(node)).or_default().push(&node.node_id);
-    }
-    // An older version doesn't report it.
-    said.remove("");
-    (said.len() > 1).then(|| {
-        let each = said.iter();
-        let each = each.map(|(what, who)| format!("{what} on {}", who.join(", ")));
-        each.collect::<Vec<_>>().join("; ")
-    })
-}
-
-/// Clocks that are far from the median.
-fn clocks(nodes: &[&Member]) -> Vec<String> {
-    let clock = |node: &&Member| {
-        let clock = node.clock.as_ref()?;
-        Some(clock.seconds.saturating_mul(1_000) + i64::from(clock.nanos / 1_000_000))
-    };
-    let mut told: Vec<i64> = nodes.iter().filter_map(clock).collect();
-    told.sort_unstable();
-    let Some(middle) = told.get(told.len().saturating_sub(1) / 2).copied() else {
-        return Vec::new();
-    };
-    nodes
-        .iter()
-        .filter_map(|node| {
-            let apart = clock(node)?.saturating_sub(middle);
-            (apart.abs() > CLOCKS_APART_MS).then(|| {
-                let side = if apart > 0 { "ahead of" } else { "behind" };
-                format!(
-                    "the clock of {} is {} ms {side} the median: check its time synchronisation",
-                    node.node_id,
-                    apart.abs()
-                )
-            })
-        })
-        .collect()
-}
-
 fn as_text(status: &StatusResponse, findings: &[Finding], paint: Paint) -> String {
     let members = status.members.len();
     if findings.is_empty() {
@@ -239,134 +80,4 @@ fn as_text(status: &StatusResponse, findings: &[Finding], paint: Paint) -> Strin
     let answered = status.members.iter().filter(|it| it.reachable).count();
     let lines = lines.collect::<String>();
     format!("{lines}{answered} of {members} nodes were compared")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn node(id: u64, max_calls: &str) -> Member {
-        let setting = |name: &str, value: &str, own| refrain::proto::v1::Setting {
-            name: name.to_owned(),
-            value: value.to_owned(),
-            own,
-        };
-        Member {
-            node_id: format!("{id:016x}"),
-            reachable: true,
-            version: "0.1.0".to_owned(),
-            key_fingerprint: "ab".repeat(16),
-            disk_free_bytes: 1 << 40,
-            clock: Some(prost_types::Timestamp {
-                seconds: 1_700_000_000,
-                nanos: 0,
-            }),
-            settings: vec![
-                setting("listen", &format!("10.0.0.{id}:7400"), true),
-                setting("max_calls", max_calls, false),
-            ],
-            ..Member::default()
-        }
-    }
-
-    fn found(nodes: &[Member; 3], template: Option<&[Setting]>) -> Vec<Finding> {
-        let status = StatusResponse {
-            members: nodes.to_vec(),
-            ..StatusResponse::default()
-        };
-        examine(&status, template)
-    }
-
-    #[test]
-    fn equal_nodes_have_no_findings() {
-        let nodes = [1, 2, 3].map(|id| node(id, "64"));
-        assert_eq!(found(&nodes, None), []);
-    }
-
-    #[test]
-    fn each_difference_is_reported_with_its_node() {
-        let alike = || [1, 2, 3].map(|id| node(id, "64"));
-        let of = |change: &dyn Fn(&mut Member)| {
-            let mut nodes = alike();
-            change(&mut nodes[1]);
-            let found = found(&nodes, None);
-            assert_eq!(found.len(), 1, "{found:?}");
-            assert!(found[0].1.contains("0000000000000002"), "{found:?}");
-            found[0].clone()
-        };
-        let drifted = of(&|node| node.settings[1].value = "8".to_owned());
-        assert_eq!(drifted.0, Severity::Fix);
-        assert!(drifted.1.contains("max_calls is `8`"), "{drifted:?}");
-        let old = of(&|node| node.version = "0.0.9".to_owned());
-        assert_eq!(old.0, Severity::Note);
-        let other = of(&|node| node.key_fingerprint = "cd".repeat(16));
-        assert_eq!(other.0, Severity::Fix);
-        let late = of(&|node| {
-            node.clock = node.clock.map(|at| prost_types::Timestamp {
-                seconds: at.seconds - 3,
-                ..at
-            });
-        });
-        assert!(late.1.contains("3000 ms behind"), "{late:?}");
-        let full = of(&|node| node.disk_free_bytes = 1 << 20);
-        assert_eq!(full.0, Severity::Fix);
-        let filling = of(&|node| node.disk_free_bytes = 1 << 30);
-        assert_eq!(filling.0, Severity::Note);
-    }
-
-    #[test]
-    fn principals_without_services_are_noted_once() {
-        let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
-        for node in &mut nodes {
-            node.settings.push(refrain::proto::v1::Setting {
-                name: WITHOUT_SERVICES.to_owned(),
-                value: "mailer, shop".to_owned(),
-                own: true,
-            });
-        }
-        let mut found = found(&nodes, None);
-        found.dedup();
-        let [(Severity::Note, told)] = &found[..] else {
-            panic!("{found:?}")
-        };
-        assert!(
-            told.contains("mailer, shop; list the services of each under"),
-            "{told}"
-        );
-    }
-
-    #[test]
-    fn a_node_behind_a_proxy_without_principals_is_noted() {
-        let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
-        nodes[1].settings.push(refrain::proto::v1::Setting {
-            name: PROXIED.to_owned(),
-            value: "refused".to_owned(),
-            own: true,
-        });
-        let found = found(&nodes, None);
-        let [(Severity::Note, told)] = &found[..] else {
-            panic!("{found:?}")
-        };
-        assert!(
-            told.starts_with("0000000000000002 has refused calls"),
-            "{told}"
-        );
-    }
-
-    #[test]
-    fn template_is_compared_except_for_a_nodes_own_settings() {
-        let setting = |name: &str, value: &str, own| Setting {
-            name: name.to_owned(),
-            value: value.to_owned(),
-            own,
-        };
-        let template = [
-            setting("listen", "0.0.0.0:7400", true),
-            setting("max_calls", "64", false),
-        ];
-        let nodes = || [1, 2, 3].map(|id| node(id, "64"));
-        assert_eq!(found(&nodes(), Some(&template)), []);
-        let other = [setting("max_calls", "128", false)];
-        assert_eq!(found(&nodes(), Some(&other)).len(), 3);
-    }
 }

@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
+use refrain::node::table::{Asked, Table};
 use refrain::{
     client::{Client, identifier},
     proto::v1::{AddRequest, Evidence, ImportHeader, SetOptInRequest},
@@ -22,7 +23,6 @@ use crate::cli::{
     import::{report::Report, rows},
     preferences::check::decided,
     program::{Failure, grouped, span},
-    table::{Asked, Table},
 };
 
 /// The list that ships with the program.

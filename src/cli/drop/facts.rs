@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use super::super::table::columns::{Holds, plain};
+use refrain::node::table::columns::{Holds, plain};
 
 /// What a column tells of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

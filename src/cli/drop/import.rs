@@ -7,6 +7,7 @@ use std::{
 
 use clap::Args;
 use futures::stream;
+use refrain::node::table::{Refused, now};
 use refrain::{
     client::{ImportStep, TaggedRow, identifier},
     clock::{Clock as _, SystemClock, said},
@@ -18,7 +19,6 @@ use super::{
     super::{
         import::{report::Report, rows::refused_of},
         program::{Ended, Failure, Session, counted, exit, grouped},
-        table::{Refused, now},
     },
     batch::bring,
     folder::Folder,

@@ -2,6 +2,10 @@
 
 use std::{fs::File, path::PathBuf};
 
+use refrain::node::table::{
+    columns::{is_nothing, plain},
+    records::{Record, Records},
+};
 use refrain::{
     client::identifier,
     proto::v1::{Identifier, identifier::Form},
@@ -9,13 +13,7 @@ use refrain::{
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    super::{
-        program::{Failure, foreign},
-        table::{
-            columns::{is_nothing, plain},
-            records::{Record, Records},
-        },
-    },
+    super::program::{Failure, foreign},
     facts::{Fact, fact},
     lists::List,
     matches::Status,

@@ -3,12 +3,10 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain::node::table::{Refused, records::Records};
 
 use super::{
-    super::{
-        program::Failure,
-        table::{Refused, records::Records},
-    },
+    super::program::Failure,
     lists::{FileName, List},
 };
 

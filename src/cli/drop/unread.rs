@@ -1,15 +1,13 @@
 //! What can't be read in the agency's lists or the broker's records: the first are told, the others counted.
 
+use refrain::node::table::Refused;
 use std::{
     cell::{Cell, RefCell},
     fmt::Display,
 };
 
 use super::{
-    super::{
-        program::{Output, counted},
-        table::Refused,
-    },
+    super::program::{Output, counted},
     history::Kept,
 };
 

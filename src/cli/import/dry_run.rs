@@ -2,14 +2,12 @@
 
 use std::io;
 
+use refrain::node::table::Table;
 use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
 use serde_json::json;
 
 use super::report::Report;
-use crate::cli::{
-    program::{Ended, Output, counted, exit, grouped},
-    table::Table,
-};
+use crate::cli::program::{Ended, Output, counted, exit, grouped};
 
 /// How many rows are shown.
 const SHOWN: usize = 5;

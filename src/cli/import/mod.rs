@@ -15,6 +15,7 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
+use refrain::node::table::{Asked, Table, list_name};
 use refrain::proto::v1::{ImportHeader, UndoImport, pending_change::Change};
 use serde_json::json;
 
@@ -31,11 +32,7 @@ use super::{
         progress,
     },
     registry::changes::ProposeArgs,
-    table::{Asked, Table},
 };
-
-/// The longest name that a list can have.
-const LIST_BYTES: usize = 128;
 
 const ABOUT: &str = "\
 Opts out everybody in a table; never opts anybody in.
@@ -229,12 +226,7 @@ impl ImportArgs {
         let folder = file.parent().and_then(Path::file_name);
         let folder = folder.unwrap_or_default().to_string_lossy();
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-        let text = format!("{folder} {stem}");
-        let words = text.split(|it: char| !it.is_ascii_alphabetic());
-        let words: Vec<&str> = words.filter(|it| !it.is_empty()).collect();
-        let mut name = words.join("-");
-        name.truncate(LIST_BYTES);
-        name
+        list_name(&format!("{folder} {stem}"))
     }
 
     /// Which list of California's agency it is, by the file's name.
@@ -280,6 +272,7 @@ impl ImportArgs {
             country: self.table.region,
             time_column: self.time_column.clone(),
             all_rows: self.all_rows,
+            memory: None,
         }
     }
 

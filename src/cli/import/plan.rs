@@ -1,15 +1,13 @@
 //! Whether an import is new, or continues one that was interrupted.
 
+use refrain::node::table::{Line, Table};
 use std::fs::File;
 
 use super::{
     ImportArgs,
     sidecar::{self, Earlier, Mark, Opening, Sidecar},
 };
-use crate::cli::{
-    program::{Failure, Session, grouped},
-    table::{Line, Table},
-};
+use crate::cli::program::{Failure, Session, grouped};
 
 /// What to do about a sidecar and a file that don't belong together.
 const PUT_BACK: &str = "restore the file to finish that import, or start over with --restart";

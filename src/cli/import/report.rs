@@ -2,13 +2,11 @@
 
 use std::{fs::File, path::Path};
 
+use refrain::node::table::{Line, Refused, Remark};
 use refrain::proto::v1::ImportRow;
 use serde_json::{Value, json};
 
-use crate::cli::{
-    program::{Failure, counted, harmless},
-    table::{Line, Refused, Remark},
-};
+use crate::cli::program::{Failure, counted, harmless};
 
 const SHOWN: usize = 20;
 

@@ -13,7 +13,7 @@ use refrain::{
 use tokio::sync::mpsc;
 
 use super::report::Report;
-use crate::cli::table::{Line, Refused, Table};
+use refrain::node::table::{Line, Refused, Table};
 
 const READ_AHEAD: usize = 2_000;
 

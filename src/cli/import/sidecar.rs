@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::rows::refused_of;
-use crate::cli::table::Refused;
+use refrain::node::table::Refused;
 
 /// How much of a file goes into its fingerprint.
 const HEAD_BYTES: u64 = 64 << 10;

@@ -3,23 +3,12 @@
 use refrain::{client::Error, proto::v1::Event};
 use serde_json::{Value, json};
 
-use super::{
-    Ended,
-    members::with,
-    output::{Output, json},
-    paint::{Column, moment, word},
-};
+pub use refrain::node::json::event::{anomaly, as_json, kind, signal, violations};
+
+use super::{Ended, output::Output, paint::Column, word};
 
 /// The most events that a page holds.
 const PAGE_MAX: u32 = 1_000;
-
-pub fn kind(event: &Event) -> &'static str {
-    word(event.kind().as_str_name(), "EVENT_KIND_")
-}
-
-pub fn signal(event: &Event) -> &'static str {
-    word(event.signal().as_str_name(), "SIGNAL_")
-}
 
 /// The event's purposes, with `+` before those opted in to beside others; or the member that it is about.
 pub fn about(event: &Event) -> String {
@@ -30,44 +19,6 @@ pub fn about(event: &Event) -> String {
     let opted_in = event.opted_in_purposes.iter().map(|it| format!("+{it}"));
     let all = event.purposes.iter().cloned().chain(opted_in);
     all.collect::<Vec<String>>().join(" ")
-}
-
-pub fn as_json(event: &Event) -> Value {
-    let mut all = json(event);
-    if event.violations.is_some() {
-        all["violations"] = violations(event);
-    }
-    if event.anomaly.is_some() {
-        all["anomaly"] = anomaly(event);
-    }
-    all
-}
-
-/// The violations that an event records, with what the event says of them.
-pub fn violations(event: &Event) -> Value {
-    let found = json(&event.violations.clone().unwrap_or_default());
-    let recorded = json!({
-        "event_id": event.id,
-        "revision": event.revision,
-        "received_at": moment(event.received_at.as_ref()),
-        "namespace": event.namespace,
-        "reported_by": event.principal,
-        "purpose": event.purposes.first(),
-    });
-    with(found, recorded)
-}
-
-/// The anomaly that an event records, with what the event says of it.
-pub fn anomaly(event: &Event) -> Value {
-    let found = json(&event.anomaly.clone().unwrap_or_default());
-    let recorded = json!({
-        "event_id": event.id,
-        "revision": event.revision,
-        "found_at": moment(event.received_at.as_ref()),
-        "namespace": event.namespace,
-        "principal": event.principal,
-    });
-    with(found, recorded)
 }
 
 /// Shows what events record as a list called `name`, the newest first.

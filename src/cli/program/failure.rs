@@ -6,7 +6,7 @@ use refrain::client::{Error, Outcome, reason};
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{exit, members::with, paint::foreign};
+use super::{exit, paint::foreign, with};
 
 /// The end of a node's advice that adds nothing to its message.
 const GENERAL: &str = "the request will be refused again";

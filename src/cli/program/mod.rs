@@ -7,30 +7,32 @@ pub mod exit;
 mod failure;
 mod flags;
 pub mod http;
-mod members;
 mod output;
 mod paint;
 mod saved;
 mod session;
-mod sheet;
 pub mod shell;
 mod stopped;
 pub mod time;
 pub mod token;
 
+pub use refrain::node::{
+    json::{with, without},
+    table::harmless,
+    words::{counted, grouped, moment, size, word},
+};
+
 pub use self::{
     client::ClientArgs,
     failure::{Failure, code_name},
     flags::{CallerArgs, EventArgs, RequestArgs, SubjectArgs, TableArgs, one_of, revision},
-    members::{with, without},
     output::{Format, Output, json, progress, say, spinner},
     paint::{
         Paint,
         Tone::{Bad, Bold, Dim, Good, Plain},
-        counted, foreign, grouped, moment, or, size, span, word,
+        foreign, or, span,
     },
     session::Session,
-    sheet::harmless,
     stopped::stopped,
 };
 

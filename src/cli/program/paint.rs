@@ -3,7 +3,6 @@
 use std::{fmt::Display, io::IsTerminal, time::Duration};
 
 use comfy_table::{Attribute, Cell, Color, Table, presets};
-use prost_types::Timestamp;
 use refrain::node::domain::plain;
 
 /// How a text is emphasised.
@@ -123,22 +122,6 @@ pub fn foreign(text: &str) -> String {
     plain(text).into_owned()
 }
 
-/// A number in groups of three: `12,345`.
-pub fn grouped(number: u64) -> String {
-    indicatif::HumanCount(number).to_string()
-}
-
-/// How many of something: `1 row`, `2,000 rows`.
-pub fn counted(number: u64, noun: &str) -> String {
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", grouped(number))
-}
-
-/// A number of bytes: `12.3 MiB`.
-pub fn size(bytes: u64) -> String {
-    indicatif::BinaryBytes(bytes).to_string()
-}
-
 /// A span of time with three digits or so: `340 ms`, `1.24 s`, `2 min 5 s`.
 pub fn span(time: Duration) -> String {
     let seconds = time.as_secs_f64();
@@ -151,16 +134,6 @@ pub fn span(time: Duration) -> String {
     }
 }
 
-/// A time in RFC 3339, or nothing.
-pub fn moment(time: Option<&Timestamp>) -> String {
-    time.map(ToString::to_string).unwrap_or_default()
-}
-
-/// What the wire calls `REASON_OPTED_OUT` is `OPTED_OUT` to people and in JSON.
-pub fn word<'a>(name: &'a str, prefix: &str) -> &'a str {
-    name.strip_prefix(prefix).unwrap_or(name)
-}
-
 /// A text, or what stands for none.
 pub fn or<'a>(text: &'a str, none: &'a str) -> &'a str {
     if text.is_empty() { none } else { text }
@@ -168,6 +141,8 @@ pub fn or<'a>(text: &'a str, none: &'a str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
+    use refrain::node::words::{counted, grouped, moment, size, word};
+
     use super::*;
 
     #[test]

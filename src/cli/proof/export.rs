@@ -9,12 +9,13 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
+use refrain::node::table::events;
 use refrain::proto::v1::{Event, ExportRequest, ExportResponse};
 use serde_json::json;
 
 use crate::cli::program::{
     Ended, EventArgs, Failure, Session, SubjectArgs, counted, event, exit, foreign, grouped,
-    harmless, moment, revision, time,
+    revision, time,
 };
 
 #[derive(Debug, Subcommand)]
@@ -175,48 +176,13 @@ enum Sheet {
     Table(Box<csv::Writer<Box<dyn Write>>>),
 }
 
-/// A column's name, and what it has of an event.
-type Column = (&'static str, fn(&Event) -> String);
-
-const COLUMNS: [Column; 14] = [
-    ("revision", |it| it.revision.to_string()),
-    ("id", |it| it.id.clone()),
-    ("received_at", |it| moment(it.received_at.as_ref())),
-    ("kind", |it| event::kind(it).to_owned()),
-    ("namespace", |it| it.namespace.clone()),
-    ("principal", |it| it.principal.clone()),
-    ("service", services),
-    ("signal", |it| event::signal(it).to_owned()),
-    ("tokens", |it| {
-        let tokens = it.tokens.iter();
-        let tokens = tokens.map(|it| format!("{}={}", it.r#type, it.token));
-        tokens.collect::<Vec<_>>().join(" ")
-    }),
-    ("purposes", |it| it.purposes.join(" ")),
-    ("opted_in_purposes", |it| it.opted_in_purposes.join(" ")),
-    ("change_id", |it| it.change_id.clone()),
-    ("proposed_by", |it| it.proposed_by.clone()),
-    ("event", |it| event::as_json(it).to_string()),
-];
-
-/// The service that sent the change, or those that the event is about.
-fn services(event: &Event) -> String {
-    if let Some(terms) = &event.override_terms {
-        return terms.services.join(" ");
-    }
-    match &event.violations {
-        Some(violations) => violations.service.clone(),
-        None => event.service.clone(),
-    }
-}
-
 impl Sheet {
     fn begin(sink: Box<dyn Write>, form: Form) -> io::Result<Self> {
         Ok(match form {
             Form::Jsonl => Self::Lines(sink),
             Form::Csv => {
                 let mut table = csv::Writer::from_writer(sink);
-                table.write_record(COLUMNS.map(|(name, _)| name))?;
+                table.write_record(events::names())?;
                 Self::Table(Box::new(table))
             }
         })
@@ -225,10 +191,7 @@ impl Sheet {
     fn write(&mut self, event: &Event) -> io::Result<()> {
         match self {
             Self::Lines(sink) => writeln!(sink, "{}", foreign(&event::as_json(event).to_string())),
-            Self::Table(table) => {
-                let cells = COLUMNS.map(|(_, of)| harmless(&of(event)).into_owned());
-                Ok(table.write_record(cells)?)
-            }
+            Self::Table(table) => Ok(table.write_record(events::row(event))?),
         }
     }
 

@@ -1,56 +1,15 @@
-//! Asks about the rows of a list, many at once, and sorts them by the answers.
+//! Asks about the rows of a list, many at once.
 
-use prost_types::Timestamp;
 use refrain::{
     client::{Client, Error},
-    proto::v1::{CheckRequest, CheckResponse},
+    node::table::{
+        Form, Row,
+        sorted::{Sorted, is_of_the_row, questions},
+    },
+    proto::v1::CheckRequest,
 };
 
-use crate::cli::{
-    preferences::check::decided,
-    program::word,
-    table::{Form, Person, Refused, Row},
-};
-
-/// Rows that are asked about at once: with 16 identifiers of 512 bytes each, under the 4 MiB that a node accepts.
-pub const AT_ONCE: usize = 400;
-
-/// What became of some rows.
-#[derive(Default)]
-pub struct Sorted {
-    /// The rows that may be used, as they were.
-    pub allowed: Vec<u8>,
-    /// The others, each with the reason.
-    pub denied: Vec<u8>,
-    /// In neither.
-    pub refused: Vec<Refused>,
-    pub counts: Counts,
-}
-
-#[derive(Debug, Clone, Default)]
-pub struct Counts {
-    pub allowed: u64,
-    pub denied: u64,
-    pub refused: u64,
-    pub comments: u64,
-    /// The lowest revision of any answer, and its time.
-    pub oldest: Option<(u64, Timestamp)>,
-}
-
-impl Counts {
-    pub fn rows(&self) -> u64 {
-        self.allowed + self.denied + self.refused
-    }
-
-    pub fn add(&mut self, other: &Self) {
-        self.allowed += other.allowed;
-        self.denied += other.denied;
-        self.refused += other.refused;
-        self.comments += other.comments;
-        let both = self.oldest.into_iter().chain(other.oldest);
-        self.oldest = both.min_by_key(|it| it.0);
-    }
-}
+use crate::cli::preferences::check::decided;
 
 /// Asks `question` about each person. Fails if an answer is missing for another reason than the row itself.
 pub async fn sort(
@@ -59,85 +18,20 @@ pub async fn sort(
     form: Form,
     mut rows: Vec<Row>,
 ) -> Result<Sorted, Error> {
-    let ask = |row: &mut Row| match row {
-        Row::Person(person) => Some(CheckRequest {
-            identifiers: std::mem::take(&mut person.identifiers),
-            ..question.clone()
-        }),
-        Row::Refused(_) | Row::Comment => None,
-    };
-    let questions: Vec<_> = rows.iter_mut().filter_map(ask).collect();
-    let mut answers = if questions.is_empty() {
+    let questions = questions(&mut rows, &question);
+    let answers = if questions.is_empty() {
         Vec::new()
     } else {
         client.batch_check(questions).await
-    }
-    .into_iter();
+    };
+    let answers = answers.into_iter().map(|answer| match decided(answer) {
+        Ok(answer) => Ok(Ok(answer)),
+        Err(error) if is_of_the_row(error.reason()) => {
+            Ok(Err((error.reason().to_owned(), error.message().to_owned())))
+        }
+        Err(error) => Err(error),
+    });
     let mut sorted = Sorted::default();
-    for row in rows {
-        match row {
-            Row::Comment => sorted.counts.comments += 1,
-            Row::Refused(refused) => sorted.refuse(refused),
-            Row::Person(person) => match answers.next().map(decided) {
-                Some(Ok((allowed, answer))) => sorted.take(person, allowed, &answer, form),
-                Some(Err(error)) if is_of_the_row(&error) => sorted.refuse(Refused {
-                    line: person.line,
-                    reason: error.reason().to_owned(),
-                    message: error.message().to_owned(),
-                }),
-                Some(Err(error)) => return Err(error),
-                None => sorted.refuse(Refused {
-                    line: person.line,
-                    reason: "ANSWER_MISSING".to_owned(),
-                    message: "the cluster gave no answer".to_owned(),
-                }),
-            },
-        }
-    }
+    sorted.add(rows, answers.collect::<Result<_, _>>()?, form);
     Ok(sorted)
-}
-
-/// Whether an error is about whom a row names. Any other, such as an unknown purpose, concerns them all.
-fn is_of_the_row(error: &Error) -> bool {
-    error.reason().contains("IDENTIFIER")
-}
-
-impl Sorted {
-    fn refuse(&mut self, refused: Refused) {
-        self.counts.refused += 1;
-        self.refused.push(refused);
-    }
-
-    fn take(&mut self, person: Person, allowed: bool, answer: &CheckResponse, form: Form) {
-        let at = answer.evaluated_at.unwrap_or_default();
-        let counts = Counts {
-            oldest: Some((answer.revision, at)),
-            ..Counts::default()
-        };
-        self.counts.add(&counts);
-        match (allowed, person.doubt) {
-            (true, None) => {
-                self.counts.allowed += 1;
-                self.allowed.extend(person.raw);
-            }
-            (true, Some(why)) => self.refuse(Refused {
-                line: person.line,
-                reason: "IDENTIFIER_INVALID".to_owned(),
-                message: format!(
-                    "one of its identifiers can't be used, and may be the one that is out: {why}"
-                ),
-            }),
-            (false, _) => {
-                self.counts.denied += 1;
-                let reason = word(answer.reason().as_str_name(), "REASON_");
-                let mut decided = format!("at revision {} on {at}", answer.revision);
-                if !answer.event_id.is_empty() {
-                    decided.push_str(" by event ");
-                    decided.push_str(&answer.event_id);
-                }
-                let row = form.with(&person.raw, person.fields, [reason, &decided]);
-                self.denied.extend(row);
-            }
-        }
-    }
 }

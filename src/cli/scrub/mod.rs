@@ -16,22 +16,20 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
+use refrain::node::table::{
+    Asked, People, Row,
+    sorted::{AT_ONCE, Counts, Sorted},
+};
 use refrain::proto::v1::CheckRequest;
 use tokio::{
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::{
-    asking::{AT_ONCE, Counts, Sorted},
-    summary::Summary,
-    target::is_pipe,
-    targets::Targets,
-};
+use self::{summary::Summary, target::is_pipe, targets::Targets};
 use super::{
     import::report::Report,
     program::{CallerArgs, Ended, Failure, Session, TableArgs, exit, grouped, progress, stopped},
-    table::{Asked, People, Row},
 };
 
 /// Questions under way at a time, each about up to [`AT_ONCE`] rows.

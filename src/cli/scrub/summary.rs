@@ -1,8 +1,9 @@
 //! What `refrain scrub` says at its end.
 
+use refrain::node::table::sorted::Counts;
 use serde_json::{Value, json};
 
-use super::{asking::Counts, targets::Targets};
+use super::targets::Targets;
 use crate::cli::{
     import::report::Report,
     program::{Bad, Ended, Format, Good, Output, Paint, counted, exit, grouped, moment, say},

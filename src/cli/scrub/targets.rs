@@ -7,11 +7,11 @@ use std::{
     sync::Arc,
 };
 
+use refrain::node::table::sorted::Sorted;
 use tokio::task::spawn_blocking;
 
 use super::{
     ScrubArgs,
-    asking::Sorted,
     target::{Target, finish, is_pipe, place},
 };
 use crate::cli::program::Failure;

@@ -1,8 +1,4 @@
-//! Tables to import; they belong to the program, so that the file is taken in here.
+//! Tables to import or scrub.
 #![no_main]
-#![allow(dead_code)]
 
-#[path = "../../../src/cli/table/mod.rs"]
-mod table;
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| table::tables(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::tables(data));

@@ -2,12 +2,11 @@
 
 use std::fmt;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use refrain::{
-    client::identifier,
-    node::domain::{IdentifierType, Refusal, Region, normalise, value_sha256, without_country},
+use crate::{
+    domain::{IdentifierType, Refusal, Region, normalise, value_sha256, without_country},
     proto::v1::{Identifier, identifier::Form},
 };
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::names::{EMAIL, LEFT, LEFT_IF_SAID, PHONE, STATUS, STAYED, TIME, own, unnumbered};
@@ -34,6 +33,20 @@ pub enum Holds {
     Stayed,
     /// What isn't to be read, as `--column` says.
     Ignored,
+}
+
+pub(super) fn by_value(kind: &str, value: &str) -> Identifier {
+    Identifier {
+        r#type: kind.to_owned(),
+        form: Some(Form::Value(value.to_owned())),
+    }
+}
+
+pub(super) fn by_hash(kind: &str, hash: [u8; 32]) -> Identifier {
+    Identifier {
+        r#type: kind.to_owned(),
+        form: Some(Form::Sha256(hash.to_vec())),
+    }
 }
 
 impl fmt::Display for Holds {
@@ -111,7 +124,7 @@ impl Holds {
                 let hash = hash.and_then(|it| it.try_into().ok());
                 let hash =
                     hash.ok_or("a SHA-256 must have 64 hex digits, or 44 characters of Base64")?;
-                Ok(identifier::sha256(kind, hash))
+                Ok(by_hash(kind, hash))
             }
             Self::Id => match text.split_once(':') {
                 Some((kind, value)) => checked(kind, value, country),
@@ -153,7 +166,7 @@ pub fn add(all: &mut Vec<Identifier>, one: Identifier) {
 /// A telephone number of a list that leaves the country out: the cluster takes it for all numbers with the same end.
 pub fn without_its_country(holds: &Holds, text: &str) -> Option<Identifier> {
     let is_phone = matches!(holds, Holds::Value(kind) if kind == "phone");
-    (is_phone && without_country(text).is_some()).then(|| identifier::value("phone", text))
+    (is_phone && without_country(text).is_some()).then(|| by_value("phone", text))
 }
 
 /// What the cluster would refuse costs its cell here, and there its whole row.
@@ -161,13 +174,11 @@ fn checked(kind: &str, value: &str, country: Option<Region>) -> Result<Identifie
     let parsed = IdentifierType::parse(kind);
     let parsed = parsed.map_err(|_| "this is no type of identifiers")?;
     match normalise(&parsed, value, country) {
-        Ok(text) if kind == "phone" && country.is_some() => {
-            Ok(identifier::value(kind, text.as_str()))
-        }
+        Ok(text) if kind == "phone" && country.is_some() => Ok(by_value(kind, text.as_str())),
         Ok(text) if kind == "email" && has_more(&text) => {
             Err("it holds more than an address, such as a quotation mark")
         }
-        Ok(_) => Ok(identifier::value(kind, value)),
+        Ok(_) => Ok(by_value(kind, value)),
         Err(Refusal::IdentifierInvalid { why }) => Err(why),
         Err(_) => Err("it is no identifier"),
     }

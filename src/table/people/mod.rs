@@ -2,10 +2,7 @@
 
 use std::io::{self, Cursor, Read};
 
-use refrain::{
-    node::{domain::Region, limits::IDENTIFIERS},
-    proto::v1::Identifier,
-};
+use crate::{domain::Region, limits::IDENTIFIERS, proto::v1::Identifier};
 
 use super::{
     ABOVE_FIRST, Asked, GUESSED, Refused, Table, Why,

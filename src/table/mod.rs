@@ -1,7 +1,14 @@
 //! Reads whom a table opts out of what, as people and programs save tables: each line becomes a row, a refused row or a remark.
 
+#![allow(
+    clippy::should_implement_trait,
+    reason = "`next` can fail, which that of an iterator can't"
+)]
+
+mod cell;
 pub mod columns;
 mod converted;
+pub mod events;
 mod form;
 #[cfg(any(test, fuzzing))]
 mod fuzz;
@@ -11,19 +18,22 @@ mod names;
 mod objects;
 mod people;
 pub mod records;
+mod scratch;
+pub mod sorted;
 mod values;
 mod wide;
 
 use std::io::{self, Read};
 
-use refrain::{
+use crate::{
     clock::{Clock as _, SystemClock, said},
-    node::domain::Region,
+    domain::Region,
     proto::v1::ImportRow,
 };
 
 use prost_types::Timestamp;
 
+pub use cell::harmless;
 use columns::{Holds, is_comment, looks_like, may_name, names_in};
 use converted::{Converted, Kind};
 pub use form::Form;
@@ -46,6 +56,8 @@ pub struct Asked {
     pub all_rows: bool,
     /// Where telephone numbers without a country code are from.
     pub country: Option<Region>,
+    /// Bytes of memory that a spreadsheet or JSON may take when it is unpacked; without, it lies in temporary files.
+    pub memory: Option<usize>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -94,6 +106,8 @@ pub struct Table<'a> {
     names: Vec<String>,
     /// The positions of the columns that are read.
     columns: Vec<(usize, Holds)>,
+    /// Of the line that was read last.
+    cells: Vec<String>,
     asked: Asked,
 }
 
@@ -101,7 +115,7 @@ impl<'a> Table<'a> {
     /// Reads up to the first row.
     pub fn open(from: impl Read + Send + 'a, asked: Asked) -> Result<Self, String> {
         let unread = |error| format!("cannot be read: {error}");
-        let Converted { text, kind } = Converted::new(from).map_err(unread)?;
+        let Converted { text, kind } = Converted::new(from, asked.memory).map_err(unread)?;
         let mut records = Records::new(text).map_err(unread)?;
         let head = Head::find(&records, &asked)?;
         let has_purposes = head.columns.iter().any(|it| it.1 == Holds::Purposes);
@@ -126,6 +140,7 @@ impl<'a> Table<'a> {
             is_sheet: kind == Kind::Sheet,
             names: head.names,
             columns: head.columns,
+            cells: Vec::new(),
             asked,
         })
     }
@@ -147,6 +162,16 @@ impl<'a> Table<'a> {
         let names = self.names.iter().enumerate();
         let ignored = names.filter(|(at, name)| !is_read(*at) && !name.is_empty());
         ignored.map(|(_, name)| name.as_str()).collect()
+    }
+
+    /// The names of the columns; none if the table has no line with them.
+    pub fn names(&self) -> &[String] {
+        if self.is_named { &self.names } else { &[] }
+    }
+
+    /// The cells of the line that was read last.
+    pub fn cells(&self) -> &[String] {
+        &self.cells
     }
 
     /// The SHA-256 of every byte up to the end of the line that was read last.
@@ -177,6 +202,7 @@ impl<'a> Table<'a> {
                 return Some(self.read(record));
             }
             // What stands above the names of the columns may be in none of them.
+            self.cells = record.fields;
             return Some(Line::Refused(Refused {
                 line: record.line,
                 reason: ABOVE_FIRST.0.to_owned(),
@@ -186,9 +212,10 @@ impl<'a> Table<'a> {
         None
     }
 
-    fn read(&self, record: Record) -> Line {
-        let line = record.line;
-        self.line(record).unwrap_or_else(|(reason, message)| {
+    fn read(&mut self, record: Record) -> Line {
+        let (line, read) = (record.line, self.line(&record));
+        self.cells = record.fields;
+        read.unwrap_or_else(|(reason, message)| {
             Line::Refused(Refused {
                 line,
                 reason: reason.to_owned(),
@@ -197,16 +224,16 @@ impl<'a> Table<'a> {
         })
     }
 
-    fn line(&self, record: Record) -> Result<Line, Why> {
+    fn line(&self, record: &Record) -> Result<Line, Why> {
         if record.is_too_long {
             return Err(("ROW_TOO_LONG", "the line is longer than 65,536 bytes"));
         }
         let Record {
             line,
-            fields,
+            ref fields,
             is_guessed,
             ..
-        } = record;
+        } = *record;
         let cell = |at: usize| fields.get(at).map(|it| unwrapped(it)).unwrap_or_default();
         let cells = || {
             self.columns
@@ -277,7 +304,7 @@ impl<'a> Table<'a> {
         if row.purposes.is_empty() {
             row.purposes.clone_from(&self.asked.purposes);
         }
-        if !self.asked.all_rows && !shifted && self.is_subscribed(&fields, &row.purposes) {
+        if !self.asked.all_rows && !shifted && self.is_subscribed(fields, &row.purposes) {
             return Ok(Line::Remark(line, Remark::Subscribed));
         }
         for (_, holds, text) in cells().filter(|it| !shifted && !it.2.is_empty()) {
@@ -317,6 +344,17 @@ impl<'a> Table<'a> {
         let says: Vec<bool> = says.collect();
         says.contains(&false) && !says.contains(&true)
     }
+}
+
+/// A name for a list, made of that of its file: without digits, since many exports have their date there.
+pub fn list_name(file: &str) -> String {
+    /// The longest name that a list can have.
+    const BYTES: usize = 128;
+    let words = file.split(|it: char| !it.is_ascii_alphabetic());
+    let words: Vec<&str> = words.filter(|it| !it.is_empty()).collect();
+    let mut name = words.join("-");
+    name.truncate(BYTES);
+    name
 }
 
 /// This moment, for what has no time of its own.

@@ -1,18 +1,25 @@
 //! Turns spreadsheets and JSON into lines of fields, so that every table is read in one way.
 //!
-//! A line stands for a row or a value, in their order, and lies in a temporary file without a name.
+//! A line stands for a row or a value, in their order.
 
-use std::{
-    fs::File,
-    io::{self, BufReader, BufWriter, Cursor, Read, Seek as _},
-};
+use std::io::{self, BufReader, BufWriter, Cursor, Read, Seek as _};
 
 use calamine::{DataRef, Reader as _, Xlsx, XlsxCellReader};
 
-use super::{records::BYTE_ORDER_MARK, values::values};
+use super::{
+    records::BYTE_ORDER_MARK,
+    scratch::{Scratch, too_large},
+    values::values,
+};
 
 /// How much of a file tells what it is.
 const HEAD: usize = 256;
+
+/// The rows and the columns that a sheet can have (ECMA-376).
+const SHEET: (u32, u32) = (1 << 20, 1 << 14);
+
+/// Bytes of the texts in a row of a sheet: any number of cells can refer to one long text.
+const ROW_BYTES: usize = 16 << 20;
 
 pub struct Converted<'a> {
     pub text: Box<dyn Read + Send + 'a>,
@@ -28,10 +35,10 @@ pub enum Kind {
     Json,
 }
 
-pub type Lines = csv::Writer<BufWriter<File>>;
+pub type Lines = csv::Writer<BufWriter<Scratch>>;
 
 impl<'a> Converted<'a> {
-    pub fn new(mut from: impl Read + Send + 'a) -> io::Result<Self> {
+    pub fn new(mut from: impl Read + Send + 'a, memory: Option<usize>) -> io::Result<Self> {
         let head = head(&mut from)?;
         let begin = head.clone();
         let from = Cursor::new(head).chain(from);
@@ -41,13 +48,13 @@ impl<'a> Converted<'a> {
         }
         if begins(b"PK\x03\x04") {
             return Ok(Self {
-                text: Box::new(sheet(from)?),
+                text: Box::new(sheet(from, memory)?),
                 kind: Kind::Sheet,
             });
         }
         if is_json(&begin) {
             return Ok(Self {
-                text: Box::new(values(BufReader::new(from))?),
+                text: Box::new(values(BufReader::new(from), memory)?),
                 kind: Kind::Json,
             });
         }
@@ -116,12 +123,12 @@ pub fn is_json(head: &[u8]) -> bool {
     )
 }
 
-pub fn begin() -> io::Result<Lines> {
-    let file = BufWriter::new(tempfile::tempfile()?);
+pub fn begin(memory: Option<usize>) -> io::Result<Lines> {
+    let file = BufWriter::new(Scratch::new(memory)?);
     Ok(csv::WriterBuilder::new().flexible(true).from_writer(file))
 }
 
-pub fn finished(lines: Lines) -> io::Result<File> {
+pub fn finished(lines: Lines) -> io::Result<Scratch> {
     let mut file = lines
         .into_inner()
         .map_err(csv::IntoInnerError::into_error)?
@@ -136,9 +143,12 @@ pub fn in_a_line(text: &str) -> String {
 }
 
 /// The rows of the one sheet that has any.
-fn sheet(mut from: impl Read) -> io::Result<File> {
-    let mut file = tempfile::tempfile()?;
+fn sheet(mut from: impl Read, memory: Option<usize>) -> io::Result<Scratch> {
+    let mut file = Scratch::new(memory)?;
     io::copy(&mut from, &mut file)?;
+    if let Some(most) = memory {
+        check_unpacked(&mut file, most as u64)?;
+    }
     file.rewind()?;
     let no_sheet = |error| {
         other(format!(
@@ -149,7 +159,7 @@ fn sheet(mut from: impl Read) -> io::Result<File> {
     let mut found = None;
     for name in book.sheet_names() {
         let cells = book.worksheet_cells_reader(&name).map_err(no_sheet)?;
-        let mut lines = begin()?;
+        let mut lines = begin(memory)?;
         let has_rows = copy(cells, &mut lines).map_err(other)?;
         if has_rows && found.replace(lines).is_some() {
             return Err(other(
@@ -157,7 +167,17 @@ fn sheet(mut from: impl Read) -> io::Result<File> {
             ));
         }
     }
-    finished(found.map_or_else(begin, Ok)?)
+    finished(found.map_or_else(|| begin(memory), Ok)?)
+}
+
+/// Refuses an archive that unpacks to more than so many bytes, whatever it says of itself: the texts of a sheet are read whole.
+fn check_unpacked(file: &mut Scratch, mut left: u64) -> io::Result<()> {
+    let mut archive = zip::ZipArchive::new(file)?;
+    for at in 0..archive.len() {
+        let unpacked = io::copy(&mut archive.by_index(at)?.take(left + 1), &mut io::sink())?;
+        left = left.checked_sub(unpacked).ok_or_else(too_large)?;
+    }
+    Ok(())
 }
 
 /// Returns whether there was any row.
@@ -166,16 +186,23 @@ fn copy<R: Read + io::Seek>(
     lines: &mut Lines,
 ) -> Result<bool, Box<dyn std::error::Error + Send + Sync>> {
     let (mut row, mut fields): (u32, Vec<String>) = (0, Vec::new());
-    let mut any = false;
+    let (mut any, mut bytes) = (false, 0);
     while let Some(cell) = cells.next_cell()? {
         let (of, column) = cell.get_position();
+        if of >= SHEET.0 || column >= SHEET.1 {
+            return Err("a cell lies outside of its sheet: save it again, as CSV".into());
+        }
         while row < of {
             write(lines, &fields)?;
             fields.clear();
-            row += 1;
+            (row, bytes) = (row + 1, 0);
         }
         let text = shown(cell.get_value());
         any |= !text.is_empty();
+        bytes += text.len();
+        if bytes > ROW_BYTES {
+            return Err("a row holds more than 16 MiB: save it as CSV".into());
+        }
         let column = usize::try_from(column)?;
         if fields.len() <= column {
             fields.resize(column + 1, String::new());

@@ -1,10 +1,7 @@
 //! The CSV reader against good, odd and broken files.
 
+use crate::proto::v1::{Identifier, identifier::Form};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use refrain::{
-    client::identifier,
-    proto::v1::{Identifier, identifier::Form},
-};
 
 use proptest::{collection::vec, prelude::*};
 
@@ -54,7 +51,7 @@ fn refusals(lines: &[Line]) -> Vec<(u64, &str)> {
 }
 
 fn value(kind: &str, value: &str) -> Identifier {
-    identifier::value(kind, value)
+    columns::by_value(kind, value)
 }
 
 #[test]
@@ -431,7 +428,7 @@ fn hashes_are_read_below_the_names_of_what_they_hash() {
         panic!("{lines:?}");
     };
     let hashed = [("email", [0x0f; 32]), ("phone", [0x1a; 32])];
-    let hashed = hashed.map(|(kind, hash)| identifier::sha256(kind, hash));
+    let hashed = hashed.map(|(kind, hash)| columns::by_hash(kind, hash));
     assert_eq!(row.identifiers, hashed);
     assert!(remarks.is_empty(), "{remarks:?}");
 }
@@ -678,18 +675,6 @@ fn a_line_of_exactly_the_limit_is_read() {
     text.extend(vec![b'x'; RECORD_BYTES_MAX + 1 - head.len() - tail.len()]);
     text.extend(tail);
     assert!(matches!(&read(&text, &[])[..], [Line::Row(2, ..)]));
-}
-
-#[test]
-fn kept_fuzz_inputs_pass() {
-    let corpus = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus/tables");
-    let kept = std::fs::read_to_string(corpus).unwrap();
-    assert!(!kept.is_empty());
-    for line in kept.lines() {
-        let bytes = STANDARD.decode(line).unwrap();
-        let held = std::panic::catch_unwind(|| tables(&bytes));
-        assert!(held.is_ok(), "{line} does not hold");
-    }
 }
 
 proptest! {

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use refrain::node::domain::Region;
+use crate::domain::Region;
 
 use super::{
     Asked,

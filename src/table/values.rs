@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Cursor, Read};
 
-use refrain::node::limits::IDENTIFIERS;
+use crate::limits::IDENTIFIERS;
 use serde_json::{Map, Value};
 
 use super::{
@@ -10,11 +10,19 @@ use super::{
     converted::{Lines, begin, finished, in_a_line, other, write},
     left::says_left,
     records::{BYTE_ORDER_MARK, RECORD_BYTES_MAX},
+    scratch::too_large,
 };
 
+/// Bytes of memory that a byte of JSON may take when it is parsed whole.
+const PARSED: usize = 64;
+
+/// Different names of fields, as many as a sheet has columns, and the characters of each that count.
+const NAMES: usize = 1 << 14;
+const NAME_CHARS: usize = 1_024;
+
 /// A line for each object, after one with all names that they have. Objects stand in a line each, in a list, or in a list within an object.
-pub fn values(mut from: impl BufRead) -> io::Result<impl Read + Send> {
-    let (mut names, mut lines) = (Vec::new(), begin()?);
+pub fn values(mut from: impl BufRead, memory: Option<usize>) -> io::Result<impl Read + Send> {
+    let (mut names, mut lines) = (Vec::new(), begin(memory)?);
     let mut line = Vec::new();
     let mut first = true;
     while next_line(&mut from, &mut line)? {
@@ -24,7 +32,11 @@ pub fn values(mut from: impl BufRead) -> io::Result<impl Read + Send> {
             Err(_) if text.trim_ascii().is_empty() => lines.write_record([""])?,
             Err(error) if first && error.is_eof() => {
                 let whole = Cursor::new(std::mem::take(&mut line)).chain(&mut from);
-                let value = serde_json::from_reader(whole);
+                let mut whole = whole.take(memory.map_or(u64::MAX, |it| (it / PARSED) as u64));
+                let value = serde_json::from_reader(&mut whole);
+                if whole.limit() == 0 {
+                    return Err(too_large());
+                }
                 let value = value.map_err(|error| other(format!("it is no JSON: {error}")))?;
                 each(value, &mut names, &mut lines)?;
                 break;
@@ -71,6 +83,11 @@ fn each(value: Value, names: &mut Vec<String>, lines: &mut Lines) -> io::Result<
     for value in list {
         let mut fields = vec![String::new(); names.len()];
         flatten("", &value, names, &mut fields);
+        if names.len() > NAMES {
+            return Err(other(
+                "its objects have more than 16,384 different fields: export only those that name people",
+            ));
+        }
         write(lines, &fields)?;
     }
     Ok(())
@@ -158,7 +175,10 @@ fn flatten_list(name: &str, list: &[Value], names: &mut Vec<String>, fields: &mu
 
 /// Puts each field of an object into its column: `{"a":{"b":1}}` under `a.b`.
 fn flatten(name: &str, value: &Value, names: &mut Vec<String>, fields: &mut Vec<String>) {
+    let end = name.char_indices().nth(NAME_CHARS);
+    let name = end.map_or(name, |(end, _)| &name[..end]);
     let text = match value {
+        _ if names.len() > NAMES => return,
         Value::Null => return,
         Value::Object(object) => {
             for (of, value) in object {
