@@ -94,6 +94,8 @@ pub const IMPORT_SILENCE: Duration = Duration::from_secs(60);
 /// Imports that are remembered. An id older than all of them is refused with `REQUEST_ID_EXPIRED`, unless it is younger than
 /// [`IMPORT_WINDOW_MS`]. More within that time: `TOO_MANY_REQUESTS`.
 pub const IMPORTS: usize = 10_000;
+/// Imports of one list that are listed.
+pub const IMPORTS_LISTED: usize = 5;
 /// Lists of a namespace: a check looks each of them up. More: `REGISTRY_FULL`.
 pub const LISTS: usize = 256;
 /// Imports of a list that are counted; later ones can't be undone.
@@ -174,8 +176,36 @@ pub const LINK_PURPOSES: usize = 8;
 /// Characters of a link without its path: with the header's name and a host, it fits a mail's line of 998. Longer:
 /// `LINK_TOO_LARGE`.
 pub const LINK_BYTES: usize = 896;
-/// Bytes that may be sent to a link by which an opt-in is confirmed: one small form. More: `MESSAGE_TOO_LARGE`.
+/// Bytes that may be sent to a page for people: one small form. More: `MESSAGE_TOO_LARGE`.
 pub const LINK_BODY_BYTES: usize = 16 << 10;
+/// Minutes for which a link to a person's choices is valid by default.
+pub const PAGE_LINK_MINUTES_DEFAULT: u32 = 30;
+/// The most minutes of that. More: `MINUTES_INVALID`.
+pub const PAGE_LINK_MINUTES: u32 = 24 * 60;
+/// Bytes of a logo, with which a page stays under 100 kB. More: the node does not start.
+pub const LOGO_BYTES: usize = 48 << 10;
+/// How long after a node has told the mailer of a person it doesn't do so again.
+pub const MAILED_PAUSE: Duration = Duration::from_secs(5 * 60);
+/// People whom a node tells the mailer of within that time. More are asked to try again.
+pub const MAILED: usize = 10_000;
+/// Calls of the mailer that a node has under way. More are asked to try again.
+pub const MAILINGS: usize = 16;
+/// How long the mailer may take to answer.
+pub const MAILER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Opt-outs by open forms that a node takes in a minute: each stays in the journal for ever. More are asked to try again.
+pub const FORMS_A_MINUTE: u32 = 300;
+/// Receipts that a node verifies for the public at a time. More are asked to try again.
+pub const VERIFICATIONS: usize = 32;
+/// Sites' scripts that keep a stream open at one node. More get one answer, and ask again after [`EVENT_SOURCE_RETRY`].
+pub const FOLLOWERS: usize = 2_048;
+/// Bytes of a list that is given to the console. More: `MESSAGE_TOO_LARGE`.
+pub const UPLOAD_BYTES: usize = 32 << 20;
+/// Bytes of it unpacked, if it is a spreadsheet. More: it is refused.
+pub const UNPACKED_BYTES: usize = 128 << 20;
+/// How long it may take to arrive, and then its result to be read.
+pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// Lists that the console of a node works on at a time. More: `OVERLOADED`.
+pub const UPLOADS: usize = 2;
 /// Milliseconds until a session of the console ends: a working day.
 pub const SESSION_MS: u64 = 12 * 60 * 60 * 1_000;
 /// Milliseconds that somebody may take at the company's sign-on.
@@ -234,6 +264,10 @@ pub const SNAPSHOTS_READ: usize = 4;
 
 /// Reports in a batch.
 pub const REPORTS: usize = 1_000;
+/// Bytes of memory in which a node keeps the newest reports: 48 for each identifier, and some 650 for each batch. More: the oldest are forgotten.
+pub const REPORTS_KEPT_BYTES: usize = 64 << 20;
+/// Reports, and violations, that are listed of one person.
+pub const REPORTS_LISTED: usize = 50;
 /// Milliseconds ahead of the cluster's time at which something may be reported as processed. Later: refused.
 pub const PROCESSED_AHEAD_MS: u64 = 60_000;
 /// Milliseconds after it was received from which an opt-out counts against what was processed: clocks differ, and an answer

@@ -28,6 +28,12 @@ pub fn moment(time: Option<&Timestamp>) -> String {
     time.map(ToString::to_string).unwrap_or_default()
 }
 
+/// A time to the minute: `2026-03-12 09:41 UTC`.
+pub fn minute(time: &Timestamp) -> String {
+    let time = time.to_string();
+    time.get(..16).unwrap_or(&time).replace('T', " ") + " UTC"
+}
+
 /// What the wire calls `REASON_OPTED_OUT` is `OPTED_OUT` to people and in JSON.
 pub fn word<'a>(name: &'a str, prefix: &str) -> &'a str {
     name.strip_prefix(prefix).unwrap_or(name)

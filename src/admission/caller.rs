@@ -59,10 +59,10 @@ impl Caller {
         &self.entry
     }
 
-    /// Whoever holds a signed link: may opt out, or in, and the link says whom and of what. Call it only once the link's signature
+    /// Whoever holds a signed link: may do this, and the link says about whom. Call it only once the link's signature
     /// is verified.
-    pub fn link(to: Permission) -> Result<Self, Refusal> {
-        let grant = Grant::unlimited(Permissions::of(&[to]));
+    pub fn link(to: &[Permission]) -> Result<Self, Refusal> {
+        let grant = Grant::unlimited(Permissions::of(to));
         let entry = Entry::new(Principal::parse("link")?, Vec::new(), vec![grant]);
         Ok(Self::new(entry, KnownBy::Address))
     }

@@ -291,6 +291,7 @@ fn override_of(purpose: &str) -> Body {
         }),
         max_minutes: 1,
         credential: None,
+        reason: String::new(),
     })
 }
 
@@ -303,6 +304,7 @@ fn proposal_of(purpose: &str) -> Body {
         }),
         max_minutes: 0,
         credential: None,
+        reason: String::new(),
     })
 }
 

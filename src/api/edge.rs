@@ -17,13 +17,12 @@ use tower::Layer as _;
 
 use super::{
     Api, Parts,
-    calls::link,
     connections::{self, Through},
     console,
     grpc::{self, Served},
     health::{self, Readiness, Reporting},
     middleware::{Middleware, gate::Gate, respond, speaks_grpc},
-    rest,
+    people, rest,
     status::Transport,
 };
 use crate::{net::Connection, proto::v1};
@@ -69,7 +68,7 @@ impl Edge {
             .merge(health::probes(readiness.clone()))
             .merge(rest::routes(
                 api.clone(),
-                link::routes().merge(console::routes()),
+                people::routes().merge(console::routes()),
             ))
             .fallback(unknown);
         Ok(Self {

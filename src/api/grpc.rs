@@ -163,6 +163,8 @@ service! { PreferenceService {
     get_tokens(GetTokensRequest) -> GetTokensResponse;
     create_link(CreateLinkRequest) -> CreateLinkResponse;
     get_import(GetImportRequest) -> GetImportResponse;
+    list_imports(ListImportsRequest) -> ListImportsResponse;
+    create_page_link(CreatePageLinkRequest) -> CreatePageLinkResponse;
     ..
     async fn import_opt_outs(
         &self,
@@ -207,6 +209,7 @@ service! { OverrideService {
 
 service! { MonitorService {
     list_violations(ListViolationsRequest) -> ListViolationsResponse;
+    list_processing(ListProcessingRequest) -> ListProcessingResponse;
     get_scores(GetScoresRequest) -> GetScoresResponse;
     list_anomalies(ListAnomaliesRequest) -> ListAnomaliesResponse;
     get_anomaly_settings(GetAnomalySettingsRequest) -> GetAnomalySettingsResponse;

@@ -8,16 +8,19 @@
 //!    result. `Check` is in `calls/check.rs`;
 //! 4. [`status`]: what a [`Failure`] looks like to the caller.
 //!
-//! The [`console`]'s pages are made of the same methods.
+//! The [`console`]'s pages, and those for [`people`], are made of the same methods.
 
 mod calls;
 mod connections;
 pub mod console;
 mod convert;
+mod download;
 mod edge;
+mod fields;
 mod grpc;
 mod health;
 mod middleware;
+mod people;
 mod rest;
 pub mod signed;
 mod status;
@@ -46,7 +49,7 @@ use crate::{
     admission::{Caller, Needs, Pace, Roster, Unauthenticated},
     authority::Authority,
     clock::{Clock, Entropy},
-    config::Deadlines,
+    config::{Deadlines, pages::Pages},
     domain::{Body, CommandOutcome, Millis, Refusal, State, TokenKey},
     feed::Feed,
     limits,
@@ -66,6 +69,7 @@ pub struct Parts {
     pub decision_key: DecisionKey,
     pub link_key: LinkKey,
     pub session_key: SessionKey,
+    pub pages: Pages,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub deadlines: Deadlines,
@@ -93,6 +97,10 @@ struct Shared {
     judging: Arc<Semaphore>,
     /// Bounds how many people sign in to the console by an issuer at a time.
     signing_on: Arc<Semaphore>,
+    /// Bounds how many lists the console holds at a time.
+    uploads: Arc<Semaphore>,
+    /// Bounds what the public can have this node do.
+    public: people::Bounds,
 }
 
 /// Who calls, and until when.
@@ -130,6 +138,8 @@ impl Api {
             snapshots: Arc::new(Semaphore::new(limits::SNAPSHOTS_READ)),
             judging: Arc::new(Semaphore::new(1)),
             signing_on: Arc::new(Semaphore::new(limits::SIGNING_ON)),
+            uploads: Arc::new(Semaphore::new(limits::UPLOADS)),
+            public: people::Bounds::new(),
         }))
     }
 

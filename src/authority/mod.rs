@@ -10,10 +10,11 @@ use tracing::Instrument as _;
 
 use crate::{
     admission::{self, Caller, Denied, Need, Needs, NotAdmitted, Permission, Touches},
-    consensus::{Consensus, Usage},
+    consensus::{Consensus, ReportedReply, Usage},
     domain::{
-        Body, CommandOutcome, Evidence, Millis, Namespace, Proposal, PurposeName, Refusal, Region,
-        Registry, Revision, Sealer, ServiceName, State, Violations,
+        Body, CommandOutcome, Evidence, Judged, Millis, Namespace, Processed, Proposal,
+        PurposeName, Refusal, Region, Registry, Revision, Sealer, ServiceName, State, SubjectToken,
+        Token, Violations,
     },
     limits,
     proof::JournalSigner,
@@ -269,6 +270,38 @@ impl Authority {
             Unavailable::Deadline => AccessError::Unknown(why),
             other => other.into(),
         })
+    }
+
+    /// Keeps reports that were judged, for whoever asks what was done with a person's data.
+    pub fn keep_reports<'a>(
+        &self,
+        caller: &Caller,
+        judged: impl Iterator<Item = (&'a Processed, Judged)>,
+    ) {
+        self.consensus.keep_reports(caller.principal(), judged);
+    }
+
+    /// The reports about a person that the nodes keep, and how many nodes didn't answer.
+    pub async fn reported(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        tokens: &[Token],
+        deadline: Instant,
+    ) -> Result<(ReportedReply, u32), Denied> {
+        self.admit(
+            caller,
+            &Need::over(Permission::Audit, Some(namespace)).into(),
+        )?;
+        Ok(self.consensus.reported(namespace, tokens, deadline).await)
+    }
+
+    /// The revision of a person's last change as far as this node knows: to tell when to read again, not for any decision.
+    pub fn last_change(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Revision {
+        let last = self
+            .consensus
+            .with_state(|state| state.last_revisions(namespace, tokens));
+        last.iter().map(|it| it.1).max().unwrap_or_default()
     }
 
     /// The time for an id that this node makes: by its clock, as far as that is near the members' median.

@@ -27,7 +27,7 @@ use tokio::runtime::Builder;
 
 use self::{
     cluster::{ClusterCommand, cert, doctor, health, principal, serve},
-    monitor::{anomalies, report, violations, watch},
+    monitor::{anomalies, processing, report, violations, watch},
     preferences::{change, check, evidence, history, identifiers, link, stamp},
     program::{
         ClientArgs, Ended, Format, Output, Paint, Session, context, exit, foreign, say, shell,
@@ -88,6 +88,8 @@ enum Talk {
     #[command(subcommand)]
     Identifiers(identifiers::IdentifiersCommand),
     Import(import::ImportArgs),
+    /// Lists the newest imports of each list
+    Imports,
     Scrub(scrub::ScrubArgs),
     Drop(drop::DropArgs),
     /// Verifies stamps: signed decisions that travel with messages
@@ -98,6 +100,8 @@ enum Talk {
     Evidence(evidence::EvidenceCommand),
     /// Creates a signed link for one-click unsubscribe, and its mail headers
     Link(link::LinkArgs),
+    /// Creates a short-lived link to the page on which a person sees and changes her choices
+    PageLink(link::PageLinkArgs),
 
     /// Lists, adds and changes purposes
     #[command(subcommand)]
@@ -121,6 +125,8 @@ enum Talk {
     Watch(watch::WatchArgs),
     /// Reports what a service processed, to find violations
     Report(report::ReportArgs),
+    /// Lists what services reported about a person, and under which decisions
+    Processing(processing::ProcessingArgs),
     /// Lists violations: what services processed although it was not allowed
     Violations(violations::ViolationsArgs),
     /// Shows each service's score: 100 if everything that it reported was allowed
@@ -255,6 +261,8 @@ impl Talk {
             Self::Stamp(command) => command.run(session).await,
             Self::Evidence(command) => command.run(session).await,
             Self::Link(args) => args.run(session).await,
+            Self::PageLink(args) => args.run(session).await,
+            Self::Imports => import::listed::run(session).await,
             Self::Purpose(command) => command.run(session).await,
             Self::Namespace(command) => command.run(session).await,
             Self::Schema(command) => command.run(session).await,
@@ -263,6 +271,7 @@ impl Talk {
             Self::Override(command) => command.run(session).await,
             Self::Watch(args) => args.run(session).await,
             Self::Report(args) => args.run(session).await,
+            Self::Processing(args) => args.run(session).await,
             Self::Violations(args) => args.run(session).await,
             Self::Score(args) => args.run(session).await,
             Self::Anomalies(args) => args.run(session).await,

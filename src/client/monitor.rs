@@ -37,6 +37,16 @@ impl Client {
         self.call(Effect::Reads, request, method).await
     }
 
+    /// What services reported about a person, and under which decisions.
+    pub async fn processing(
+        &self,
+        mut request: v1::ListProcessingRequest,
+    ) -> Result<v1::ListProcessingResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        let method = MonitorServiceClient::list_processing;
+        self.call(Effect::Reads, request, method).await
+    }
+
     /// How each service's reports were judged.
     pub async fn scores(
         &self,

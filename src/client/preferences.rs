@@ -134,6 +134,26 @@ impl Client {
         self.call(Effect::Changes, request, method).await
     }
 
+    /// A short-lived link to the page on which a person sees and changes her choices.
+    pub async fn create_page_link(
+        &self,
+        mut request: v1::CreatePageLinkRequest,
+    ) -> Result<v1::CreatePageLinkResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        let method = PreferenceServiceClient::create_page_link;
+        self.call(Effect::Reads, request, method).await
+    }
+
+    /// The newest imports of each list.
+    pub async fn imports(
+        &self,
+        mut request: v1::ListImportsRequest,
+    ) -> Result<v1::ListImportsResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        let method = PreferenceServiceClient::list_imports;
+        self.call(Effect::Reads, request, method).await
+    }
+
     /// The tokens that Refrain stores instead of these identifiers, in the same order.
     pub async fn get_tokens(
         &self,

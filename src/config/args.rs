@@ -34,6 +34,10 @@ pub struct ServeArgs {
     #[arg(long, value_name = "IP:PORT")]
     pub public_listen: Option<String>,
 
+    /// A TOML file with the logo, colors, texts, forms and mailer of the pages for people [default: none]
+    #[arg(long, value_name = "FILE")]
+    pub pages: Option<String>,
+
     /// A PEM file with the certificate that clients are shown, and those that lead to its authority; read again when it changes.
     /// `refrain cert` makes one [default: none, and nothing is encrypted for clients]
     #[arg(long, value_name = "FILE")]

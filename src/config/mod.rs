@@ -5,6 +5,7 @@ mod args;
 mod error;
 mod issuers;
 mod layers;
+pub mod pages;
 mod principals;
 mod rules;
 mod secret;
@@ -46,6 +47,8 @@ pub struct Config {
     pub peer_listen: SocketAddr,
     /// Where to listen for visitors of the public pages.
     pub public_listen: Option<SocketAddr>,
+    /// The file that says how those pages look.
+    pub pages: Option<PathBuf>,
     /// The certificate that clients are shown, in PEM; without it, nothing is encrypted for them.
     pub tls_cert: Option<PathBuf>,
     /// Its key, if that isn't in the same file.
@@ -153,6 +156,7 @@ impl Config {
             listen: loopback(7400),
             peer_listen: loopback(7401),
             public_listen: None,
+            pages: None,
             tls_cert: None,
             tls_key: None,
             tls_client_ca: None,

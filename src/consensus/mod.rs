@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`core`] | What every part of a node shares. |
 //! | `writes`, `reads` | The way of a change into the log, and of a read to a state that is new enough. |
-//! | `evidence` | Opening what only one node can open. |
+//! | `evidence`, `reported` | Asking for what only one node has: evidence that it sealed, reports that it judged. |
 //! | `majority` | Whether this node still leads, which each read needs to know. |
 //! | `members` | What an operator does with the cluster: form it, add and remove nodes, move the leadership. |
 //! | `duties` | What a node does by itself, each in a task of its own. |
@@ -22,6 +22,7 @@ mod members;
 mod peers;
 mod raft;
 mod reads;
+mod reported;
 mod resending;
 pub mod restored;
 mod service;
@@ -42,7 +43,7 @@ pub use self::core::{
     drift::{Told, drift},
     usage::Usage,
 };
-pub use crate::proto::peer::Setting;
+pub use crate::proto::peer::{ReportedReply, Setting};
 pub use duties::signing::Signer;
 pub use errors::{AdminError, Health, Unavailable, WriteError};
 pub use members::{AddProgress, AddStage};

@@ -26,8 +26,8 @@ use crate::proto::peer::{
     AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
     FetchJournalReply, FetchJournalRequest, InviteRequest, LogPosition, OpenEvidenceReply,
     OpenEvidenceRequest, ProposeReply, ProposeRequest, RaftKind, RaftMessage, RaftReply,
-    ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest, SnapshotChunk,
-    peer_server::Peer, propose_reply,
+    ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest, ReportedReply, ReportedRequest,
+    SnapshotChunk, peer_server::Peer, propose_reply,
 };
 use crate::storage::off_thread;
 use crate::traces;
@@ -335,6 +335,18 @@ impl Peer for Service {
         let evidence = opened.map_err(refused)?;
         let evidence = evidence.map(|it| it.encode().to_vec().into());
         Ok(Response::new(OpenEvidenceReply { evidence }))
+    }
+
+    async fn reported(
+        &self,
+        request: Request<ReportedRequest>,
+    ) -> Result<Response<ReportedReply>, Status> {
+        let mut request = request.into_inner();
+        self.check_member(request.envelope.take()).await?;
+        let found = self.0.reported_here(request).await;
+        found
+            .map(Response::new)
+            .ok_or_else(|| refused(Unavailable::Draining))
     }
 
     async fn recover(

@@ -15,6 +15,7 @@ use super::core::{
     keys::{SecretKeys, Signed, SigningKeys, WrappingKey, new_secret},
     neighbours::Neighbours,
     read_queue::ReadQueue,
+    reported::Reported,
     usage::Usage,
     violations::FoundViolations,
 };
@@ -154,6 +155,10 @@ impl Consensus {
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
             usage: Usage::new(start),
             violations: FoundViolations::new(start),
+            reported: Arc::new(Reported::new(
+                crate::limits::REPORTS_KEPT_BYTES,
+                parts.clock.now(),
+            )),
             stamp_keys: SigningKeys::new(Signed::Stamps, STAMPS, stamp_keys),
             journal_keys: SigningKeys::new(Signed::Checkpoints, JOURNAL, journal_keys),
             wrapping_keys,

@@ -155,6 +155,8 @@ pub struct Propose {
     /// How long an override may last, in minutes, by the settings of the node that was called; 0 for other changes.
     pub max_minutes: u32,
     pub credential: Option<Credential>,
+    /// Why, in at most 1,024 bytes; empty for an override, whose terms say it.
+    pub reason: String,
 }
 
 /// Approves a change, which makes it.
@@ -189,6 +191,8 @@ pub struct Basis {
     pub max_minutes: u32,
     /// What the change would replace; none for an override, and if there is nothing.
     pub stood: Option<Box<ProposedChange>>,
+    /// As in [`Propose`].
+    pub reason: String,
 }
 
 /// A change that waits for a second principal.

@@ -143,6 +143,7 @@ impl Body {
     pub fn needs_level(&self) -> u32 {
         match self {
             Self::ReadEvidence(_) => 7,
+            Self::Propose(propose) if !propose.reason.is_empty() => 7,
             Self::SetPreference(set) if set.list.is_some() => 4,
             Self::ImportChunk(chunk) if chunk.list.is_some() => 4,
             Self::EndUndone(_)

@@ -259,6 +259,7 @@ impl Driven {
             change,
             max_minutes: 60,
             credential: None,
+            reason: String::new(),
         });
         self.send_as(who, body)
     }

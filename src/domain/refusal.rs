@@ -121,7 +121,7 @@ refusals! {
         EVIDENCE_REQUIRED EvidenceRequired
             "an opt-in needs evidence: say in `statement` what the person saw and did",
         REASON_REQUIRED ReasonRequired
-            "evidence is read only for a reason: give one of 1 to 1,024 bytes, without personal data",
+            "the reason is missing or too long: give one of 1 to 1,024 bytes, without personal data",
         EVIDENCE_INVALID EvidenceInvalid { why: &'static str }
             "invalid evidence: {why}",
         EXPRESSED_AT_INVALID ExpressedAtInvalid

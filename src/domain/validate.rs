@@ -22,6 +22,9 @@ impl Body {
             Self::PutPurpose(put) => put.purpose.validate(),
             Self::ConfigureNamespace(configure) => configure.settings().validate(),
             Self::SetSchemaFloor(set) => set.floor.validate(),
+            Self::Propose(propose) if propose.reason.len() > limits::REASON_BYTES => {
+                Err(Refusal::ReasonRequired)
+            }
             Self::Propose(propose) => propose.change.validate(),
             Self::ConfigureAnomalies(configure) => configure.validate(),
             Self::ReportUsage(report) => {

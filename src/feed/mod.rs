@@ -6,6 +6,7 @@ mod follow;
 mod history;
 mod proven;
 mod stored;
+mod violations;
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ pub struct Feed {
     committed: watch::Receiver<Revision>,
     /// Ends every stream.
     stop: CancellationToken,
+    named: violations::Named,
 }
 
 /// What a follower gets.
@@ -72,6 +74,7 @@ impl Feed {
             journal,
             committed,
             stop,
+            named: Arc::default(),
         }
     }
 

@@ -117,6 +117,7 @@ async fn service() -> Service {
         decision_key: DecisionKey::derive(&[7; 32]),
         link_key: LinkKey::derive(&[7; 32]),
         session_key: SessionKey::derive(&[7; 32]),
+        pages: crate::config::pages::Pages::default(),
         clock,
         entropy: Arc::new(entropy),
         deadlines: Deadlines {
@@ -148,7 +149,7 @@ fn principals() -> Principals {
 }
 
 /// The calls of the contract.
-const CALLS: [&str; 48] = [
+const CALLS: [&str; 51] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -197,6 +198,9 @@ const CALLS: [&str; 48] = [
     "PreferenceService/EraseEvidence",
     "PreferenceService/ReadEvidence",
     "PreferenceService/LinkIdentifiers",
+    "PreferenceService/CreatePageLink",
+    "PreferenceService/ListImports",
+    "MonitorService/ListProcessing",
 ];
 
 /// Calls over gRPC: which, and the messages of its stream, one for most. From 128 on the body goes out as it is.

@@ -110,6 +110,7 @@ pub(crate) fn may_be_missing(field: &FieldDescriptor) -> bool {
             | "Event.list"
             | "Event.namespace"
             | "Event.proposed_by"
+            | "Event.reason"
             | "Event.region"
             | "Event.service"
             | "FoundViolation.opt_out_event_id"

@@ -77,6 +77,23 @@ impl Web {
         self.read(url, answer.with_context(|| format!("cannot ask {url}"))?)
     }
 
+    /// Sends JSON to whoever only has to take it.
+    pub fn tell(&self, url: &str, headers: &[(&str, String)], json: &str) -> anyhow::Result<()> {
+        let mut request = self.agent.post(url).content_type("application/json");
+        for (name, value) in headers {
+            request = request.header(*name, value);
+        }
+        let status = request
+            .send(json)
+            .with_context(|| format!("cannot reach {url}"))?
+            .status();
+        ensure!(
+            status.is_success(),
+            "{url} answers with the status {status}"
+        );
+        Ok(())
+    }
+
     fn read(&self, url: &str, mut answer: Response<Body>) -> anyhow::Result<Vec<u8>> {
         let status = answer.status();
         ensure!(

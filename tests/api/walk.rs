@@ -52,6 +52,7 @@ const CALLS: [(&[Permission], &[&str]); 15] = [
             "PreferenceService/LinkIdentifiers",
             "PreferenceService/ReportSignal",
             "PreferenceService/CreateLink",
+            "PreferenceService/CreatePageLink",
         ],
     ),
     (&[Permission::OptIn], &["PreferenceService/SetOptIn"]),
@@ -64,6 +65,7 @@ const CALLS: [(&[Permission], &[&str]); 15] = [
         &[
             "PreferenceService/ImportOptOuts",
             "PreferenceService/GetImport",
+            "PreferenceService/ListImports",
         ],
     ),
     (&[Permission::Watch], &["WatchService/Watch"]),
@@ -77,6 +79,7 @@ const CALLS: [(&[Permission], &[&str]); 15] = [
         &[Permission::Audit],
         &[
             "MonitorService/ListViolations",
+            "MonitorService/ListProcessing",
             "MonitorService/GetScores",
             "MonitorService/ListAnomalies",
             "MonitorService/GetAnomalySettings",

@@ -92,8 +92,9 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "words",
             "doctor",
             "table",
-            // How long calls may take is a setting.
+            // How long calls may take, and how pages look, are settings.
             "config::Deadlines",
+            "config::pages",
         ],
     ),
     // An event with its proof, made by `api` and read by whoever verifies.

@@ -27,7 +27,27 @@ impl Api {
         request: ProposeChangeRequest,
     ) -> Result<ProposeChangeResponse, Failure> {
         let change = request.change.and_then(|change| change.change);
-        let change = match change.ok_or(Input::ChangeRequired)? {
+        let change = self.proposed(change.ok_or(Input::ChangeRequired)?)?;
+        let done = self
+            .propose(&call, &request.request_id, change, request.reason)
+            .await?;
+        Ok(ProposeChangeResponse {
+            change_id: answers::event_id(done.event_id),
+            revision: done.revision,
+            request_id: done.request_id.to_string(),
+        })
+    }
+
+    /// Whether a change would take a second principal. One that can't be made at all is refused.
+    pub async fn widens(&self, call: Call, change: Change) -> Result<bool, Failure> {
+        let change = self.proposed(change)?;
+        let needs = admission::change(&change);
+        self.read(&call, needs, |state, _| state.widens(&change))
+            .await
+    }
+
+    fn proposed(&self, change: Change) -> Result<ProposedChange, Failure> {
+        Ok(match change {
             Change::Purpose(purpose) => {
                 ProposedChange::Purpose(self.as_listed(convert::purpose(purpose)?))
             }
@@ -48,12 +68,6 @@ impl Api {
                     tokens: subject.tokens.iter().map(SubjectToken::bare).collect(),
                 })
             }
-        };
-        let done = self.propose(&call, &request.request_id, change).await?;
-        Ok(ProposeChangeResponse {
-            change_id: answers::event_id(done.event_id),
-            revision: done.revision,
-            request_id: done.request_id.to_string(),
         })
     }
 
@@ -99,6 +113,7 @@ impl Api {
         call: &Call,
         request_id: &str,
         change: ProposedChange,
+        reason: String,
     ) -> Result<Registered, Failure> {
         let (max_minutes, request_id) = match change.kind() {
             ChangeKind::Override => {
@@ -113,6 +128,7 @@ impl Api {
             change,
             max_minutes,
             credential: call.caller.credential(),
+            reason,
         });
         self.register(call, request_id, propose).await
     }
@@ -215,5 +231,6 @@ fn pending(pending: &Pending) -> Option<v1::Pending> {
         proposed_by: pending.proposed_by.to_string(),
         proposed_at: Some(answers::timestamp(pending.proposed_at)),
         lapses_at: Some(answers::timestamp(pending.lapses_at())),
+        reason: (pending.basis.as_ref()).map_or_else(String::new, |it| it.reason.clone()),
     })
 }

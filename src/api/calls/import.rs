@@ -1,6 +1,6 @@
 //! `ImportOptOuts`: the rows of a stream are written in commands of bounded size, and the report tells what became of each.
 
-use std::ops::Range;
+use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -54,6 +54,50 @@ impl Api {
             )),
             Err(failure) => Err(failure),
         }
+    }
+
+    /// Imports some rows, as a stream of them alone would.
+    pub async fn import_rows(
+        &self,
+        call: &Call,
+        header: &ImportHeader,
+        rows: v1::ImportRows,
+    ) -> Result<ImportOptOutsResponse, Failure> {
+        let mut import = Import::begin(self, call, header)?;
+        import.add(rows).await?;
+        import.flush().await?;
+        import.written().await?;
+        Ok(import.report)
+    }
+
+    pub async fn list_imports(
+        &self,
+        call: Call,
+        request: v1::ListImportsRequest,
+    ) -> Result<v1::ListImportsResponse, Failure> {
+        let namespace = convert::namespace(&request.namespace)?;
+        let need = Need::within(Permission::Import, &namespace, Touches::Any);
+        let mut all = self
+            .read(&call, need, |state, _| state.imports_into(&namespace))
+            .await?;
+        all.sort_by_key(|(id, ..)| Reverse(*id));
+        let mut counts = HashMap::<String, usize>::new();
+        let imports = all.into_iter().filter_map(|(id, import, undone)| {
+            let list = import.list.map_or_else(String::new, |it| it.0.to_string());
+            let count = counts.entry(list.clone()).or_default();
+            *count += 1;
+            (*count <= limits::IMPORTS_LISTED).then(|| v1::ListedImport {
+                import_id: id.to_string(),
+                list,
+                principal: import.principal.to_string(),
+                began_at: Some(convert::answers::timestamp(id.timestamp())),
+                rows: import.next_row,
+                undone,
+            })
+        });
+        Ok(v1::ListImportsResponse {
+            imports: imports.collect(),
+        })
     }
 
     pub async fn get_import(

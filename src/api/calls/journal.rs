@@ -13,7 +13,7 @@ use crate::{
     },
     domain::{Event, JournalKey, Namespace, NodeId, Recorded, Refusal, Revision},
     limits,
-    proof::{Checkpoint, JournalSigner, VerifierKey, origin, path::Resource},
+    proof::{Checkpoint, JournalSigner, KnownKey, VerifierKey, origin, path::Resource},
     proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournalKeysResponse},
     receipt,
 };
@@ -65,6 +65,14 @@ impl Api {
             keys: found.keys.iter().filter_map(listed).collect(),
             origin,
         })
+    }
+
+    /// The keys of checkpoints, one a line; lines that begin with `#` say whose each is, and when it was retired.
+    pub async fn journal_keys_text(&self, deadline: &Deadline) -> Result<String, Failure> {
+        let keys = self.journal_keys(deadline).await?.keys.into_iter();
+        let lines = keys
+            .map(|it| KnownKey::lines(&it.verifier_key, &it.node_id, it.added_at, it.retired_at));
+        Ok(lines.collect())
     }
 
     /// A tile or a bundle of the journal: every event of every namespace.

@@ -48,7 +48,9 @@ impl Api {
             reason: request.reason,
             expires_at,
         });
-        let done = self.propose(&call, &request.request_id, change).await?;
+        let done = self
+            .propose(&call, &request.request_id, change, String::new())
+            .await?;
         Ok(ProposeOverrideResponse {
             override_id: answers::event_id(done.event_id),
             revision: done.revision,

@@ -116,7 +116,7 @@ impl Api {
 }
 
 /// Whom a question is about: those that it names or, if it asks for all identifiers of each person, these, and whose each is.
-fn asked_about(
+pub fn asked_about(
     state: &State,
     namespace: &Namespace,
     named: &[SubjectToken],

@@ -4,14 +4,13 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, known, time},
     overrides,
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::{Override, Registry},
-    api::{middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::gate::Row, status::Failure},
     proto::v1::{
         ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
         ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,

@@ -10,7 +10,6 @@ use maud::{Markup, html};
 use prost_types::Timestamp;
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, table, time},
     history,
     visitor::Visitor,
@@ -18,6 +17,7 @@ use super::{
 use crate::{
     admission::Permission::Audit,
     api::{
+        fields::Fields,
         middleware::gate::Row,
         status::{Failure, Input},
     },

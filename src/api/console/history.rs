@@ -8,13 +8,12 @@ use axum::{
 use maud::{Markup, html};
 
 use super::{
-    fields::Fields,
     frame::{Notice, known, names, table, time},
     person::{self, Who},
     visitor::Visitor,
 };
 use crate::{
-    api::{middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::gate::Row, status::Failure},
     domain::plain,
     limits,
     proto::v1::{

@@ -6,7 +6,6 @@ mod anomalies;
 mod approvals;
 mod audit;
 mod cluster;
-mod fields;
 mod frame;
 mod history;
 mod home;

@@ -5,13 +5,13 @@ use maud::{Markup, html};
 use prost_types::Timestamp;
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, names, time},
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::Override as MayOverride,
     api::{
+        fields::Fields,
         middleware::gate::Row,
         status::{Failure, Input},
     },

@@ -6,7 +6,6 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, day, failed, names, sentence, table, time},
     history,
     visitor::Visitor,
@@ -14,6 +13,7 @@ use super::{
 use crate::{
     admission::Permission::Check,
     api::{
+        fields::Fields,
         middleware::gate::Row,
         status::{Failure, Input},
     },

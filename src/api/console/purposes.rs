@@ -4,13 +4,12 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, known, table},
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::Check,
-    api::{middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::gate::Row, status::Failure},
     domain::plain,
     proto::v1::{
         ListNamespacesRequest, ListPurposesRequest, PendingChange, ProposeChangeRequest, Purpose,
@@ -273,6 +272,7 @@ async fn set_floor(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure
 
 async fn propose(visitor: &Visitor, change: Change) -> Result<Markup, Failure> {
     let request = ProposeChangeRequest {
+        reason: String::new(),
         request_id: String::new(),
         change: Some(PendingChange {
             change: Some(change),

@@ -6,14 +6,13 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    fields::Fields,
     frame::{Notice, Place, table, time},
     history,
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::Audit,
-    api::{middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::gate::Row, status::Failure},
     proto::v1::{
         Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore,
     },

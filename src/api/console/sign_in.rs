@@ -9,7 +9,6 @@ use maud::{Markup, html};
 use zeroize::Zeroizing;
 
 use super::{
-    fields::Fields,
     frame::{self, bare, prose},
     session::{self, Held, SESSION},
     sign_on,
@@ -17,7 +16,7 @@ use super::{
 };
 use crate::{
     admission::{Bearer, Shown},
-    api::{Api, status::Failure},
+    api::{Api, fields::Fields, status::Failure},
     domain::Millis,
     limits,
 };

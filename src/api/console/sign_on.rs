@@ -15,14 +15,13 @@ use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use super::{
-    fields::Fields,
     frame,
     session::{self, Held, SIGNING_ON},
     sign_in::{form, welcome, with_cookie},
 };
 use crate::{
     admission::{Configuration, Issuer},
-    api::Api,
+    api::{Api, fields::Fields},
     domain::Millis,
     limits::{ISSUER_ANSWER_BYTES, ISSUER_TIMEOUT, SIGNING_ON_MS},
     net::web::Web,

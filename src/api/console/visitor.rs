@@ -1,7 +1,7 @@
 //! Who looks at a page, and the calls that are made in that visitor's name.
 
 use axum::{
-    extract::{FromRequestParts, Request},
+    extract::{FromRequest, FromRequestParts, Request},
     http::{HeaderMap, Method, Uri, header, request::Parts, uri::Authority},
     middleware::Next,
     response::Response,
@@ -13,9 +13,11 @@ use crate::{
     admission::{Bearer, Caller, Permission, Unauthenticated},
     api::{
         Api, Call,
+        fields::Fields,
         middleware::gate::{self, Row},
         status::Failure,
     },
+    limits,
 };
 
 /// Somebody who may see pages: known by a session, by the connection's certificate, or on a node without principals by the address.
@@ -88,6 +90,19 @@ impl FromRequestParts<Api> for Visitor {
             },
             signed_in: session.is_some(),
         })
+    }
+}
+
+impl FromRequest<Api> for Fields {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, Response> {
+        if *request.method() != Method::POST {
+            return Ok(Self::of_query(request.uri()));
+        }
+        let until = api.deadline(request.headers()).step();
+        let read = Self::read(request.into_body(), limits::FORM_BYTES, until).await;
+        read.map_err(|failure| sign_in::refused(&failure))
     }
 }
 

@@ -33,6 +33,7 @@ pub fn audited(event: Event) -> v1::Event {
         override_terms: terms,
         schema_floor: floor,
         purpose_rule: rule,
+        reason: (event.basis.as_ref()).map_or_else(String::new, |it| it.reason.clone()),
         ..self::event(event)
     }
 }

@@ -78,10 +78,13 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         b"PreferenceService/SetOptOut"
         | b"PreferenceService/LinkIdentifiers"
         | b"PreferenceService/ReportSignal"
-        | b"PreferenceService/CreateLink" => &[OptOut],
+        | b"PreferenceService/CreateLink"
+        | b"PreferenceService/CreatePageLink" => &[OptOut],
         b"PreferenceService/SetOptIn" => &[OptIn],
         b"PreferenceService/SetPreferences" => &[OptOut, OptIn],
-        b"PreferenceService/ImportOptOuts" | b"PreferenceService/GetImport" => &[Import],
+        b"PreferenceService/ImportOptOuts"
+        | b"PreferenceService/GetImport"
+        | b"PreferenceService/ListImports" => &[Import],
         b"PreferenceService/EraseEvidence" => &[Erase],
         b"PreferenceService/ReadEvidence" => &[Evidence],
         b"WatchService/Watch" => &[Watch],
@@ -89,6 +92,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         b"BackupService/GetState" | b"BackupService/GetEvents" => &[Backup],
         b"PreferenceService/ListEvents"
         | b"MonitorService/ListViolations"
+        | b"MonitorService/ListProcessing"
         | b"MonitorService/GetScores"
         | b"MonitorService/ListAnomalies"
         | b"MonitorService/GetAnomalySettings"

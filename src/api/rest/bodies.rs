@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages that bodies hold: their schemas' names in the `OpenAPI` document, and the members that must be there, `*` for
 /// all.
-pub(super) const BODIES: [(&str, &str, &str); 26] = [
+pub(super) const BODIES: [(&str, &str, &str); 28] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
@@ -14,12 +14,14 @@ pub(super) const BODIES: [(&str, &str, &str); 26] = [
         "settings",
     ),
     ("CreateLinkRequest", "LinkWish", "identifiers purposes"),
+    ("CreatePageLinkRequest", "WhosePage", "identifiers"),
     ("EraseEvidenceRequest", "ToErase", "identifiers"),
     ("Evidence", "Evidence", "statement"),
     ("GetPreferencesRequest", "WhosePreferences", "identifiers"),
     ("GetTokensRequest", "Identifiers", "identifiers"),
     ("Identifier", "Identifier", "type"),
     ("LinkIdentifiersRequest", "OnePerson", "identifiers"),
+    ("ListProcessingRequest", "WhoseProcessing", "identifiers"),
     ("NamespaceSettings", "Settings", ""),
     ("OverrideScope", "ScopeWish", "namespace purposes services"),
     ("PendingChange", "ChangeWish", ""),

@@ -73,6 +73,8 @@ pub(super) fn routes(api: Api, links: Router<Api>) -> Router {
         read: "POST /v1/{namespace}/evidence:read *", "PreferenceService/ReadEvidence" => api(read_evidence);
         tokens: "POST /v1/{namespace}/tokens *", "PreferenceService/GetTokens" => api(get_tokens);
         link: "POST /v1/{namespace}/links *", "PreferenceService/CreateLink" => api(create_link);
+        page_link: "POST /v1/{namespace}/page-links *", "PreferenceService/CreatePageLink" => api(create_page_link);
+        imports: "GET /v1/{namespace}/imports", "PreferenceService/ListImports" => api(list_imports);
         changes: "GET /v1/{namespace=namespaces}/changes?from=from_revision&purpose=purposes&token=tokens&heartbeat_ms=heartbeat_interval_ms&schema_version&service",
             "WatchService/Watch" => own(follow::watch);
 
@@ -87,7 +89,7 @@ pub(super) fn routes(api: Api, links: Router<Api>) -> Router {
         put: "PUT /admin/v1/schema-floors?dry_run floor", "RegistryService/SetSchemaFloor" => api(set_schema_floor);
         services: "GET /admin/v1/services", "RegistryService/ListServices" => api(list_services);
         list: "GET /admin/v1/changes", "RegistryService/ListPendingChanges" => api(list_pending_changes);
-        propose: "POST /admin/v1/changes change", "RegistryService/ProposeChange" => api(propose_change);
+        propose: "POST /admin/v1/changes?reason change", "RegistryService/ProposeChange" => api(propose_change);
         approve: "POST /admin/v1/changes/{id=change_id}/approve", "RegistryService/ApproveChange" => api(approve_change);
         withdraw: "POST /admin/v1/changes/{id=change_id}/withdraw", "RegistryService/WithdrawChange" => api(withdraw_change);
 
@@ -100,6 +102,7 @@ pub(super) fn routes(api: Api, links: Router<Api>) -> Router {
         cluster_receipt: "GET /admin/v1/receipts/{revision}", "JournalService/GetReceipt" => own(answers::get_receipt);
 
         report: "POST /v1/{namespace}/processing *", "MonitorService/ReportProcessing" => own(answers::report_processing);
+        processing: "POST /v1/{namespace}/processing:query *", "MonitorService/ListProcessing" => api(list_processing);
         violations: "GET /admin/v1/violations?namespace&service&since&limit&before_revision", "MonitorService/ListViolations" => api(list_violations);
         scores: "GET /admin/v1/scores?service&hours", "MonitorService/GetScores" => api(get_scores);
         list: "GET /admin/v1/anomalies?namespace&kind&since&limit&before_revision", "MonitorService/ListAnomalies" => api(list_anomalies);

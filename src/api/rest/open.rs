@@ -18,7 +18,7 @@ use super::{
     },
     answers::Json,
 };
-use crate::{admission::Permission, metrics::Page, proof::KnownKey};
+use crate::{admission::Permission, metrics::Page};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const NO_STORE: &str = "no-store";
@@ -63,13 +63,13 @@ async fn checkpoint(State(api): State<Api>, headers: HeaderMap) -> Result<Respon
     Ok(typed(TEXT, NO_STORE, api.checkpoint(&deadline).await?))
 }
 
-/// The keys of checkpoints, one a line; lines that begin with `#` say whose each is, and when it was retired.
 async fn journal_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Response, Failure> {
     let deadline = api.deadline(&headers);
-    let keys = api.journal_keys(&deadline).await?.keys.into_iter();
-    let lines =
-        keys.map(|it| KnownKey::lines(&it.verifier_key, &it.node_id, it.added_at, it.retired_at));
-    Ok(typed(TEXT, NO_STORE, lines.collect::<String>()))
+    Ok(typed(
+        TEXT,
+        NO_STORE,
+        api.journal_keys_text(&deadline).await?,
+    ))
 }
 
 async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Response, Failure> {

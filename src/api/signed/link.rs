@@ -1,13 +1,15 @@
-//! What a link for one-click unsubscribe holds, and its signed form: short enough for a mail's header, and valid for ever.
+//! What links hold, and their signed form: short enough for a mail's header.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
+use prost::Message as _;
 use sha2::Sha256;
 
 use super::{DerivedKey, MAC};
 use crate::{
-    domain::{IdentifierType, Namespace, Proposal, PurposeName, SubjectToken, Token},
+    domain::{IdentifierType, Millis, Namespace, Proposal, PurposeName, SubjectToken, Token},
     limits,
+    proto::v1::GetTokensRequest,
 };
 
 /// The first byte of a link says its form.
@@ -15,6 +17,10 @@ const FORM: u8 = 1;
 
 /// The same of one by which a person confirms an opt-in: the proposal follows as nodes send it to each other.
 const CONFIRMATION: u8 = 2;
+
+/// The same of those to a person's choices, for herself and for a site: the end follows in 8 bytes, then who she is.
+const PAGE: u8 = 3;
+const SITE: u8 = 4;
 
 const USE_OF_KEY: &[u8] = b"refrain link 1";
 
@@ -26,6 +32,16 @@ pub struct Link {
     pub tokens: Vec<SubjectToken>,
     /// 1 to 8 purposes; `*` too.
     pub purposes: Vec<PurposeName>,
+}
+
+/// Whose choices a link shows, and until when.
+#[derive(Debug, Clone, PartialEq)]
+pub struct PageLink {
+    /// The namespace by its name, and identifiers by their tokens.
+    pub who: GetTokensRequest,
+    pub until: Millis,
+    /// Every script of a site can read it, so it never opts in.
+    pub for_site: bool,
 }
 
 /// Signs links.
@@ -55,6 +71,30 @@ impl LinkKey {
         let said = self.verified(text)?;
         let (form, opt_in) = said.split_first()?;
         (*form == CONFIRMATION).then(|| Proposal::decode(opt_in).ok())?
+    }
+
+    pub fn write_page(&self, link: &PageLink) -> Option<String> {
+        let form = if link.for_site { SITE } else { PAGE };
+        self.sign(
+            [
+                &[form],
+                &link.until.0.to_be_bytes()[..],
+                &link.who.encode_to_vec(),
+            ]
+            .concat(),
+        )
+    }
+
+    /// Reads a link to a person's choices, expired or not: `None` unless this cluster signed it.
+    pub fn read_page(&self, text: &str) -> Option<PageLink> {
+        let said = self.verified(text)?;
+        let mut rest = Rest(&said);
+        let form = rest.byte().filter(|it| [PAGE, SITE].contains(it))?;
+        Some(PageLink {
+            until: Millis(u64::from_be_bytes(rest.array()?)),
+            who: GetTokensRequest::decode(rest.0).ok()?,
+            for_site: form == SITE,
+        })
     }
 
     fn sign(&self, mut bytes: Vec<u8>) -> Option<String> {

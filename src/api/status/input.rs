@@ -45,6 +45,10 @@ failures! {
         LinkTooLarge "LINK_TOO_LARGE"
             ("a link cannot hold that much: name at most {} identifiers and {} purposes, {} characters in all",
              limits::LINK_IDENTIFIERS, limits::LINK_PURPOSES, limits::LINK_BYTES);
+        MinutesInvalid "MINUTES_INVALID"
+            ("the link would be valid for too long: ask for 1 to {} minutes, or 0 for {}", limits::PAGE_LINK_MINUTES, limits::PAGE_LINK_MINUTES_DEFAULT);
+        FileRequired "FILE_REQUIRED" ("no file has arrived whole: choose one, and send the form again");
+        NumberInvalid "NUMBER_INVALID" ("that is no whole number: write digits alone");
         LinkUnknown "LINK_UNKNOWN" ("the link was not made by this cluster, or was changed")
             NotFound "open the link again as it was sent";
         LinkBodyInvalid "LINK_BODY_INVALID"

@@ -1,6 +1,7 @@
 //! `refrain import`: opts out everybody in a table.
 
 mod dry_run;
+pub mod listed;
 mod plan;
 pub mod report;
 pub mod rows;
@@ -59,6 +60,10 @@ enum ImportCommand {
         /// The import's id
         #[arg(value_name = "IMPORT")]
         import_id: String,
+
+        /// Why, for whoever approves it and for audits; no personal data
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
 
         #[command(flatten)]
         request: RequestArgs,
@@ -119,15 +124,24 @@ pub struct ImportArgs {
 
 impl ImportArgs {
     pub async fn run(mut self, session: &Session) -> Ended {
-        if let Some(ImportCommand::Undo { import_id, request }) = self.command.take() {
+        if let Some(ImportCommand::Undo {
+            import_id,
+            request,
+            reason,
+        }) = self.command.take()
+        {
             let undo = UndoImport {
                 namespace: String::new(),
                 import_id,
             };
             let propose = true;
-            return ProposeArgs { propose, request }
-                .propose(Change::UndoImport(undo), session)
-                .await;
+            return ProposeArgs {
+                propose,
+                request,
+                reason,
+            }
+            .propose(Change::UndoImport(undo), session)
+            .await;
         }
         let output = &session.output;
         let mut report = Report::begin(self.report.as_deref())?;

@@ -27,6 +27,10 @@ pub enum IdentifiersCommand {
     /// It ends the opt-outs that an identifier has only by the link. That can turn a DENY into an ALLOW, so it takes two principals: see
     /// `refrain changes`.
     Unlink {
+        /// Why, for whoever approves it and for audits; no personal data
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+
         #[command(flatten)]
         request: RequestArgs,
 
@@ -57,15 +61,23 @@ impl IdentifiersCommand {
                 };
                 session.output.show(text, json(&done))
             }
-            Self::Unlink { request, subject } => {
+            Self::Unlink {
+                reason,
+                request,
+                subject,
+            } => {
                 let unlink = UnlinkIdentifiers {
                     namespace: String::new(),
                     identifiers: subject.identifiers()?,
                 };
                 let propose = true;
-                ProposeArgs { propose, request }
-                    .propose(Change::Unlink(unlink), session)
-                    .await
+                ProposeArgs {
+                    propose,
+                    request,
+                    reason,
+                }
+                .propose(Change::Unlink(unlink), session)
+                .await
             }
         }
     }

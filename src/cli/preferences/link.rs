@@ -1,10 +1,10 @@
-//! `refrain link`: a signed link for one-click unsubscribe, and its mail headers.
+//! `refrain link` and `refrain page-link`: signed links for one-click unsubscribe, and to a person's choices.
 
 use clap::Args;
-use refrain::proto::v1::CreateLinkRequest;
+use refrain::proto::v1::{CreateLinkRequest, CreatePageLinkRequest};
 use serde_json::json;
 
-use crate::cli::program::{Ended, Session, SubjectArgs};
+use crate::cli::program::{Ended, Session, SubjectArgs, json, moment, with};
 
 /// Characters of a line after which mail libraries fold it (RFC 5322, section 2.1.1).
 const FOLDED_AFTER: usize = 78;
@@ -54,6 +54,46 @@ impl LinkArgs {
             text,
             json!({ "path": path, "url": url, "headers": headers }),
         )
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct PageLinkArgs {
+    /// For how many minutes it is valid
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=1_440))]
+    minutes: u32,
+
+    /// For your site's script and frame: it shows her choices and opts out, but never in
+    #[arg(long)]
+    for_site: bool,
+
+    /// The public address of your nodes, such as <https://optout.example.com>
+    #[arg(long, value_name = "URL", value_parser = parse_base)]
+    base: Option<String>,
+
+    #[command(flatten)]
+    subject: SubjectArgs,
+}
+
+impl PageLinkArgs {
+    pub async fn run(self, session: &Session) -> Ended {
+        let request = CreatePageLinkRequest {
+            namespace: String::new(),
+            identifiers: self.subject.identifiers()?,
+            minutes: self.minutes,
+            for_site: self.for_site,
+        };
+        let link = session.client.create_page_link(request).await?;
+        let output = &session.output;
+        let until = moment(link.expires_at.as_ref());
+        output.note(format_args!(
+            "give it to this person alone; it is valid until {until}"
+        ));
+        let Some(base) = self.base else {
+            return output.show(&link.path, json(&link));
+        };
+        let url = base + &link.path;
+        output.show(&url, with(json(&link), json!({ "url": url })))
     }
 }
 

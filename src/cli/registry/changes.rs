@@ -10,7 +10,9 @@ use refrain::{
 };
 use serde_json::{Value, json};
 
-use crate::cli::program::{Bold, Ended, Plain, RequestArgs, Session, grouped, json, moment, with};
+use crate::cli::program::{
+    Bold, Ended, Plain, RequestArgs, Session, foreign, grouped, json, moment, with,
+};
 
 #[derive(Debug, Subcommand)]
 pub enum ChangesCommand {
@@ -41,12 +43,17 @@ pub struct ProposeArgs {
 
     #[command(flatten)]
     pub request: RequestArgs,
+
+    /// Why, for whoever approves it and for audits; no personal data
+    #[arg(long, value_name = "TEXT", requires = "propose")]
+    pub reason: Option<String>,
 }
 
 impl ProposeArgs {
     pub async fn propose(self, change: Change, session: &Session) -> Ended {
         let request = ProposeChangeRequest {
             request_id: self.request.id(session),
+            reason: self.reason.unwrap_or_default(),
             change: Some(PendingChange {
                 change: Some(change),
             }),
@@ -103,6 +110,7 @@ async fn list(session: &Session) -> Ended {
         [
             ("CHANGE", &|it| Bold.cell(&it.change_id)),
             ("WHAT", &|it| Plain.cell(words::proposed(it))),
+            ("WHY", &|it| Plain.cell(foreign(&it.reason))),
             ("PROPOSED BY", &|it| Plain.cell(&it.proposed_by)),
             ("PROPOSED", &|it| {
                 Plain.cell(moment(it.proposed_at.as_ref()))
@@ -163,6 +171,7 @@ mod tests {
             "proposed_by": "ada",
             "proposed_at": "",
             "lapses_at": "",
+            "reason": "",
             "settings": {
                 "namespace": "acme",
                 "gpc_purposes": ["sale"],

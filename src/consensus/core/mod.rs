@@ -7,6 +7,7 @@ pub mod heard;
 pub mod keys;
 pub mod neighbours;
 pub mod read_queue;
+pub mod reported;
 pub mod usage;
 pub mod violations;
 
@@ -22,6 +23,7 @@ use self::{
     keys::{SecretKeys, SigningKeys, WrappingKey},
     neighbours::Neighbours,
     read_queue::ReadQueue,
+    reported::Reported,
     usage::Usage,
     violations::FoundViolations,
 };
@@ -97,6 +99,7 @@ pub struct Core {
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: FoundViolations,
+    pub(super) reported: Arc<Reported>,
     pub(super) stamp_keys: SigningKeys,
     pub(super) journal_keys: SigningKeys,
     pub(super) wrapping_keys: SecretKeys<WrappingKey>,

@@ -159,6 +159,7 @@ async fn lift_for_an_hour(node: &Node) {
         change: ProposedChange::Override(terms),
         max_minutes: 60,
         credential: None,
+        reason: String::new(),
     };
     let proposed = write(node, "ann", Body::Propose(propose)).await;
     let CommandOutcome::Registry { event_id, .. } = proposed else {

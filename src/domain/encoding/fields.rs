@@ -75,7 +75,7 @@ messages! {
         namespace, purposes, services, subject, reason;
         expires_at = expires_at_ms
     }
-    Basis = leaf::Basis { credential, max_minutes, stood }
+    Basis = leaf::Basis { credential, max_minutes, stood, reason }
     RecordMembership = leaf::Membership { node_id, peer_address; became = act }
     Anomaly = leaf::Anomaly { kind, subject, count, expected, window_s }
     AnomalySettings = v1::AnomalySettings {
@@ -132,7 +132,7 @@ messages! {
     SetSchemaFloor = persisted::SetSchemaFloor { request_id, floor }
     ConfigureAnomalies = persisted::ConfigureAnomalies { request_id, settings }
     RaiseFeatureLevel = persisted::RaiseFeatureLevel { level }
-    Propose = persisted::Propose { request_id, change, max_minutes, credential }
+    Propose = persisted::Propose { request_id, change, max_minutes, credential, reason }
     Approve = persisted::ChangeReference {
         request_id, change_id, max_minutes, credential;
         kind = is_override

@@ -46,6 +46,7 @@ fn later(driven: &mut Driven) -> Vec<Body> {
         change,
         max_minutes: 60,
         credential: None,
+        reason: String::new(),
     };
     let lift = propose(ProposedChange::Override(OverrideTerms {
         subject: Some(subject(1)),
@@ -199,6 +200,7 @@ fn what_a_change_rests_on() {
         change: less,
         max_minutes: 60,
         credential: Some(Credential([1; 16])),
+        reason: String::new(),
     });
     let command = driven.command(propose.clone());
     let file = "command-propose-credential";

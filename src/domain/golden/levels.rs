@@ -83,6 +83,7 @@ fn body(numbers: &mut Numbers, now: u64, number: u64, proposed: Option<EventId>)
             }),
             max_minutes: 60,
             credential: Some(Credential([1; 16])),
+            reason: String::new(),
         }),
         _ => Body::Approve(Approve {
             request_id,

@@ -153,6 +153,7 @@ impl Player {
                 change: self.wanted(change),
                 max_minutes: *max_minutes,
                 credential: credential(*who),
+                reason: String::new(),
             }),
             Step::Approve {
                 who,

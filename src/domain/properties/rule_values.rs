@@ -71,13 +71,18 @@ fn credentials() -> impl Strategy<Value = Credential> {
 }
 
 pub(super) fn bases() -> impl Strategy<Value = Basis> {
-    (credentials(), any::<u32>(), option::of(proposed())).prop_map(
-        |(credential, max_minutes, stood)| Basis {
+    (
+        credentials(),
+        any::<u32>(),
+        option::of(proposed()),
+        ".{0,9}",
+    )
+        .prop_map(|(credential, max_minutes, stood, reason)| Basis {
+            reason,
             credential,
             max_minutes,
             stood: stood.map(Box::new),
-        },
-    )
+        })
 }
 
 pub(super) fn reports() -> impl Strategy<Value = ReportUsage> {
@@ -290,6 +295,7 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
                     change,
                     max_minutes,
                     credential,
+                    reason: String::new(),
                 })
             }),
         (

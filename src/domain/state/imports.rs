@@ -22,11 +22,11 @@ pub type Imports = Remembered<Import>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Import {
     namespace: Namespace,
-    principal: Principal,
+    pub principal: Principal,
     /// The row to go on with.
-    next_row: u64,
+    pub next_row: u64,
     /// The list that it is an import of, and its number among the imports of that. None if it began before feature level 4.
-    list: Option<(ListName, u32)>,
+    pub list: Option<(ListName, u32)>,
 }
 
 impl Entry for Import {
@@ -41,6 +41,28 @@ impl State {
         import
             .filter(|import| import.namespace == *namespace)
             .map_or(0, |import| import.next_row)
+    }
+
+    /// The imports into a namespace, each with whether it was undone.
+    pub fn imports_into(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<Vec<(RequestId, Import, bool)>, Refusal> {
+        let of = self.namespaces.id(namespace)?;
+        let is_undone = |(name, number): &(ListName, u32)| {
+            let listed = self
+                .namespaces
+                .list(of, name)
+                .and_then(|it| self.namespaces.listed(it));
+            listed.is_some_and(|it| it.undone.contains(number))
+        };
+        let imports = self
+            .imports
+            .iter()
+            .filter(|(_, it)| it.namespace == *namespace);
+        let imports =
+            imports.map(|(id, it)| (id, it.clone(), it.list.as_ref().is_some_and(is_undone)));
+        Ok(imports.collect())
     }
 
     /// The list that an import is one of, and its number among the imports of that.

@@ -41,6 +41,7 @@ impl Apply<'_> {
             credential,
             max_minutes: propose.max_minutes,
             stood: state.stands_there(&propose.change).map(Box::new),
+            reason: propose.reason.clone(),
         });
         let detail = Detail::Proposed(Box::new(propose.change.clone()));
         self.record_and_answer(Some(Event {
@@ -208,7 +209,16 @@ impl State {
 
     /// The checks that need the state, of what is proposed and again of what is approved.
     fn check_proposed(&self, change: &ProposedChange) -> Result<(), Refusal> {
-        let widens = match change {
+        if self.widens(change)? {
+            Ok(())
+        } else {
+            Err(Refusal::ChangeWidensNothing)
+        }
+    }
+
+    /// Whether a change can turn a DENY into an ALLOW.
+    pub fn widens(&self, change: &ProposedChange) -> Result<bool, Refusal> {
+        Ok(match change {
             ProposedChange::Purpose(put) => self.plan_purpose(put)?.is_some_and(|it| it.widens),
             ProposedChange::SchemaFloor(floor) => floor.version < self.plan_floor(floor)?,
             ProposedChange::Settings(settings) => {
@@ -229,12 +239,7 @@ impl State {
                 self.preferable(&terms.purposes)?;
                 true
             }
-        };
-        if widens {
-            Ok(())
-        } else {
-            Err(Refusal::ChangeWidensNothing)
-        }
+        })
     }
 
     /// What stands where a change is to be made; none where nothing does, and for an override.

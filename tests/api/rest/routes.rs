@@ -3,7 +3,8 @@
 use refrain::node::admission::Permission;
 
 /// Which permissions let a caller make a request, one of those named. A new route fails the walk until it stands here.
-pub const ROUTES: [(&[Permission], &[&str]); 10] = [
+pub const ROUTES: [(&[Permission], &[&str]); 11] = [
+    (&[Permission::Import], &["GET /v1/{namespace}/imports"]),
     (&[Permission::Report], &["POST /v1/{namespace}/processing"]),
     (
         &[Permission::Check],
@@ -29,6 +30,7 @@ pub const ROUTES: [(&[Permission], &[&str]); 10] = [
             "DELETE /v1/{namespace}/subjects/{token}/permissions/{purpose}",
             "POST /v1/{namespace}/signals",
             "POST /v1/{namespace}/links",
+            "POST /v1/{namespace}/page-links",
             "POST /v1/{namespace}/identifiers:link",
         ],
     ),
@@ -47,6 +49,7 @@ pub const ROUTES: [(&[Permission], &[&str]); 10] = [
             "GET /v1/{namespace}/subjects/{token}/events",
             "GET /admin/v1/services",
             "GET /admin/v1/violations",
+            "POST /v1/{namespace}/processing:query",
             "GET /admin/v1/scores",
             "GET /admin/v1/anomalies",
             "GET /admin/v1/anomaly-settings",

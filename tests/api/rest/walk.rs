@@ -156,7 +156,11 @@ fn body_for(method: &str, path: &str, permission: Permission) -> Value {
         ("PATCH", "preferences") => {
             json!({ "identifiers": person, "preferences": { "sale": wish } })
         }
-        ("POST", "preferences:query" | "tokens" | "signals" | "evidence:erase") => {
+        (
+            "POST",
+            "preferences:query" | "tokens" | "signals" | "evidence:erase" | "page-links"
+            | "processing:query",
+        ) => {
             json!({ "identifiers": person })
         }
         ("POST", "evidence:read") => {

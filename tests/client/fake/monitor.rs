@@ -39,6 +39,13 @@ impl MonitorService for Api {
         not_there()
     }
 
+    async fn list_processing(
+        &self,
+        _: Request<ListProcessingRequest>,
+    ) -> Reply<ListProcessingResponse> {
+        not_there()
+    }
+
     async fn get_scores(&self, _: Request<GetScoresRequest>) -> Reply<GetScoresResponse> {
         not_there()
     }

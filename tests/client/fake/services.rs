@@ -398,6 +398,17 @@ impl PreferenceService for Api {
         .await
     }
 
+    async fn list_imports(&self, _: Request<ListImportsRequest>) -> Reply<ListImportsResponse> {
+        Err(Status::unimplemented("tested against real nodes"))
+    }
+
+    async fn create_page_link(
+        &self,
+        _: Request<CreatePageLinkRequest>,
+    ) -> Reply<CreatePageLinkResponse> {
+        Err(Status::unimplemented("tested against real nodes"))
+    }
+
     async fn create_link(&self, request: Request<CreateLinkRequest>) -> Reply<CreateLinkResponse> {
         let asked = request.into_inner();
         self.answer(|_| {

@@ -1,6 +1,5 @@
 //! Double opt-in: an opt-in counts when the person has confirmed it by a link that was sent to her own address.
 
-use axum::http::{HeaderMap, header};
 use tokio::time::Instant;
 
 use crate::{
@@ -92,37 +91,29 @@ impl Api {
         }
     }
 
-    /// What an opt-in is to, each purpose with its description as far as this node knows it.
-    pub fn described(&self, opt_in: &SetPreference) -> Vec<(PurposeName, String)> {
+    /// Purposes, each with its description as far as this node knows it.
+    pub fn described(&self, names: &[PurposeName]) -> Vec<(PurposeName, String)> {
         let registry = self.authority().registry();
-        let purposes = opt_in.opt_in.iter().map(|name| match registry.get(name) {
+        let purposes = names.iter().map(|name| match registry.get(name) {
             Some(purpose) => (purpose.name.clone(), purpose.description.clone()),
             None => (name.clone(), String::new()),
         });
         purposes.collect()
     }
 
-    /// Opts in as the person has confirmed.
+    /// Opts in as the person has confirmed. `seen` is what is known of her browser.
     pub async fn confirm(
         &self,
         opt_in: SetPreference,
-        headers: &HeaderMap,
+        seen: Evidence,
         deadline: Instant,
     ) -> Result<(), Failure> {
         let asked = opt_in.request_id;
-        let user_agent = headers.get(header::USER_AGENT);
-        let user_agent = user_agent
-            .and_then(|it| it.to_str().ok())
-            .unwrap_or_default();
         let evidence = Evidence {
             statement: format!(
                 "Confirmed on the page of the link that was sent. What the person was shown and asked for stands in the evidence of the request {asked}."
             ),
-            ip_address: String::new(),
-            user_agent: user_agent
-                .chars()
-                .take(limits::EVIDENCE_USER_AGENT_BYTES / 4)
-                .collect(),
+            ..seen
         };
         let set = Body::SetPreference(SetPreference {
             request_id: self.request_id("")?,
@@ -131,7 +122,7 @@ impl Api {
             schema_version: self.authority().registry().schema_version(),
             ..opt_in
         });
-        let caller = Caller::link(Permission::OptIn)?;
+        let caller = Caller::link(&[Permission::OptIn])?;
         self.authority().write(&caller, set, deadline).await?;
         Ok(())
     }

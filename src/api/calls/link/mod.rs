@@ -1,23 +1,23 @@
-//! Links for one-click unsubscribe (RFC 8058): made for a subject, and obeyed for whoever holds one.
+//! Links for one-click unsubscribe (RFC 8058) and to a person's choices: made for a subject, and obeyed for whoever holds one.
 
 mod confirm;
-mod page;
-mod visit;
 
 use tokio::time::Instant;
 
-pub use self::visit::routes;
-
 use crate::{
-    admission::{Caller, Needs, Permission},
+    admission::{Caller, Need, Needs, Permission},
     api::{
         Api, Call, convert,
-        signed::link::Link,
+        signed::link::{Link, PageLink},
         status::{Failure, Input},
     },
-    domain::{Purpose, PurposeName, Refusal},
+    authority::Taken,
+    domain::{Body, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal},
     limits,
-    proto::v1::{CreateLinkRequest, CreateLinkResponse},
+    proto::v1::{
+        CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
+        GetTokensRequest,
+    },
 };
 
 /// What a link can opt its subject out of now: a purpose may have become essential since the link was made.
@@ -30,16 +30,13 @@ struct Offer {
     schema_version: u32,
 }
 
-impl Offer {
-    /// What a link itself says, where the state cannot be asked.
-    fn of(link: &Link) -> Self {
-        let purposes = link.purposes.iter();
-        Self {
-            purposes: purposes.map(|name| (name.clone(), String::new())).collect(),
-            essential: Vec::new(),
-            unknown: None,
-            schema_version: 0,
-        }
+/// What whoever has a link to a person's choices may do about her.
+pub fn of_page(for_site: bool) -> &'static [Permission] {
+    use Permission::{Check, OptIn, OptOut};
+    if for_site {
+        &[Check, OptOut]
+    } else {
+        &[Check, OptOut, OptIn]
     }
 }
 
@@ -76,6 +73,121 @@ impl Api {
         Ok(CreateLinkResponse {
             path: format!("/u/{signed}"),
         })
+    }
+
+    pub async fn create_page_link(
+        &self,
+        call: Call,
+        request: CreatePageLinkRequest,
+    ) -> Result<CreatePageLinkResponse, Failure> {
+        match request.identifiers.len() {
+            0 => return Err(Refusal::IdentifiersRequired.into()),
+            1..=limits::LINK_IDENTIFIERS => {}
+            _ => return Err(Input::LinkTooLarge.into()),
+        }
+        let minutes = match request.minutes {
+            0 => limits::PAGE_LINK_MINUTES_DEFAULT,
+            asked @ ..=limits::PAGE_LINK_MINUTES => asked,
+            _ => return Err(Input::MinutesInvalid.into()),
+        };
+        let namespace = convert::namespace(&request.namespace)?;
+        // Whoever makes a link can follow it.
+        for permission in of_page(request.for_site) {
+            let need = Need::over(*permission, Some(&namespace));
+            self.authority().admit(&call.caller, &need.into())?;
+        }
+        let mut who = GetTokensRequest {
+            namespace: namespace.to_string(),
+            identifiers: request.identifiers,
+        };
+        who.identifiers = self.get_tokens(call, who.clone()).await?.tokens;
+        let until = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
+        let signed = self.parts().link_key.write_page(&PageLink {
+            who,
+            until,
+            for_site: request.for_site,
+        });
+        Ok(CreatePageLinkResponse {
+            path: format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?),
+            expires_at: Some(convert::answers::timestamp(until)),
+        })
+    }
+
+    /// What a link would opt out of, each purpose with its description.
+    pub async fn offered(
+        &self,
+        link: &Link,
+        deadline: Instant,
+    ) -> Result<Vec<(PurposeName, String)>, Failure> {
+        let until = self.authority().patience(deadline);
+        match self.still_offered(link, until).await {
+            // The button works all the same.
+            Err(Failure::Unavailable(_)) if self.authority().health().borrow().takes_opt_outs => {
+                Ok(self.described(&link.purposes))
+            }
+            offer => Ok(offer?.purposes),
+        }
+    }
+
+    /// What a link itself says, where the cluster cannot be asked.
+    fn unverified(&self, link: &Link) -> Offer {
+        Offer {
+            purposes: self.described(&link.purposes),
+            essential: Vec::new(),
+            unknown: None,
+            schema_version: 0,
+        }
+    }
+
+    async fn still_offered(&self, link: &Link, deadline: Instant) -> Result<Offer, Failure> {
+        let offer = self
+            .offer(&Caller::link(&[Permission::OptOut])?, link, deadline)
+            .await?;
+        if !offer.purposes.is_empty() {
+            return Ok(offer);
+        }
+        let (essential, unknown) = (offer.essential.first(), offer.unknown.as_ref());
+        Err(match essential.map(ToString::to_string) {
+            Some(purpose) => Refusal::PurposeEssential { purpose },
+            None => Refusal::PurposeUnknown {
+                purpose: unknown.map_or_else(String::new, ToString::to_string),
+            },
+        }
+        .into())
+    }
+
+    /// Returns what it opts out of, and whether that is in force.
+    pub async fn opt_out_by(
+        &self,
+        link: Link,
+        signal: Signal,
+        deadline: Instant,
+    ) -> Result<(Vec<(PurposeName, String)>, Taken), Failure> {
+        let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptOut])?);
+        let offer = self.still_offered(&link, authority.patience(deadline));
+        let (offer, is_known) = match offer.await {
+            Err(Failure::Unavailable(_)) => (self.unverified(&link), false),
+            offer => (offer?, true),
+        };
+        let purposes = offer.purposes.iter().map(|(name, _)| name.clone());
+        let set = Body::SetPreference(SetPreference {
+            // A mail that was sent long ago has no schema version: the person means what is meant today.
+            schema_version: offer.schema_version,
+            ..SetPreference::out_of(
+                self.request_id("")?,
+                link.namespace,
+                link.tokens,
+                purposes.collect(),
+                signal,
+            )
+        });
+        let taken = if is_known {
+            authority.write_or_keep(&caller, set, deadline).await?
+        } else {
+            authority.keep(&caller, set).await?;
+            Taken::Kept
+        };
+        Ok((offer.purposes, taken))
     }
 
     async fn offer(

@@ -2,6 +2,7 @@
 
 mod grouped;
 mod judging;
+mod listed;
 mod proofs;
 mod summary;
 
@@ -121,12 +122,14 @@ impl Api {
             let violations = {
                 let names_all = self.authority().names_all();
                 let by = call.caller.principal();
-                violations(&namespace, &service, by, judged, names_all)
+                violations(&namespace, &service, by, &judged, names_all)
             };
             let report = (&service, u64::from(answer.judged), violations);
             self.authority()
                 .report_violations(&call.caller, needs(), report, deadline)
                 .await?;
+            let verdicts = judged.iter().map(|(_, report, verdict)| (report, *verdict));
+            self.authority().keep_reports(&call.caller, verdicts);
         }
         Ok(answer)
     }

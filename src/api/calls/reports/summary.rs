@@ -42,16 +42,16 @@ pub fn violations(
     namespace: &Namespace,
     service: &ServiceName,
     reported_by: &Principal,
-    judged: Vec<JudgedReport>,
+    judged: &[JudgedReport],
     names_all: bool,
 ) -> Vec<Violations> {
     let mut open: BTreeMap<(PurposeName, ViolationKind), Violations> = BTreeMap::new();
     let mut full = Vec::new();
     for (_, report, verdict) in judged {
-        let Judged::Violation { kind, opt_out } = verdict else {
+        let Judged::Violation { kind, opt_out } = *verdict else {
             continue;
         };
-        let token = report.tokens.into_iter().next();
+        let token = report.tokens.first().cloned();
         let sample = token.map(|token| Sample {
             token,
             at: report.at,
@@ -68,7 +68,7 @@ pub fn violations(
             samples: sample.into_iter().collect(),
             reported_by: reported_by.clone(),
         };
-        match open.entry((report.purpose, kind)) {
+        match open.entry((report.purpose.clone(), kind)) {
             Entry::Vacant(place) => drop(place.insert(one)),
             Entry::Occupied(mut alike) => {
                 let next = alike.get_mut().join(one, names_all);

@@ -16,7 +16,7 @@ use crate::json;
 const SCHEMAS: &str = "#/components/schemas/";
 
 /// The messages of answers whose schemas have other names.
-const ANSWERS: [(&str, &str); 45] = [
+const ANSWERS: [(&str, &str); 48] = [
     ("AddNamespaceResponse", "NamespaceChanged"),
     ("ApproveChangeResponse", "Judged"),
     ("ApproveOverrideResponse", "Judged"),
@@ -25,6 +25,7 @@ const ANSWERS: [(&str, &str); 45] = [
     ("CheckResponse", "Answer"),
     ("ConfigureAnomaliesResponse", "AnomalySettingsSet"),
     ("CreateLinkResponse", "Link"),
+    ("CreatePageLinkResponse", "PageLink"),
     ("EraseEvidenceResponse", "Erased"),
     ("Evidence", "EvidenceInClear"),
     ("GetAnomalySettingsResponse", "StandingAnomalySettings"),
@@ -36,8 +37,10 @@ const ANSWERS: [(&str, &str); 45] = [
     ("LinkIdentifiersResponse", "IdentifiersLinked"),
     ("ListAnomaliesResponse", "Anomalies"),
     ("ListEventsResponse", "History"),
+    ("ListImportsResponse", "Imports"),
     ("ListOverridesResponse", "Overrides"),
     ("ListPendingChangesResponse", "PendingChanges"),
+    ("ListProcessingResponse", "Processed"),
     ("ListPurposesResponse", "Purposes"),
     ("ListServicesResponse", "Services"),
     ("ListViolationsResponse", "Violations"),

@@ -184,6 +184,7 @@ fn an_override_for_one_person_lifts_nothing_that_came_after_it_was_asked_for() {
             change: lifting(driven.now, Some(1)),
             max_minutes: 60,
             credential: None,
+            reason: String::new(),
         });
         let reply = driven.send_as("ann", propose);
         assert_eq!(refused(&reply), "OPTED_OUT_SINCE", "{place}");

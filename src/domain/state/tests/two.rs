@@ -45,6 +45,7 @@ fn two(
         change,
         max_minutes: 60,
         credential: credential(first.1),
+        reason: String::new(),
     });
     let change_id = made(&driven.send_as(first.0, propose));
     let request_id = driven.next_request_id();
@@ -103,6 +104,7 @@ fn the_maximum_of_the_proposal_holds_when_it_is_approved() {
         change,
         max_minutes: 60,
         credential: Some(Credential([1; 16])),
+        reason: String::new(),
     });
     let id = made(&driven.send_as("ann", propose));
     driven.now -= 30 * MINUTE;
@@ -130,6 +132,7 @@ fn an_expiry_is_required_and_bounded() {
         change: lifting(driven.now, 31 * 24 * 60),
         max_minutes: u32::MAX,
         credential: None,
+        reason: String::new(),
     });
     assert_eq!(refused(&driven.send(propose)), "OVERRIDE_EXPIRY_INVALID");
     // Over before it was approved.
@@ -281,6 +284,7 @@ fn what_has_changed_since_it_was_proposed_is_proposed_anew() {
                 change: change.clone(),
                 max_minutes: 0,
                 credential: credential.map(|byte| Credential([byte; 16])),
+                reason: String::new(),
             });
             made(&driven.send_as("ann", propose))
         };

@@ -4,9 +4,10 @@ use std::time::SystemTime;
 
 use refrain::proto::v1::{
     AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Evidence, ExportRequest,
-    GetAnomalySettingsRequest, GetScoresRequest, ListAnomaliesRequest, ListViolationsRequest,
-    Processing, ReportProcessingRequest, SetOptInRequest, SetOptOutRequest, ViolationKind,
-    audit_service_client::AuditServiceClient, monitor_service_client::MonitorServiceClient,
+    GetAnomalySettingsRequest, GetScoresRequest, ListAnomaliesRequest, ListProcessingRequest,
+    ListViolationsRequest, Processing, ReportProcessingRequest, SetOptInRequest, SetOptOutRequest,
+    ViolationKind, audit_service_client::AuditServiceClient,
+    monitor_service_client::MonitorServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
 
@@ -44,6 +45,13 @@ pub async fn is_judged(site: &Site) {
         .iter()
         .map(|it| it.violations.as_ref().unwrap().count);
     assert_eq!(counts.sum::<u64>(), 2);
+    let whose = ListProcessingRequest {
+        identifiers: who("processed@example.com"),
+        ..ListProcessingRequest::default()
+    };
+    let hers = far.list_processing(whose).await.unwrap().into_inner();
+    assert_eq!((hers.reports.len(), hers.nodes_missing), (2, 0));
+    assert_eq!(hers.violations, listed.events);
     let wanted = GetScoresRequest {
         service: "grpc-shop".to_owned(),
         ..GetScoresRequest::default()

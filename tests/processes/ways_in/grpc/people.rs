@@ -3,14 +3,15 @@
 use refrain::proto::v1::import_opt_outs_request::Part;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
-    BatchCheckRequest, CheckStreamRequest, CreateLinkRequest, Decision, EraseEvidenceRequest,
-    Event, EventKind, Evidence, GetImportRequest, GetPreferencesRequest, GetTokensRequest,
-    Identifier, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows, LinkIdentifiersRequest,
-    ListEventsRequest, ListStampKeysRequest, Reason, ReportSignalRequest, SetOptInRequest,
-    SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest,
-    batch_check_item, check_stream_response, decision_service_client::DecisionServiceClient,
-    identifier::Form, preference_service_client::PreferenceServiceClient,
-    stamp_service_client::StampServiceClient, watch_service_client::WatchServiceClient,
+    BatchCheckRequest, CheckStreamRequest, CreateLinkRequest, CreatePageLinkRequest, Decision,
+    EraseEvidenceRequest, Event, EventKind, Evidence, GetImportRequest, GetPreferencesRequest,
+    GetTokensRequest, Identifier, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows,
+    LinkIdentifiersRequest, ListEventsRequest, ListImportsRequest, ListStampKeysRequest,
+    ReadEvidenceRequest, Reason, ReportSignalRequest, SetOptInRequest, SetOptOutRequest,
+    SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest, batch_check_item,
+    check_stream_response, decision_service_client::DecisionServiceClient, identifier::Form,
+    preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
+    watch_service_client::WatchServiceClient,
 };
 use tokio::time::timeout;
 
@@ -55,7 +56,17 @@ pub async fn change_their_minds(site: &Site) {
         if_last_revision: Some(done.revision),
         ..SetOptInRequest::default()
     };
-    assert!(far.set_opt_in(back).await.unwrap().get_ref().changed);
+    let back = far.set_opt_in(back).await.unwrap().into_inner();
+    assert!(back.changed);
+    // Another node than the one that has sealed it.
+    let read = ReadEvidenceRequest {
+        identifiers: who(EVE),
+        revision: back.revision,
+        reason: "an audit".to_owned(),
+        ..ReadEvidenceRequest::default()
+    };
+    let read = near.read_evidence(read).await.unwrap().into_inner();
+    assert_eq!(read.evidence, Some(evidence()));
     trio.all_say(&all, &asked, Reason::OptedIn).await;
     let both = SetPreferencesRequest {
         identifiers: who(EVE),
@@ -200,6 +211,11 @@ pub async fn are_imported_and_followed(site: &Site) {
     };
     let come = far.get_import(import).await.unwrap().into_inner();
     assert_eq!(come.next_row, 3);
+    let listed = far
+        .list_imports(ListImportsRequest::default())
+        .await
+        .unwrap();
+    assert_eq!(listed.get_ref().imports[0].rows, 3);
     let mut seen = Vec::new();
     while seen.len() < 3 {
         let sent = timeout(PATIENCE, news.message()).await.unwrap().unwrap();
@@ -233,6 +249,12 @@ pub async fn are_imported_and_followed(site: &Site) {
     assert!(path.starts_with("/u/"), "{path}");
     let same = far.create_link(wish).await.unwrap().into_inner();
     assert_eq!(same.path, path, "each node makes the same link");
+    let wish = CreatePageLinkRequest {
+        identifiers: who("0@example.com"),
+        ..CreatePageLinkRequest::default()
+    };
+    let page = near.create_page_link(wish).await.unwrap().into_inner();
+    assert!(page.path.starts_with("/u/") && page.expires_at.is_some());
 }
 
 pub async fn travel_in_stamps(site: &Site) {

@@ -24,6 +24,15 @@ pub async fn is_judged(site: &Site) {
         .read(far, "/admin/v1/violations?service=rest-shop")
         .await;
     assert_eq!(listed["events"][0]["violations"]["count"], 1, "{listed}");
+    let route = ("POST", "/v1/default/processing:query");
+    let whose = json!({ "identifiers": [email("processed@example.com")] });
+    site.forbidden(far, STRANGER, route, &whose).await;
+    let hers = site.ask(far, ADA, route, &whose).await.ok();
+    assert_eq!(hers["reports"][0]["violation"], "no_check", "{hers}");
+    let imports = "/v1/default/imports";
+    site.forbidden(far, STRANGER, ("GET", imports), &nothing)
+        .await;
+    assert_eq!(site.read(far, imports).await["imports"], json!([]));
     let scores = site.read(far, "/admin/v1/scores?service=rest-shop").await;
     assert_eq!(scores["scores"][0]["score"], 75.0, "{scores}");
     let settings = "/admin/v1/anomaly-settings";

@@ -140,7 +140,12 @@ pub async fn have_their_evidence_erased(site: &Site) {
     let (near, far) = (site.near, site.far);
     let eva = "eva@example.com";
     let wish = with_evidence(patch(eva, &json!({ "analytics": "in" })));
-    site.ask(near, ADA, PREFERENCES, &wish).await.ok();
+    let agreed = site.ask(near, ADA, PREFERENCES, &wish).await.ok();
+    let read = ("POST", "/v1/default/evidence:read");
+    let which = json!({ "identifiers": [email(eva)], "revision": agreed["revision"], "reason": "an audit" });
+    site.forbidden(far, MAILER, read, &which).await;
+    let read = site.ask(far, ADA, read, &which).await.ok();
+    assert_eq!(read["evidence"]["statement"], "ticked the box");
     let erase = ("POST", "/v1/default/evidence:erase");
     let whose = json!({ "identifiers": [email(eva)] });
     site.forbidden(far, MAILER, erase, &whose).await;
@@ -198,6 +203,13 @@ pub async fn signal_and_unsubscribe(site: &Site) {
     let again = site.ask_with(far, ADA, signals, &gpc, &visitor);
     let again = site.unchanged(again).await.ok();
     assert_eq!(again["event_id"], kept["event_id"]);
+
+    let pages = ("POST", "/v1/default/page-links");
+    let whose = json!({ "identifiers": [email(ida)] });
+    site.forbidden(near, STRANGER, pages, &whose).await;
+    let made = site.ask(near, ADA, pages, &whose).await.ok();
+    let page = ("GET", made["path"].as_str().unwrap());
+    assert_eq!(site.call(far, page, &[], "").await.status, 200);
 
     // One node creates a link, another shows its page, a third takes the opt-out.
     let links = ("POST", "/v1/default/links");

@@ -1,0 +1,197 @@
+//! The page of a short-lived link: what a person's data may be used for, to be turned off and on.
+
+use axum::{body::Body, http::StatusCode, response::Response};
+use maud::{Markup, html};
+
+use super::{mailer, one_click, reader::Reader, receipts, site, switches::Switches};
+use crate::{
+    admission::{Caller, Need, Permission},
+    api::{
+        Api, Call,
+        calls::link::of_page,
+        convert::{self, Subject, answers},
+        signed::link::{Link, PageLink},
+        status::{Failure, Input},
+    },
+    authority::Taken,
+    domain::{CommandOutcome, PurposeName, Question, ServiceName, Signal},
+    proto::v1::{Evidence, GetPreferencesResponse, SetOptInRequest},
+};
+
+/// Whoever holds a link, and whom it is about.
+pub struct Holder {
+    pub subject: Subject,
+    link: PageLink,
+    call: Call,
+}
+
+pub async fn visit(
+    reader: &mut Reader,
+    link: PageLink,
+    text: &str,
+    body: Body,
+) -> Result<Response, Failure> {
+    reader.namespace.clone_from(&link.who.namespace);
+    reader.for_site = link.for_site;
+    let holder = Holder {
+        subject: reader
+            .api
+            .subject(&link.who.namespace, link.who.identifiers.clone())?,
+        call: Call {
+            caller: Caller::link(of_page(link.for_site))?,
+            deadline: reader.deadline,
+            pace: None,
+        },
+        link,
+    };
+    if mailer::is_asked(reader) {
+        return mailer::ask(reader, &reader.api.written(holder.subject.tokens), text).await;
+    }
+    if !reader.posts() {
+        if reader.for_site && reader.query.has("follow") {
+            return Ok(site::follow(reader.api.clone(), holder));
+        }
+        return holder.show(reader, StatusCode::OK, "", &html! {}).await;
+    }
+    reader.read_form(body).await?;
+    match (reader.form.get("off"), reader.form.get("on")) {
+        ("", "") => Err(Input::PurposeRequired.into()),
+        ("", purpose) => holder.turn_on(reader, purpose).await,
+        (purpose, _) => holder.turn_off(reader, purpose).await,
+    }
+}
+
+impl Holder {
+    /// Her choices; none once the link has expired, by the time that ends consents too.
+    pub async fn standing(&self, api: &Api) -> Result<Option<GetPreferencesResponse>, Failure> {
+        let Subject { namespace, tokens } = &self.subject;
+        let need = Need::over(Permission::Check, Some(namespace));
+        let found = api.read_by(
+            &self.call,
+            self.call.deadline.one_of_many(),
+            need,
+            |state, at| {
+                let question = Question {
+                    namespace,
+                    tokens,
+                    purpose: &PurposeName::root(),
+                    service: &ServiceName::none(),
+                    // The page is made of today's purposes.
+                    schema_version: state.registry().schema_version(),
+                    min_revision: 0,
+                    at,
+                    region: None,
+                };
+                let is_valid = state.judged_at(at) < self.link.until;
+                is_valid
+                    .then(|| state.preferences_of(tokens, &question))
+                    .transpose()
+            },
+        );
+        Ok(found.await?.map(answers::preferences))
+    }
+
+    async fn switches(&self, reader: &Reader) -> Result<Option<Switches>, Failure> {
+        let standing = self.standing(&reader.api).await?;
+        Ok(standing.map(|it| Switches::new(reader, &it, &reader.api.authority().registry())))
+    }
+
+    async fn show(
+        &self,
+        reader: &Reader,
+        code: StatusCode,
+        pressed: &str,
+        said: &Markup,
+    ) -> Result<Response, Failure> {
+        Ok(match self.switches(reader).await? {
+            Some(switches) => page(reader, code, &switches.form(reader, pressed, said)),
+            None => expired(reader),
+        })
+    }
+
+    /// A no is taken from an expired link too, and kept if it can't be recorded now.
+    async fn turn_off(&self, reader: &Reader, purpose: &str) -> Result<Response, Failure> {
+        let (api, namespace) = (&reader.api, &self.subject.namespace);
+        let link = Link {
+            namespace: namespace.clone(),
+            tokens: api.written(self.subject.tokens.clone()),
+            purposes: convert::purposes(&reader.form.all("off"))?,
+        };
+        let (purposes, taken) = api
+            .opt_out_by(link, Signal::User, reader.deadline.step())
+            .await?;
+        // That it was taken is said also if her choices can't be shown.
+        if let Taken::InForce(CommandOutcome::Preference(done)) = &taken
+            && reader.wants_page()
+            && let Ok(Some(switches)) = self.switches(reader).await
+        {
+            let (receipt, _) = api.receipt_of(&self.call, namespace, done).await;
+            let said = receipts::saved(reader, receipt.as_ref());
+            return Ok(page(
+                reader,
+                StatusCode::OK,
+                &switches.form(reader, purpose, &said),
+            ));
+        }
+        Ok(one_click::done(
+            reader,
+            &purposes,
+            &taken,
+            &mailer::offer(reader),
+        ))
+    }
+
+    async fn turn_on(&self, reader: &Reader, purpose: &str) -> Result<Response, Failure> {
+        let Some(switches) = self.switches(reader).await? else {
+            return Ok(expired(reader));
+        };
+        let changed = html! { p.said role="alert" { (reader.text("changed")) } };
+        let consent = switches.consent(reader, purpose);
+        let Some(consent) = consent.filter(|_| reader.form.get("shown") == switches.digest(reader))
+        else {
+            return Ok(page(
+                reader,
+                StatusCode::CONFLICT,
+                &switches.form(reader, purpose, &changed),
+            ));
+        };
+        let request = SetOptInRequest {
+            namespace: self.link.who.namespace.clone(),
+            identifiers: self.link.who.identifiers.clone(),
+            purposes: consent.purposes,
+            consent_text: consent.text,
+            evidence: Some(Evidence {
+                statement: consent.statement,
+                ..reader.seen()
+            }),
+            // So that a form which is sent again lifts no opt-out that came since.
+            if_last_revision: Some(reader.form.number("last_revision")),
+            schema_version: reader.api.authority().registry().schema_version(),
+            service: "refrain-page".to_owned(),
+            receipt: true,
+            ..Default::default()
+        };
+        let since = ["SUBJECT_CHANGED", "OPTED_OUT_SINCE", "CONSENT_TEXT_DIFFERS"];
+        let (code, said) = match reader.api.set_opt_in(self.call.clone(), request).await {
+            Ok(done) => (
+                StatusCode::OK,
+                receipts::saved(reader, done.receipt.as_ref()),
+            ),
+            Err(Failure::Refused(why)) if since.contains(&why.reason()) => {
+                (StatusCode::CONFLICT, changed)
+            }
+            Err(failure) => return Err(failure),
+        };
+        self.show(reader, code, purpose, &said).await
+    }
+}
+
+fn page(reader: &Reader, code: StatusCode, switches: &Markup) -> Response {
+    let content = html! { (switches) @if reader.for_site { (mailer::offer(reader)) } };
+    reader.page(code, "choices", &content)
+}
+
+fn expired(reader: &Reader) -> Response {
+    let content = html! { (reader.button("all_off", [("off", "*")])) (mailer::offer(reader)) };
+    reader.page(StatusCode::GONE, "expired", &content)
+}

@@ -1,0 +1,47 @@
+//! The page on which a person confirms an opt-in that somebody has asked for with her address.
+
+use axum::{body::Body, http::StatusCode, response::Response};
+use maud::html;
+
+use super::reader::Reader;
+use crate::{
+    api::status::{Failure, Input},
+    domain::SetPreference,
+};
+
+/// What the page's button sends, and no mail program.
+const CONFIRM: (&str, &str) = ("Confirm", "Yes");
+
+pub async fn visit(
+    reader: &mut Reader,
+    opt_in: SetPreference,
+    body: Body,
+) -> Result<Response, Failure> {
+    reader.namespace = opt_in.namespace.to_string();
+    let purposes = reader.list(&reader.api.described(&opt_in.opt_in));
+    if !reader.posts() {
+        let content = html! {
+            (purposes)
+            (reader.button("confirm_button", [CONFIRM]))
+            p.note { (reader.text("confirm_note")) }
+        };
+        return Ok(reader.page(StatusCode::OK, "confirm", &content));
+    }
+    reader.read_form(body).await?;
+    if !reader.form.each().any(|it| it == CONFIRM) {
+        return Err(Input::LinkBodyInvalid.into());
+    }
+    let confirmed = reader
+        .api
+        .confirm(opt_in, reader.seen(), reader.deadline.step());
+    let Err(failure) = confirmed.await else {
+        let content = html! { (purposes) p.note { (reader.text("confirmed_note")) } };
+        return Ok(reader.page(StatusCode::OK, "confirmed", &content));
+    };
+    let name = match &failure {
+        Failure::Refused(it) if it.reason() == "OPTED_OUT_SINCE" => "left_since",
+        Failure::Refused(_) => "outdated",
+        _ => return Ok(reader.failed(&failure)),
+    };
+    Ok(reader.page(failure.explained().status, name, &html! {}))
+}

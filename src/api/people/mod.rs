@@ -1,0 +1,99 @@
+//! The pages for people, below `/u/`: open to whoever holds a signed link, without an account and without a script.
+//!
+//! [`reader`] knows who reads, in which language; [`frame`] is what is around each page. A link leads to [`one_click`], [`confirmation`] or
+//! [`choices`], by its kind. [`mailer`] asks for a link of the last kind; [`site`] and [`form`] are for a company's own pages.
+
+mod choices;
+mod confirmation;
+mod form;
+mod frame;
+mod mailer;
+mod one_click;
+mod reader;
+mod receipts;
+mod site;
+mod switches;
+
+use std::{collections::HashMap, sync::Arc};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::{Path, rejection::PathRejection},
+    http::{HeaderValue, header},
+    response::Response,
+    routing::get,
+};
+use tokio::sync::Semaphore;
+
+use self::reader::Reader;
+use super::{
+    Api,
+    status::{Input, Transport},
+};
+use crate::limits;
+
+/// What the public has this node do at the moment.
+pub struct Bounds {
+    mailed: mailer::Mailed,
+    forms: form::Minute,
+    followers: Arc<Semaphore>,
+    verifications: Semaphore,
+}
+
+impl Bounds {
+    pub fn new() -> Self {
+        Self {
+            mailed: mailer::Mailed::new(),
+            forms: form::Minute::new(),
+            followers: Arc::new(Semaphore::new(limits::FOLLOWERS)),
+            verifications: Semaphore::new(limits::VERIFICATIONS),
+        }
+    }
+}
+
+/// What mail programs hang on to a link, such as a slash, a full stop or `>`, does no harm.
+pub fn routes() -> Router<Api> {
+    let visit = || get(visit).post(visit).fallback(other_method);
+    Router::new()
+        .route("/u/refrain.js", get(site::script))
+        .route("/u/verify", get(receipts::visit).post(receipts::visit))
+        .route("/u/form/{name}", get(form::visit).post(form::visit))
+        .route("/u/{link}", visit())
+        .route("/u/{link}/", visit())
+        .route("/u/{link}/{*rest}", visit())
+}
+
+type Given = Result<Path<HashMap<String, String>>, PathRejection>;
+
+/// The link in a path, without what follows it.
+fn link_in(given: Given) -> String {
+    let text = given.map(|Path(mut parts)| parts.remove("link"));
+    let mut text = text.ok().flatten().unwrap_or_default();
+    let is_part = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
+    text.truncate(text.find(|letter| !is_part(letter)).unwrap_or(text.len()));
+    text
+}
+
+/// Only a POST changes anything: whatever scans mail opens links.
+async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
+    let text = link_in(given);
+    let api = reader.api.clone();
+    let answer = if let Some(link) = api.parts().link_key.read(&text) {
+        one_click::visit(&mut reader, link, &text).await
+    } else if let Some(link) = api.parts().link_key.read_page(&text) {
+        Box::pin(choices::visit(&mut reader, link, &text, body)).await
+    } else if let Some(opt_in) = api.to_confirm(&text) {
+        confirmation::visit(&mut reader, opt_in, body).await
+    } else {
+        Err(Input::LinkUnknown.into())
+    };
+    reader.answer(answer)
+}
+
+async fn other_method(reader: Reader) -> Response {
+    let mut answer = reader.answer(Err(Transport::MethodNotAllowed.into()));
+    let allowed = HeaderValue::from_static("GET, HEAD, POST");
+    answer.headers_mut().insert(header::ALLOW, allowed);
+    answer
+}

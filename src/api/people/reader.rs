@@ -1,0 +1,129 @@
+//! Who reads a page for people: what the browser has sent, and the texts in its language.
+
+use std::convert::Infallible;
+
+use axum::{
+    body::Body,
+    extract::FromRequestParts,
+    http::{HeaderMap, Method, header, request::Parts},
+};
+
+use crate::{
+    api::{Api, fields::Fields, middleware::deadline::Deadline, status::Failure},
+    config::pages::{Brand, Pages},
+    domain::plain,
+    limits,
+    net::Remote,
+    proto::v1::Evidence,
+};
+
+pub struct Reader {
+    pub api: Api,
+    pub request: Parts,
+    pub deadline: Deadline,
+    pub language: String,
+    pub query: Fields,
+    /// What was sent, once it is read.
+    pub form: Fields,
+    /// Whose brand the page has, once that is known.
+    pub namespace: String,
+    /// Whether the page is made for the company's sites.
+    pub for_site: bool,
+}
+
+impl FromRequestParts<Api> for Reader {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Infallible> {
+        let query = Fields::of_query(&parts.uri);
+        let wanted = format!(
+            "{},{}",
+            query.get("lang"),
+            said(&parts.headers, "accept-language")
+        );
+        Ok(Self {
+            api: api.clone(),
+            request: parts.clone(),
+            deadline: api.deadline(&parts.headers),
+            language: api.parts().pages.language_for(&wanted).to_owned(),
+            query,
+            form: Fields::default(),
+            namespace: String::new(),
+            for_site: false,
+        })
+    }
+}
+
+fn said<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
+    let value = headers.get(name).and_then(|it| it.to_str().ok());
+    value.unwrap_or_default()
+}
+
+/// Whether a media type, with any parameters, is this one.
+fn is(given: &str, kind: &str) -> bool {
+    let essence = given.split(';').next().unwrap_or_default();
+    essence.trim().eq_ignore_ascii_case(kind)
+}
+
+impl Reader {
+    pub fn pages(&self) -> &Pages {
+        &self.api.parts().pages
+    }
+
+    pub fn brand(&self) -> &Brand {
+        self.pages().brand(&self.namespace)
+    }
+
+    pub fn text(&self, name: &str) -> &str {
+        self.pages().text(&self.language, name)
+    }
+
+    /// What a purpose means, in one line.
+    pub fn meaning(&self, name: &str, description: &str) -> String {
+        let text = match name {
+            "*" => self.text("everything"),
+            _ => self.pages().meaning(&self.language, name, description),
+        };
+        plain(&text.replace(['\n', '\r', '\t'], " ")).into_owned()
+    }
+
+    pub fn posts(&self) -> bool {
+        self.request.method == Method::POST
+    }
+
+    /// Whether it is a person with a browser, rather than a mail program, who wants the answer.
+    pub fn wants_page(&self) -> bool {
+        let accepts = self.request.headers.get_all(header::ACCEPT).iter();
+        let accepts = accepts.filter_map(|it| it.to_str().ok());
+        accepts
+            .flat_map(|it| it.split(','))
+            .any(|it| is(it, "text/html"))
+    }
+
+    /// Reads the body of a POST. What no form sends has no fields.
+    pub async fn read_form(&mut self, body: Body) -> Result<(), Failure> {
+        let form = Fields::read(body, limits::LINK_BODY_BYTES, self.deadline.step()).await?;
+        if is(
+            said(&self.request.headers, "content-type"),
+            "application/x-www-form-urlencoded",
+        ) {
+            self.form = form;
+        }
+        Ok(())
+    }
+
+    /// What is known of the browser, for the evidence of an opt-in. Behind a proxy, the address is the one that the proxy says it saw.
+    pub fn seen(&self) -> Evidence {
+        let headers = &self.request.headers;
+        let forwarded = said(headers, "x-forwarded-for").rsplit(',').next();
+        let forwarded = forwarded.and_then(|it| it.trim().parse().ok());
+        let remote = self.request.extensions.get::<Remote>();
+        let address = forwarded.or(remote.and_then(|it| Some(it.address?.ip())));
+        let user_agent = said(headers, "user-agent").chars();
+        Evidence {
+            statement: String::new(),
+            ip_address: address.map_or_else(String::new, |it| it.to_string()),
+            user_agent: user_agent.take(limits::EVIDENCE_USER_AGENT_BYTES).collect(),
+        }
+    }
+}

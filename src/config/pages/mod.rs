@@ -1,0 +1,209 @@
+//! How the pages for people look and what they say: the file that the setting `pages` names.
+
+#[cfg(test)]
+mod tests;
+mod texts;
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use figment::providers::{Format as _, Toml};
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+use super::ConfigError;
+use crate::{
+    admission::is_issuer,
+    domain::{Namespace, PurposeName},
+    limits,
+};
+
+/// Texts by language and name.
+type Texts = BTreeMap<String, BTreeMap<String, String>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Pages {
+    /// For browsers that want none of those that there are.
+    language: Option<String>,
+    /// The origins that may show forms and links for sites in a frame.
+    pub sites: Vec<String>,
+    company: Brand,
+    /// By namespace, in place of the company.
+    brands: BTreeMap<String, Brand>,
+    pub mailer: Option<Mailer>,
+    pub forms: BTreeMap<String, Form>,
+    texts: Texts,
+    purposes: Texts,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Brand {
+    pub name: String,
+    /// A path in the file, and a `data:` URL once that is read.
+    pub logo: Option<String>,
+    pub color: Option<Color>,
+    pub color_dark: Option<Color>,
+    pub privacy_url: Option<String>,
+}
+
+/// Red, green and blue.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Color(pub [u8; 3]);
+
+impl TryFrom<String> for Color {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let bytes = text.strip_prefix('#').and_then(|it| hex::decode(it).ok());
+        let bytes = bytes.and_then(|it| it.try_into().ok());
+        bytes
+            .map(Self)
+            .ok_or("expected a color such as \"#1d4ed8\"")
+    }
+}
+
+/// Who is told that a person wants a link.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mailer {
+    pub url: String,
+    pub ca_file: Option<PathBuf>,
+    secret_file: PathBuf,
+    #[serde(skip)]
+    pub secret: Zeroizing<Vec<u8>>,
+}
+
+/// A form into which anybody can type an address.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Form {
+    #[serde(default)]
+    pub namespace: String,
+    pub purposes: Vec<String>,
+}
+
+impl Pages {
+    /// Reads the file, and those that it names, from its folder on.
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let read = || {
+            let text =
+                fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
+            let mut pages: Self = Toml::from_str(&text).map_err(|error| error.to_string())?;
+            pages
+                .complete(path.parent().unwrap_or(path))
+                .map(|()| pages)
+        };
+        read().map_err(|why: String| {
+            ConfigError::one(
+                format!("pages {}", path.display()),
+                why.trim_end(),
+                "deploy/pages.toml is an example",
+            )
+        })
+    }
+
+    fn complete(&mut self, folder: &Path) -> Result<(), String> {
+        self.check_texts()?;
+        if let Some(site) = self.sites.iter().find(|it| !is_origin(it)) {
+            return Err(format!(
+                "sites: `{site}` is no origin such as https://shop.example.com"
+            ));
+        }
+        self.company.complete(folder)?;
+        for (namespace, brand) in &mut self.brands {
+            Namespace::parse(namespace).map_err(|why| format!("brands.{namespace}: {why}"))?;
+            brand.complete(folder)?;
+        }
+        for (name, form) in &self.forms {
+            let valid = form
+                .purposes
+                .iter()
+                .all(|it| PurposeName::parse(it).is_ok());
+            if !valid || !(1..=limits::PURPOSES_PER_REQUEST).contains(&form.purposes.len()) {
+                return Err(format!(
+                    "forms.{name}: expected 1 to 64 names of purposes, or \"*\""
+                ));
+            }
+        }
+        self.mailer
+            .as_mut()
+            .map_or(Ok(()), |it| it.complete(folder))
+    }
+
+    pub fn brand(&self, namespace: &str) -> &Brand {
+        self.brands.get(namespace).unwrap_or(&self.company)
+    }
+}
+
+/// Whether it is a scheme and a host, and nothing that would mean more in a Content-Security-Policy.
+fn is_origin(text: &str) -> bool {
+    let host = text
+        .strip_prefix("https://")
+        .or(text.strip_prefix("http://"));
+    let fits = |it: u8| it.is_ascii_alphanumeric() || b".-:*".contains(&it);
+    host.is_some_and(|it| !it.is_empty() && it.bytes().all(fits))
+}
+
+impl Brand {
+    fn complete(&mut self, folder: &Path) -> Result<(), String> {
+        if self
+            .privacy_url
+            .as_ref()
+            .is_some_and(|it| !it.starts_with("https://"))
+        {
+            return Err("privacy_url: expected an address that begins with https://".to_owned());
+        }
+        let Some(logo) = &mut self.logo else {
+            return Ok(());
+        };
+        let kind = match &*logo
+            .rsplit('.')
+            .next()
+            .unwrap_or_default()
+            .to_ascii_lowercase()
+        {
+            "svg" => "svg+xml",
+            "png" => "png",
+            "webp" => "webp",
+            "jpg" | "jpeg" => "jpeg",
+            _ => return Err(format!("logo {logo}: expected .svg, .png, .webp or .jpg")),
+        };
+        let bytes =
+            fs::read(folder.join(&logo)).map_err(|error| format!("logo {logo}: {error}"))?;
+        if bytes.len() > limits::LOGO_BYTES {
+            return Err(format!(
+                "logo {logo}: it is part of every page, so make it smaller than {} bytes",
+                limits::LOGO_BYTES
+            ));
+        }
+        *logo = format!("data:image/{kind};base64,{}", STANDARD.encode(bytes));
+        Ok(())
+    }
+}
+
+impl Mailer {
+    fn complete(&mut self, folder: &Path) -> Result<(), String> {
+        // What may carry an issuer's keys may carry a person's tokens.
+        if !is_issuer(&self.url) {
+            return Err(
+                "mailer.url: expected https://, or http:// on this machine, without a query"
+                    .to_owned(),
+            );
+        }
+        self.ca_file = self.ca_file.as_ref().map(|it| folder.join(it));
+        let text = fs::read_to_string(folder.join(&self.secret_file)).map(Zeroizing::new);
+        let text = text.map_err(|error| format!("mailer.secret_file: {error}"))?;
+        let secret = STANDARD.decode(text.trim().trim_start_matches("whsec_"));
+        let secret = secret.ok().filter(|it| it.len() >= 24);
+        let expected = "mailer.secret_file: expected at least 24 bytes in base64, as `openssl rand -base64 32` makes them";
+        self.secret = Zeroizing::new(secret.ok_or(expected)?);
+        Ok(())
+    }
+}
