@@ -96,6 +96,8 @@ pub const IMPORT_SILENCE: Duration = Duration::from_secs(60);
 pub const IMPORTS: usize = 10_000;
 /// Imports of one list that are listed.
 pub const IMPORTS_LISTED: usize = 5;
+/// Days within which California wants data brokers to fetch its deletion lists again.
+pub const DROP_DAYS: i64 = 45;
 /// Lists of a namespace: a check looks each of them up. More: `REGISTRY_FULL`.
 pub const LISTS: usize = 256;
 /// Imports of a list that are counted; later ones can't be undone.

@@ -17,6 +17,13 @@ pub struct File {
     pub bytes: Bytes,
 }
 
+impl File {
+    /// Its name without the ending.
+    pub fn stem(&self) -> &str {
+        self.name.rsplit_once('.').map_or(&self.name, |it| it.0)
+    }
+}
+
 /// Names with their values; one name may have several.
 #[derive(Default)]
 pub struct Fields(Vec<(String, String)>);

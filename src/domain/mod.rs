@@ -33,7 +33,7 @@ mod validate;
 #[cfg(test)]
 pub use self::{
     anomaly::FIRST_ANOMALY_SETTINGS, change::Basis, erasure::ErasedEvidence, event::EventToken,
-    outcome::Reply, purpose::default_purposes, reading::EvidenceRead,
+    outcome::Reply, reading::EvidenceRead,
 };
 #[cfg(test)]
 pub use anomaly::AnomalySettings;
@@ -64,7 +64,7 @@ pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, Ser
 pub use normalise::{normalise, spellings, without_country};
 pub use outcome::{CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use plain::plain;
-pub use purpose::Purpose;
+pub use purpose::{Purpose, default_purposes};
 pub use reading::ReadEvidence;
 pub use refusal::{Refusal, RefusalKind};
 pub use region::Region;

@@ -1,5 +1,7 @@
 //! An export: the events up to now that an auditor chose, in order, and where to go on after a break.
 
+use std::ops::Range;
+
 use futures::Stream;
 
 use super::{Feed, FeedEnd, event, events};
@@ -105,6 +107,20 @@ fn is_of(event: &Event, service: &ServiceName) -> bool {
 }
 
 impl Feed {
+    /// The revisions up to `to` that were received within the times of a selection.
+    pub async fn span(
+        &self,
+        selection: &Selection,
+        to: Revision,
+    ) -> Result<Range<Revision>, FeedEnd> {
+        let Selection { since, until, .. } = *selection;
+        self.read(move |journal| {
+            let end = until.map_or(Ok(to + 1), |it| first_since(journal, 1, to, it))?;
+            Ok(first_since(journal, 1, to, since)?..end)
+        })
+        .await
+    }
+
     /// The events from revision `from` to `to` that are wanted, in pieces; the last says that it is complete.
     pub fn export(
         &self,

@@ -128,6 +128,10 @@ pub const SNAPSHOT_PAUSE: Duration = Duration::from_secs(5);
 pub const FEED_READ_BYTES: usize = 256 << 10;
 /// Reads of the journal for one answer of an export that finds nothing.
 pub const EXPORT_READS: usize = 64;
+/// Events that a search looks through for one page.
+pub const SEARCHED: u64 = 200_000;
+/// Those that it reads at a time.
+pub const SEARCHED_AT_ONCE: u64 = 512;
 
 // Between nodes
 

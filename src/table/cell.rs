@@ -15,6 +15,16 @@ pub fn harmless(text: &str) -> Cow<'_, str> {
     plain(text)
 }
 
+/// A line of CSV with these cells, each [`harmless`].
+pub fn line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let cells = cells.into_iter().map(|cell| match harmless(cell.as_ref()) {
+        // Spreadsheets of many countries split at semicolons.
+        text if text.contains([',', ';', '"']) => format!("\"{}\"", text.replace('"', "\"\"")),
+        text => text.into_owned(),
+    });
+    cells.collect::<Vec<_>>().join(",") + "\n"
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -33,7 +33,7 @@ use crate::{
 
 use prost_types::Timestamp;
 
-pub use cell::harmless;
+pub use cell::{harmless, line};
 use columns::{Holds, is_comment, looks_like, may_name, names_in};
 use converted::{Converted, Kind};
 pub use form::Form;

@@ -1,7 +1,6 @@
 //! The CSV reader against good, odd and broken files.
 
 use crate::proto::v1::{Identifier, identifier::Form};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use proptest::{collection::vec, prelude::*};
 

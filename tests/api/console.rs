@@ -1,18 +1,27 @@
 //! The console: its pages, what they do, and whom they let in.
 
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
 use refrain::{
-    node::admission::{Grant, Permission, Permissions},
+    node::{
+        admission::{Grant, Permission, Permissions},
+        limits,
+        storage::{log::MemoryLog, memory::MemoryFiles},
+    },
     proto::v1::{Decision, Purpose, PutPurposeRequest},
 };
 
 use super::{
     http::{Answer, ask},
-    principals::{ADA, with_principals},
+    people::Ahead,
+    principals::{ADA, entry, with_principals},
     support::Node,
 };
 
 /// Every page of the menu.
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 11] = [
+    "/console/lists",
+    "/console/namespaces",
     "/console",
     "/console/person",
     "/console/approvals",
@@ -313,7 +322,8 @@ async fn a_purpose_is_shown_before_it_is_saved_and_its_text_stays_text() {
     let widens = "name=marketing.fax&rule=allow&what=save";
     let refused = browser.post("/console/purposes", widens).await;
     assert!(
-        refused.code == 409 && refused.body.contains("Propose it to somebody else"),
+        refused.body.contains("Nothing is changed yet")
+            && refused.body.contains("Propose it to somebody else"),
         "{}",
         refused.body
     );
@@ -330,5 +340,97 @@ async fn a_purpose_is_shown_before_it_is_saved_and_its_text_stays_text() {
     assert_eq!(
         put.into_inner().purpose.map(|it| it.default_deny()),
         Some(true)
+    );
+}
+
+#[tokio::test]
+async fn a_session_ends_by_itself() {
+    let clock = Arc::new(Ahead::default());
+    let node = Node::start_by(
+        clock.clone(),
+        MemoryLog::new(),
+        MemoryFiles::new(),
+        |config| {
+            config.principals.add(entry("ida", all())).unwrap();
+        },
+    )
+    .await;
+    let ida = Browser::signed_in(&node, "ida").await;
+    clock.0.store(limits::SESSION_MS, Relaxed);
+    let answer = ida.get("/console").await;
+    assert!(answer.code == 401 && answer.body.contains("has ended"));
+}
+
+#[tokio::test]
+async fn a_schema_floor_refuses_no_page_and_is_lowered_with_a_reason_on_record() {
+    let node = with_two().await;
+    let ida = Browser::signed_in(&node, "ida").await;
+    assert_eq!(
+        ida.post("/console/purposes", "version=one&what=save")
+            .await
+            .code,
+        400
+    );
+    assert!(
+        ida.post("/console/purposes", "version=1&what=save")
+            .await
+            .body
+            .contains("The floor is set")
+    );
+    let page = ida.post("/console/person", &format!("who={ADA}")).await;
+    assert!(
+        page.code == 200 && page.body.contains("How this came about"),
+        "{}",
+        page.body
+    );
+    let lower = "version=0&what=propose&reason=";
+    assert_eq!(
+        ida.post(
+            "/console/purposes",
+            &format!("{lower}{}", "x".repeat(1_025))
+        )
+        .await
+        .code,
+        400
+    );
+    ida.post("/console/purposes", &format!("{lower}Set+too+early"))
+        .await;
+    for page in [
+        "/console/approvals",
+        "/console/audit",
+        "/console/audit/export",
+    ] {
+        assert!(ida.get(page).await.body.contains("Set too early"), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn the_pages_of_the_audit_have_every_event_once_from_the_newest_on() {
+    let node = Node::start().await;
+    node.opt_out_many(600).await;
+    let browser = Browser::new(&node);
+    let (mut next, mut seen) = (Some(String::new()), Vec::<u64>::new());
+    while let Some(query) = next {
+        let page = browser.get(&format!("/console/audit?{query}")).await.body;
+        let receipts = page.split("/console/receipts/").skip(1);
+        seen.extend(receipts.map(|it| it.split('?').next().unwrap().parse::<u64>().unwrap()));
+        next = page
+            .split_once("/console/audit?")
+            .map(|it| it.1.split('"').next().unwrap().to_owned());
+    }
+    assert_eq!(seen, (1..=601).rev().collect::<Vec<_>>());
+    assert!(
+        browser
+            .get("/console/audit?kind=CREATED")
+            .await
+            .body
+            .contains("/console/receipts/1?")
+    );
+    assert!(
+        browser
+            .get("/console/audit?until=2001-01-01")
+            .await
+            .body
+            .contains("Nothing matches.")
     );
 }

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use refrain::{
-    clock::{SystemClock, SystemEntropy},
+    clock::{Clock, SystemClock, SystemEntropy},
     net::{Connector, Listener},
     node::{
         config::{Config, Secret, SecretSource},
@@ -57,6 +57,16 @@ impl Node {
         files: MemoryFiles,
         change: impl FnOnce(&mut Config),
     ) -> Self {
+        Self::start_by(Arc::new(SystemClock), log, files, change).await
+    }
+
+    /// The same, by another clock.
+    pub async fn start_by(
+        clock: Arc<dyn Clock>,
+        log: MemoryLog,
+        files: MemoryFiles,
+        change: impl FnOnce(&mut Config),
+    ) -> Self {
         let folder = tempfile::tempdir().expect("folder");
         let mut config = Config::in_folder(folder.path());
         config.token_key = SecretSource::Given(Secret::new(TOKEN_KEY));
@@ -69,7 +79,7 @@ impl Node {
             peer_listener: listen().await.expect("peer listener"),
             public_listener: None,
             connector: Connector::tcp(),
-            clock: Arc::new(SystemClock),
+            clock,
             entropy: Arc::new(SystemEntropy),
             disk: Disk::in_memory(log, files, &SystemEntropy).expect("disk"),
         };

@@ -1,86 +1,16 @@
-"""The console in a real browser: every page, what it does, wrong input, other windows, and a node that ends.
+"""The console in a real browser: every page, what it does, wrong input, other windows, and a node that ends."""
 
-    python tests/live/console.py URL PID [FOLDER]
-
-URL is that of a node with the principals `ida` and `ole`, who may do everything, and `guest`, who may only ask; each has its name for a
-token. PID is the node's, which is killed at the end. FOLDER gets pictures of the pages, for the manual.
-"""
-
+import csv
+import json
 import os
-import shutil
 import signal
-import sys
-import urllib.request
+import statistics
+import time
+from datetime import datetime, timedelta, timezone
 
-from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import expect, sync_playwright
+from browser import ADA, FOLDER, HOSTILE, PID, URL, Window, call, chromium, email, everybody_can_use, expect, is_sound
 
-URL, PID = sys.argv[1], int(sys.argv[2])
-PICTURES = sys.argv[3] if len(sys.argv) > 3 else None
-PAGES = ["", "/person", "/approvals", "/overrides", "/purposes", "/services", "/anomalies", "/audit", "/cluster"]
-# Milliseconds. Other tests may keep the machine busy.
-PATIENCE = 60_000
-expect.set_options(timeout=PATIENCE)
-# What somebody may write wherever there is a field.
-HOSTILE = "<img src=x onerror=window.ran=1><script>window.ran=1</script>"
-# The innermost elements that end to the right of the window.
-TOO_WIDE = """
-    document.documentElement.scrollWidth > innerWidth
-        ? [...document.querySelectorAll('main *')]
-            .filter(it => !it.children.length && it.getBoundingClientRect().right > innerWidth)
-            .map(it => it.outerHTML.slice(0, 200)).join()
-        : ''
-"""
-
-
-class Window:
-    """A window of its own, with its own session."""
-
-    def __init__(self, browser, token=None, **options):
-        self.context = browser.new_context(viewport={"width": 1200, "height": 860}, **options)
-        self.page = self.context.new_page()
-        self.page.set_default_timeout(PATIENCE)
-        self.complaints = []
-        self.page.on("pageerror", lambda error: self.complaints.append(str(error)))
-        self.page.on("console", lambda said: said.type == "error" and self.complaints.append(said.text))
-        self.page.on("request", self.stays_here)
-        if token:
-            self.open("/person")
-            self.page.get_by_label("Access token").fill(token)
-            self.press("Sign in")
-            expect(self.page.get_by_role("navigation")).to_be_visible()
-            self.complaints.clear()
-
-    def stays_here(self, request):
-        if not request.url.startswith((URL, "data:")):
-            self.complaints.append("asks another host: " + request.url)
-
-    def open(self, path):
-        self.page.goto(URL + "/console" + path)
-
-    def press(self, name):
-        self.page.get_by_role("button", name=name, exact=True).first.click()
-
-    def look_up(self, who):
-        self.open("/person")
-        self.page.get_by_label("Address, number or account").fill(who)
-        self.press("Look up")
-        expect(self.page.get_by_role("heading", name=who)).to_be_visible()
-
-    def sees(self, text):
-        expect(self.page.locator("main")).to_contain_text(text)
-
-    def picture(self, name):
-        if PICTURES:
-            self.page.screenshot(path=f"{PICTURES}/console-{name}.png")
-
-
-def everybody_can_use(window, where):
-    found = Axe().run(window.page)
-    grave = [it for it in found.response["violations"] if it["impact"] in ("serious", "critical")]
-    for it in grave:
-        print(where, it["id"], [node["target"] for node in it["nodes"]][:3], it["help"])
-    assert not grave, where
+PAGES = ["", "/person", "/lists", "/approvals", "/overrides", "/purposes", "/namespaces", "/services", "/anomalies", "/audit", "/cluster"]
 
 
 def signing_in(browser):
@@ -98,19 +28,33 @@ def signing_in(browser):
     expect(guest.page.get_by_label("Access token")).to_be_visible()
 
 
+def mails(service, after=0, decision_id=""):
+    at = (datetime.now(timezone.utc) + timedelta(seconds=after)).isoformat()
+    mail = {"identifiers": email(ADA), "purpose": "marketing.email", "processed_at": at, "decision_id": decision_id}
+    call("POST", "/v1/default/processing", {"service": service, "reports": [mail]})
+
+
 def support(browser):
-    """Finds out why Ada got a mail, opts her out everywhere and proves it to her."""
-    ida, watching = Window(browser, "ida"), Window(browser, "ole")
+    """Finds out why Ada got a mail, opts her out everywhere, proves it to her, and sees which service ignored it."""
+    allowed = call("POST", "/v1/default/check", {"identifiers": email(ADA), "purpose": "marketing.email", "service": "newsletter"})
+    mails("newsletter", decision_id=allowed["decision_id"])
+    ida, watching = Window(browser, "ida"), Window(browser, "ole", timezone_id="Asia/Tokyo")
     ida.look_up("ada@example.com")
     watching.look_up("ada@example.com")
-    ida.sees("The person said nothing")
+    expect(ida.page.get_by_role("row", name="newsletter")).to_contain_text("The person said nothing")
+    expect(watching.page.locator("time small").first).to_contain_text("UTC")
+    ida.page.get_by_role("checkbox", name="sale").check()
+    ida.press("Opt out of what is ticked")
+    ida.sees("Opted out of sale")
     assert "ada" not in ida.page.url
     ida.press("Opt out of everything")
     ida.sees("Every node denies it from now on")
-    ida.picture("person")
-    with ida.page.expect_download() as receipt:
-        ida.page.get_by_role("link", name="Download the receipt").click()
-    receipt.value.save_as(os.path.join(os.environ["RECEIPTS"], "receipt.json"))
+    (FOLDER / "receipt.json").write_bytes(ida.download("Download the receipt"))
+    mails("old-crm", after=10)
+    expect(ida.page.get_by_role("row", name="old-crm")).to_contain_text("used the data after the opt-out")
+    expect(ida.page.get_by_role("row", name="newsletter")).to_contain_text("It asked before the opt-out")
+    ida.picture("console-person")
+    assert b"old-crm" in ida.download("Export all as a table", "button")
     # An open page follows.
     watching.sees("The person opted out")
     # She wants one thing after all, and that is proven.
@@ -124,7 +68,10 @@ def support(browser):
     ida.press("Show it")
     ida.sees("called us")
     ida.sees(HOSTILE)
-    everybody_can_use(ida, "person")
+    is_sound(ida, "evidence")
+    ida.page.get_by_text("Erase it for good").click()
+    ida.press("Erase the evidence")
+    ida.sees("nobody can read it any more")
     wrong = "not an address @ all"
     ida.page.get_by_label("Address, number or account").fill(wrong)
     ida.page.get_by_label("Which of them").select_option("email")
@@ -149,7 +96,6 @@ def two_principals(ida, ole):
     ida.sees("somebody else has to approve it")
     ole.open("/approvals")
     ole.sees(HOSTILE)
-    ole.picture("approvals")
     everybody_can_use(ole, "approvals")
     ole.press("Approve")
     ole.sees("in force")
@@ -158,7 +104,7 @@ def two_principals(ida, ole):
     ole.sees("the opt-outs hold again")
 
 
-def purposes(ida):
+def purposes(ida, ole):
     ida.open("/purposes")
     ida.page.locator("#change input[name=name]").fill("marketing.post")
     ida.page.get_by_label("Description for people").fill(HOSTILE)
@@ -167,51 +113,164 @@ def purposes(ida):
     ida.press("Save")
     ida.sees("is saved")
     ida.sees(HOSTILE)
+    ida.page.get_by_role("link", name="marketing.post").click()
+    ida.page.get_by_label("are allowed, until they opt out").check()
+    ida.press("Save")
+    ida.sees("can turn a no into a yes")
+    propose(ida, "Letters to customers need no consent")
+    ole.open("/approvals")
+    ole.sees("Letters to customers need no consent")
+    ole.sees("Today they are denied")
+    ole.picture("console-approvals")
+    ole.press("Turn down")
+    ole.sees("The change is withdrawn")
+    ida.page.get_by_label("Version").fill("1")
+    ida.page.get_by_label("Version").press("Enter")
+    ida.sees("built for schema version 1")
 
 
-def every_page(browser):
-    for options in ({}, {"color_scheme": "dark"}):
-        window = Window(browser, "ida", **options)
-        for size in ({"width": 1200, "height": 860}, {"width": 360, "height": 740}):
-            window.page.set_viewport_size(size)
-            for path in PAGES:
-                window.open(path)
-                everybody_can_use(window, f"{path} {size['width']} {options}")
-                wide = window.page.evaluate(TOO_WIDE)
-                assert not wide, f"{path} is wider than a screen of {size['width']}: {wide}"
-                assert not window.page.evaluate("window.ran"), f"{path} ran what a user had written"
-                took = window.page.evaluate(
-                    "[performance.getEntriesByType('paint')[0]?.startTime, performance.getEntriesByType('navigation')[0].transferSize]"
-                )
-                print(f"{path or '/'}: first paint after {took[0] or 0:.0f} ms, {took[1]} bytes")
-                assert took[1] < 100_000
-        assert not window.complaints, window.complaints
-    window.open("")
-    window.page.set_viewport_size({"width": 1200, "height": 860})
+def propose(window, reason):
+    window.page.get_by_role("textbox", name="Why").fill(reason)
+    window.press("Propose it to somebody else")
+    window.sees("once somebody else approves it")
+
+
+def namespaces(ida):
+    ida.open("/namespaces")
+    for name, said in ((HOSTILE, "namespace"), ("outlet", "is added")):
+        ida.page.get_by_label("Name of a new namespace").fill(name)
+        ida.press("Add")
+        expect(ida.page.locator("[data-said]")).to_contain_text(said)
+    for parent, said in (("default", "The settings are saved"), ("", "can turn a no into a yes")):
+        ida.page.get_by_role("link", name="outlet").click()
+        ida.page.get_by_label("Namespace above it").fill(parent)
+        ida.press("Save")
+        ida.sees(said)
+    propose(ida, HOSTILE)
+
+
+def choose(window, section, text):
+    form = window.page.get_by_role("region", name=section)
+    form.locator("[name=purpose]").select_option("marketing.email")
+    form.get_by_label("Drag the file here").set_input_files({"name": "people.csv", "mimeType": "text/csv", "buffer": text.encode()})
+
+
+def lists(ida, ole):
+    ida.open("/lists")
+    choose(ida, "Import people", "%PDF-1.7")
+    ida.sees("it is a PDF document")
+    choose(ida, "Import people", f"email,id,{HOSTILE}\nbob@example.com,account:{HOSTILE},x\n")
+    ida.sees(HOSTILE)
+    is_sound(ida, "a list as it is understood")
+    choose(ida, "Import people", "Name;E-Mail\n" + "".join(f"N;reader{it}@example.com\n" for it in range(1500)) + "Eve;eve at home\n")
+    ida.sees("1,500 rows would be opted out")
+    ida.picture("console-lists")
+    ida.press("Import")
+    ida.sees("Imported 1,500 rows")
+    assert b"eve at home" in ida.download("Download the refused rows")
+    # More than the 2 MB that browsers take for an address.
+    others = "".join(f"other{it}@example.com,{'x' * 3000}\n" for it in range(1000))
+    choose(ida, "Scrub a list", "email,note\nreader7@example.com,\n" + others)
+    ida.press("Scrub")
+    assert ida.download("the rows that may be used").decode() == "email,note\n" + others
+    assert b"reader7@example.com,,OPTED_OUT" in ida.download("the others")
+    ida.page.get_by_text("Take it back").click()
+    propose(ida, "The wrong file")
+    ole.open("/approvals")
+    ole.page.locator("section", has_text="The wrong file").get_by_role("button", name="Approve").click()
+    ida.sees("Taken back")
+
+
+def audit(ida):
+    ida.open("/audit")
+    ida.page.get_by_label("Service").fill("old-crm")
+    ida.press("Search")
+    ida.sees("used the data after the opt-out")
+    [row] = csv.DictReader(ida.download("Export as a table", "button").decode().splitlines())
+    assert (row["kind"], row["service"]) == ("VIOLATION", "old-crm")
+    assert json.loads(ida.download("Export as JSON Lines", "button"))["id"] == row["id"]
+    assert json.loads(ida.download(row["revision"]))["refrain:event"]["id"] == row["id"]
+    ida.open("/audit?kind=CHANGE_PROPOSED")
+    ida.sees(HOSTILE)
+
+
+def long_history(ida):
+    """Prints how long the pages of two people take; `TEST_EVENTS` says how many events the second has."""
+
+    def flap(who, purpose, times):
+        for turn in range(times):
+            wish = {"preferences": {purpose: "in"}, "evidence": {"statement": "a test"}} if turn % 2 else {"preferences": {purpose: "out"}}
+            call("PATCH", "/v1/default/preferences", {"identifiers": email(who), **wish})
+
+    took = {10: [], int(os.environ.get("TEST_EVENTS", 30)): []}
+    for count in took:
+        flap(f"{count}@example.com", "sale", count)
+    for count in list(took) * 15:
+        began = time.monotonic()
+        assert ida.context.request.post(URL + "/console/person", form={"who": f"{count}@example.com"}, headers={"origin": URL}).ok
+        took[count].append(time.monotonic() - began)
+    for count, times in took.items():
+        print(f"a person with {count} events: answered after {statistics.median(times) * 1000:.1f} ms")
+        ida.look_up(f"{count}@example.com")
+        is_sound(ida, f"a person with {count} events")
+    ida.press("Older ones")
+    ida.sees("How this came about")
+    ida.open("/anomalies")
+    ida.press("Look the person up")
+    ida.sees("Record by record")
+
+
+def every_page(window):
+    window.complaints.clear()
+    for path in PAGES:
+        window.open(path)
+        is_sound(window, "/console" + path)
+    assert not window.complaints, window.complaints
 
 
 def without_script(browser):
     window = Window(browser, "ida", java_script_enabled=False)
-    window.look_up("ada@example.com")
+    window.look_up(ADA)
     window.sees("UTC")
+    window.open("/lists")
+    choose(window, "Import people", "email\neve@example.com\n")
+    window.press("Import")
+    window.sees("Imported 1 row")
+    expect(window.page.get_by_role("progressbar")).to_have_count(0)
+
+
+def a_session_ends(ole):
+    ole.look_up("bob@example.com")
+    [cookie] = ole.context.cookies()
+    ole.context.add_cookies([{**cookie, "value": cookie["value"][::-1]}])
+    expect(ole.page.get_by_text("Your session has ended")).to_be_visible()
+    ole.press("Opt out of everything")
+    ole.sees("nothing was changed")
+    ole.page.get_by_label("Access token").fill("ole")
+    ole.press("Sign in")
+    ole.sees("Look somebody up")
 
 
 def a_node_ends(ida):
     ida.open("/cluster")
-    ida.picture("cluster")
+    ida.picture("console-cluster")
+    ida.open("/lists")
     os.kill(PID, signal.SIGKILL)
     expect(ida.page.get_by_text("This node doesn't answer")).to_be_visible()
+    choose(ida, "Import people", "email\neve@example.com\n")
+    ida.sees("The answer broke off")
 
 
-with sync_playwright() as playwright:
-    chromium = os.environ.get("TEST_CHROMIUM") or shutil.which("chromium")
-    browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
-    assert urllib.request.urlopen(URL + "/readyz").status == 200
+with chromium() as browser:
     signing_in(browser)
     ida, ole = support(browser)
     two_principals(ida, ole)
-    purposes(ida)
-    every_page(browser)
+    purposes(ida, ole)
+    lists(ida, ole)
+    namespaces(ida)
+    audit(ida)
+    a_session_ends(ole)
+    long_history(ida)
+    every_page(ida)
     without_script(browser)
     a_node_ends(ida)
-    browser.close()

@@ -1,6 +1,6 @@
-//! The console in a real browser, driven by `tests/live/console.py`.
+//! The console and the pages for people in a real browser, driven by scripts in `tests/live`.
 
-use std::process::{Command, Stdio};
+use std::{net::TcpListener, os::fd::OwnedFd, path::Path, process::Command};
 
 use refrain::node::admission::{Permission, TokenHash};
 
@@ -17,6 +17,32 @@ fn has_browser() -> bool {
 
 #[tokio::test]
 async fn an_officer_finds_out_opts_out_and_proves_it_in_a_browser() {
+    browse("console.py").await;
+}
+
+#[tokio::test]
+async fn a_person_sees_and_changes_her_choices_in_a_browser() {
+    browse("people.py").await;
+}
+
+/// Writes the example of the pages, with the company's site and mailer at this listener.
+fn pages(folder: &Path, company: &TcpListener) -> String {
+    let company = format!("http://{}", company.local_addr().unwrap());
+    let pages = include_str!("../../deploy/pages.toml")
+        .replace("https://mailer.example.com", &company)
+        .replacen("https://shop.example.com", &company, 1);
+    let logo = "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 2 2'><circle cx='1' cy='1' r='1' fill='teal'/></svg>";
+    for (name, text) in [
+        ("pages.toml", &*pages),
+        ("logo.svg", logo),
+        ("mailer.secret", &"abcd".repeat(8)),
+    ] {
+        std::fs::write(folder.join(name), text).unwrap();
+    }
+    folder.join("pages.toml").display().to_string()
+}
+
+async fn browse(script: &str) {
     if !has_browser() {
         return skip("browser", "there is no `chromium` for the console");
     }
@@ -37,7 +63,14 @@ async fn an_officer_finds_out_opts_out_and_proves_it_in_a_browser() {
     std::fs::write(&settings, principals.concat()).unwrap();
     let key = token_key(folder.path());
     let settings = settings.to_str().unwrap();
-    let node = Node::start(&folder.path().join("node"), &key, &["--config", settings]).await;
+    let company = TcpListener::bind("127.0.0.1:0").unwrap();
+    let pages = pages(folder.path(), &company);
+    let node = Node::start(
+        &folder.path().join("node"),
+        &key,
+        &["--config", settings, "--pages", &pages],
+    )
+    .await;
     eventually("the node serves", || {
         let serves = node.run(&["health"]).status.success();
         async move { serves.then_some(()) }
@@ -47,11 +80,13 @@ async fn an_officer_finds_out_opts_out_and_proves_it_in_a_browser() {
     std::fs::write(&keys, expect(&node.run(&["journal", "keys"]), 0)).unwrap();
     let mut browser = Command::new(python);
     browser
-        .arg(live("console.py"))
+        .arg("-B")
+        .arg(live(script))
         .arg(format!("http://{}", node.client));
     browser.arg(node.pid().unwrap().as_raw_nonzero().to_string());
+    browser.arg(folder.path());
     browser.args(std::env::var_os("TEST_WRITE_PICTURES"));
-    browser.env("RECEIPTS", folder.path()).stdin(Stdio::null());
+    browser.stdin(OwnedFd::from(company));
     let output = browser.output().unwrap();
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said);
@@ -61,6 +96,7 @@ async fn an_officer_finds_out_opts_out_and_proves_it_in_a_browser() {
         node.log()
     );
     println!("{said}");
+    assert!(!node.log().contains("@example.com"), "{}", node.log());
 
     // What the person was given proves it, without any node.
     let receipt = folder.path().join("receipt.json");

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use rustix::process::{Signal, kill_process};
 use tokio::sync::Mutex;
 
 use crate::support::{Cluster, PATIENCE, channel, eventually, not_denied, opt_out};
@@ -66,6 +67,16 @@ async fn write(addresses: Vec<String>, first: usize, written: Arc<Written>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_acknowledged_opt_out_survives_five_killed_leaders() {
+    lose_leaders(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_acknowledged_opt_out_survives_five_silent_leaders() {
+    lose_leaders(true).await;
+}
+
+/// `silent`: a leader stands still with its port open, and is killed only when writes go on.
+async fn lose_leaders(silent: bool) {
     let mut cluster = Cluster::start(3, &[]).await;
     let written = Arc::new(Written::default());
     let addresses: Vec<String> = cluster
@@ -86,12 +97,19 @@ async fn an_acknowledged_opt_out_survives_five_killed_leaders() {
         .await;
         let leader = cluster.leader().await;
         kills.push(Instant::now());
-        cluster.nodes[leader].kill();
+        if silent {
+            kill_process(cluster.nodes[leader].pid().unwrap(), Signal::STOP).unwrap();
+        } else {
+            cluster.nodes[leader].kill();
+        }
         let before = written.acknowledged.lock().await.len();
         eventually("writes go on after the kill", || async {
             (written.acknowledged.lock().await.len() > before + 200).then_some(())
         })
         .await;
+        if silent {
+            cluster.nodes[leader].kill();
+        }
         cluster.nodes[leader].restart().await;
         cluster.nodes[leader].until_ready().await;
     }

@@ -1,6 +1,8 @@
-//! `AuditService`: exporting events.
+//! `AuditService`: exporting events, and searching them from the newest on.
 
-use futures::{Stream, StreamExt as _};
+use std::ops::Range;
+
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 
 use crate::{
     admission::{Need, Permission},
@@ -9,9 +11,10 @@ use crate::{
         convert::{self, answers},
         status::{Failure, Input},
     },
-    domain::{Namespace, Refusal},
+    domain::{Namespace, Refusal, Revision},
     feed::Selection,
-    proto::v1::{ExportRequest, ExportResponse},
+    limits,
+    proto::v1::{Event, ExportRequest, ExportResponse},
 };
 
 impl Api {
@@ -20,6 +23,56 @@ impl Api {
         call: Call,
         request: ExportRequest,
     ) -> Result<impl Stream<Item = Result<ExportResponse, Failure>> + Send + use<>, Failure> {
+        let from = request.from_revision;
+        let (selection, newest) = self.selected(&call, request).await?;
+        let pieces = self.parts().feed.export(from, newest, selection);
+        Ok(pieces.map(|piece| {
+            let piece = piece?;
+            Ok(ExportResponse {
+                events: piece.events.into_iter().map(answers::audited).collect(),
+                next_revision: piece.next,
+                complete: piece.complete,
+            })
+        }))
+    }
+
+    /// The newest events of an export that are wanted, before a revision or 0; and the revision before which to go on, 0 at the end.
+    pub async fn search(
+        &self,
+        call: Call,
+        request: ExportRequest,
+        before: Revision,
+        limit: usize,
+        wanted: impl Fn(&Event) -> bool,
+    ) -> Result<(Vec<Event>, Revision), Failure> {
+        let (selection, newest) = self.selected(&call, request).await?;
+        let feed = &self.parts().feed;
+        let newest = before.checked_sub(1).map_or(newest, |it| it.min(newest));
+        let Range { start, mut end } = feed.span(&selection, newest).await?;
+        let (mut found, last) = (Vec::new(), start.max(end.saturating_sub(limits::SEARCHED)));
+        while end > last {
+            let from = last.max(end.saturating_sub(limits::SEARCHED_AT_ONCE));
+            let pieces: Vec<_> = feed
+                .export(from, end - 1, selection.clone())
+                .try_collect()
+                .await?;
+            let events = pieces.into_iter().flat_map(|it| it.events).rev();
+            found.extend(events.map(answers::audited).filter(&wanted));
+            if let Some(next) = found.get(limit).map(|it| it.revision) {
+                found.truncate(limit);
+                return Ok((found, next + 1));
+            }
+            end = from;
+        }
+        Ok((found, if end > start { end } else { 0 }))
+    }
+
+    /// What a request selects, and the newest revision.
+    async fn selected(
+        &self,
+        call: &Call,
+        request: ExportRequest,
+    ) -> Result<(Selection, Revision), Failure> {
         let mut namespace = convert::namespace_if_named(&request.namespace)?;
         let mut tokens = Vec::new();
         if !request.identifiers.is_empty() {
@@ -37,7 +90,7 @@ impl Api {
         let need = Need::over(Permission::Audit, namespace.as_ref());
         // As for a watch: only its beginning has a deadline.
         let deadline = call.deadline.one_of_many();
-        let newest = self.read_by(&call, deadline, need, |state, _| {
+        let newest = self.read_by(call, deadline, need, |state, _| {
             if let Some(namespace) = &namespace {
                 super::check_namespace(state, namespace)?;
             }
@@ -61,14 +114,6 @@ impl Api {
             since,
             until,
         };
-        let pieces = feed.export(asked, newest, selection);
-        Ok(pieces.map(|piece| {
-            let piece = piece?;
-            Ok(ExportResponse {
-                events: piece.events.into_iter().map(answers::audited).collect(),
-                next_revision: piece.next,
-                complete: piece.complete,
-            })
-        }))
+        Ok((selection, newest))
     }
 }

@@ -4,7 +4,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, table, time},
+    chart,
+    frame::{Notice, Place, day, table, time},
     person,
     visitor::Visitor,
 };
@@ -29,16 +30,30 @@ pub const PLACE: Place = Place {
 const LIST: Row = Row::of("MonitorService/ListAnomalies");
 
 pub async fn show(visitor: Visitor) -> Response {
-    let content = newest(&visitor, 200).await.map(|found| {
+    let content = newest(&visitor, 100).await.map(|found| {
         html! {
             h1 { "Anomalies" }
             p.soft { "What is out of the ordinary is only reported: no change was dropped or delayed for it." }
             section {
-                @if found.is_empty() { p.none { "Nothing out of the ordinary." } } @else { (list(&found)) }
+                @if found.is_empty() { p.none { "Nothing out of the ordinary." } } @else {
+                    (chart::bars("Those below, by day in UTC", &by_day(&found)))
+                    (list(&found))
+                }
             }
         }
     });
     visitor.page(&PLACE, &Notice::None, content)
+}
+
+/// How many there were on each of the last seven days that had any.
+fn by_day(newest_first: &[Event]) -> Vec<(String, u64)> {
+    let days: Vec<String> = newest_first
+        .iter()
+        .filter_map(|it| it.received_at.as_ref().map(day))
+        .collect();
+    let days = days.chunk_by(|one, other| one == other).take(7);
+    days.map(|same| (same[0].clone(), same.len() as u64))
+        .collect()
 }
 
 pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure> {

@@ -4,13 +4,15 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, known, time},
+    changes,
+    frame::{Notice, Place, age, known, sentence, time},
     overrides,
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::{Override, Registry},
     api::{fields::Fields, middleware::gate::Row, status::Failure},
+    domain::plain,
     proto::v1::{
         ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
         ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
@@ -75,7 +77,7 @@ pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
         proposed.retain(|it| it.state() == OverrideState::Proposed);
         waiting.extend(proposed.iter().map(|it| {
             html! {
-                (overrides::facts(it))
+                (overrides::facts(it, visitor.now()))
                 (acts(visitor, "override", &it.override_id, &it.proposed_by))
             }
         }));
@@ -85,9 +87,13 @@ pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
 
 fn change(visitor: &Visitor, pending: &Pending) -> Markup {
     html! {
-        h2 { (words::proposed(pending)) }
+        h2 { (sentence(&words::proposed(pending))) }
         dl {
-            dt { "Proposed by" } dd { (pending.proposed_by) ", " (time(pending.proposed_at.as_ref())) }
+            @if let Some(change) = pending.change.as_ref().and_then(|it| it.change.as_ref()) {
+                dt { "Effect" } dd { (changes::effect(visitor, change)) }
+            }
+            dt { "Why" } dd { @if pending.reason.is_empty() { "No reason was given." } @else { (plain(&pending.reason)) } }
+            dt { "Proposed by" } dd { (pending.proposed_by) ", " (age(pending.proposed_at.as_ref(), visitor.now())) ": " (time(pending.proposed_at.as_ref())) }
             dt { "Expires" } dd { (time(pending.lapses_at.as_ref())) }
         }
         (acts(visitor, "change", &pending.change_id, &pending.proposed_by))

@@ -5,13 +5,13 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use futures::{StreamExt as _, TryStreamExt as _, pin_mut};
+use futures::{StreamExt as _, stream};
 use maud::{Markup, html};
-use prost_types::Timestamp;
 
 use super::{
-    frame::{Notice, Place, table, time},
-    history,
+    events,
+    frame::{DAY, Notice, Place, at, table, time, with_query},
+    person::Who,
     visitor::Visitor,
 };
 use crate::{
@@ -21,10 +21,9 @@ use crate::{
         middleware::gate::Row,
         status::{Failure, Input},
     },
-    clock::{self, Millis},
-    json::{Form, Json},
+    clock, json,
     proto::v1::{Event, EventKind, ExportRequest},
-    words,
+    table, words,
 };
 
 pub const PLACE: Place = Place {
@@ -39,13 +38,10 @@ pub const PLACE: Place = Place {
 
 const EXPORT: Row = Row::of("AuditService/Export");
 
+pub const EXPORT_PATH: &str = "/console/audit/export";
+
 /// Events that a page shows: the newest of those that match.
-const SHOWN: usize = 200;
-
-/// Events that are looked through for a page. To look through more, the export is there.
-const LOOKED_AT: usize = 100_000;
-
-const DAY: i64 = 24 * 60 * 60;
+const SHOWN: usize = 50;
 
 /// What is looked for.
 struct Wanted {
@@ -55,9 +51,7 @@ struct Wanted {
 }
 
 impl Wanted {
-    fn of(visitor: &Visitor, fields: &Fields) -> Result<Self, Input> {
-        let Millis(now) = visitor.api.parts().clock.now();
-        let now = i64::try_from(now / 1_000).unwrap_or(i64::MAX);
+    fn of(fields: &Fields) -> Result<Self, Input> {
         let day = |field: &str| match fields.get(field) {
             "" => Ok(None),
             day => {
@@ -65,19 +59,17 @@ impl Wanted {
                 begins.map(Some).ok_or(Input::TimeInvalid)
             }
         };
-        let yesterday = Timestamp {
-            seconds: now - DAY,
-            nanos: 0,
-        };
         // The day that is named is part of it.
-        let until = day("until")?.map(|it| Timestamp {
-            seconds: it.seconds + DAY,
-            ..it
-        });
+        let until = day("until")?.map(|it| at(it.seconds + DAY));
         Ok(Self {
             request: ExportRequest {
                 namespace: fields.get("namespace").to_owned(),
-                since: Some(day("since")?.unwrap_or(yesterday)),
+                since: day("since")?,
+                identifiers: if fields.has("who") {
+                    Who::of(fields).identifiers()
+                } else {
+                    Vec::new()
+                },
                 until,
                 service: fields.get("service").to_owned(),
                 ..Default::default()
@@ -94,35 +86,38 @@ impl Wanted {
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    let content = content(&visitor, &fields).await;
-    visitor.page(&PLACE, &Notice::None, content)
+    let (notice, found) = match found(&visitor, &fields).await {
+        Ok(found) => (Notice::None, found),
+        Err(failure) => (Notice::Failed(failure), html! {}),
+    };
+    let content = html! {
+        h1 { "Audit" }
+        p.soft { "Everything that was changed, by whom, for ever. Days are those of UTC." }
+        (search(&fields))
+        (found)
+    };
+    visitor.page(&PLACE, &notice, Ok(content))
 }
 
-async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
-    let wanted = Wanted::of(visitor, fields)?;
-    let pieces = visitor
+async fn found(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
+    let wanted = Wanted::of(fields)?;
+    let (request, before) = (wanted.request.clone(), fields.number("before"));
+    let page = visitor
         .api
-        .export(visitor.call(EXPORT)?, wanted.request.clone());
-    let pieces = pieces.await?;
-    pin_mut!(pieces);
-    let (mut found, mut looked_at) = (Vec::new(), 0);
-    while let Some(piece) = pieces.next().await {
-        let piece = piece?;
-        looked_at += piece.events.len();
-        found.extend(piece.events.into_iter().filter(|it| wanted.has(it)));
-        // The newest are those that are wanted.
-        found.drain(..found.len().saturating_sub(SHOWN));
-        if looked_at >= LOOKED_AT {
-            break;
-        }
-    }
-    let rows = found.iter().rev().map(|event| {
+        .search(visitor.call(EXPORT)?, request, before, SHOWN, |it| {
+            wanted.has(it)
+        });
+    let (found, before) = page.await?;
+    let older = before.to_string();
+    let same = fields.each().filter(|it| it.0 != "before");
+    let older: Vec<_> = same.chain([("before", &*older)]).collect();
+    let rows = found.iter().map(|event| {
         vec![
             time(event.received_at.as_ref()),
-            history::what(event),
-            history::by(event),
+            events::what(event),
+            events::by(event),
             html! { (event.namespace) },
-            history::receipt(
+            events::receipt(
                 event.revision,
                 &event.namespace,
                 &event.revision.to_string(),
@@ -130,17 +125,15 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
         ]
     });
     Ok(html! {
-        h1 { "Audit" }
-        p.soft { "Everything that was changed, by whom, for ever. Without a day, the last 24 hours." }
-        (search(fields))
         section {
-            @if looked_at >= LOOKED_AT {
-                p { "There is more than a page can look through, so newer events may be missing here: choose fewer days, or export." }
-            }
-            @if found.is_empty() { p.none { "Nothing matches." } } @else {
+            @if !found.is_empty() {
                 (table("Events", &["When", "What", "By", "Namespace", "Receipt"], rows))
+            } @else if before == 0 {
+                p.none { "Nothing matches." }
+            } @else {
+                p.none { "Nothing matches among the events that one page looks through. An export looks through all." }
             }
-            @if found.len() == SHOWN { p.soft { "These are the newest " (SHOWN) "." } }
+            @if before > 0 { p.acts { a href=(with_query(PLACE.path, &older)) { "Older ones" } } }
         }
     })
 }
@@ -168,17 +161,18 @@ fn search(fields: &Fields) -> Markup {
                 }
                 div.acts {
                     button type="submit" { "Search" }
-                    button.quiet type="submit" formaction="/console/audit/events.jsonl" { "Export" }
+                    button.quiet type="submit" formaction=(EXPORT_PATH) { "Export as a table" }
+                    button.quiet type="submit" formaction=(EXPORT_PATH) name="format" value="jsonl" { "Export as JSON Lines" }
                 }
             }
         }
     }
 }
 
-/// All events that match, one a line, as long as there are more.
+/// All events that match, as `refrain audit export` writes them.
 pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     let pieces = async {
-        let wanted = Wanted::of(&visitor, &fields)?;
+        let wanted = Wanted::of(&fields)?;
         let call = visitor.call(EXPORT)?;
         let pieces = visitor.api.export(call, wanted.request.clone()).await?;
         Ok::<_, Failure>((pieces, wanted))
@@ -187,19 +181,28 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
         Ok(found) => found,
         Err(failure) => return visitor.page(&PLACE, &Notice::None, Err(failure)),
     };
-    let lines = pieces.map_ok(move |piece| {
-        let events = piece.events.iter().filter(|it| wanted.has(it));
-        let lines = events.filter_map(|it| serde_json::to_string(&Json::new(it, Form::Rest)).ok());
-        lines.map(|line| line + "\n").collect::<String>()
+    let is_table = fields.get("format") != "jsonl";
+    let names = is_table.then(|| Ok(table::line(table::events::names())));
+    let lines = pieces.map(move |piece| {
+        let events = piece?.events.into_iter().filter(|it| wanted.has(it));
+        if is_table {
+            return Ok(events
+                .map(|it| table::line(table::events::row(&it)))
+                .collect());
+        }
+        let lines = events.map(|it| json::event::as_json(&it).to_string() + "\n");
+        Ok::<_, Failure>(lines.collect::<String>())
     });
+    let (kind, name) = if is_table {
+        ("text/csv; charset=utf-8", "attachment; filename=events.csv")
+    } else {
+        ("application/jsonl", "attachment; filename=events.jsonl")
+    };
     let headers = [
-        (header::CONTENT_TYPE, "application/jsonl"),
-        (
-            header::CONTENT_DISPOSITION,
-            "attachment; filename=\"events.jsonl\"",
-        ),
+        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_DISPOSITION, name),
         (header::CACHE_CONTROL, "no-store"),
     ];
     // A failure on the way breaks the connection, so that nobody takes a part for the whole.
-    (headers, Body::from_stream(lines)).into_response()
+    (headers, Body::from_stream(stream::iter(names).chain(lines))).into_response()
 }

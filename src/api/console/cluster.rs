@@ -4,13 +4,19 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, prose, table, time},
-    visitor::Visitor,
+    frame::{Notice, Place, age, failed, prose, sentence, table, time},
+    visitor::{SERVICE, Visitor},
 };
 use crate::{
     admission::Permission::Cluster,
     api::{middleware::gate::Row, status::Failure},
-    proto::v1::{Member, StatusRequest, StatusResponse},
+    doctor::{Severity, examine},
+    domain::{Namespace, Refusal},
+    proto::v1::{
+        EventKind, Identifier, ListEventsRequest, Member, StatusRequest, StatusResponse,
+        identifier::Form,
+    },
+    words::size,
 };
 
 pub const PLACE: Place = Place {
@@ -19,15 +25,18 @@ pub const PLACE: Place = Place {
     permissions: &[Cluster],
     elsewhere: &[
         "refrain cluster status",
-        "refrain cluster doctor",
+        "refrain doctor",
+        "refrain probe",
         "refrain.v1.ClusterService/Status",
     ],
 };
 
 const STATUS: Row = Row::of("ClusterService/Status");
+const EVENTS: Row = Row::of("PreferenceService/ListEvents");
 
 pub async fn show(visitor: Visitor) -> Response {
-    let content = status(&visitor).await.map(|found| content(&found));
+    let (status, probe) = tokio::join!(status(&visitor), probe(&visitor));
+    let content = status.map(|found| html! { (content(&found)) (probe) });
     visitor.page(&PLACE, &Notice::None, content)
 }
 
@@ -38,6 +47,8 @@ pub async fn status(visitor: &Visitor) -> Result<StatusResponse, Failure> {
 
 fn content(found: &StatusResponse) -> Markup {
     let rows = found.members.iter().map(|it| member(it, &found.leader_id));
+    let mut findings = examine(found, None);
+    findings.retain(|(_, it)| !found.alarms.contains(it));
     let columns = [
         "Node",
         "Answers",
@@ -55,10 +66,57 @@ fn content(found: &StatusResponse) -> Markup {
         }
         (alarms(&found.alarms))
         section { (table("Nodes", &columns, rows)) }
+        section {
+            h2 { "Settings, versions, keys, clocks and disks" }
+            @if findings.is_empty() { p.none { "The doctor finds nothing else to fix on the nodes that answer." } }
+            @for (severity, finding) in &findings {
+                p { @if *severity == Severity::Fix { span.no { "Fix" } " " } (prose(&sentence(finding))) "." }
+            }
+        }
         @if !found.waits_for_upgrade.is_empty() {
             section {
                 h2 { "Waits for an upgrade of the feature level" }
                 ul { @for feature in &found.waits_for_upgrade { li { (feature) } } }
+            }
+        }
+    }
+}
+
+/// When the probe last changed its made-up person. Its verdict stays outside, so that it counts when the cluster is broken.
+async fn probe(visitor: &Visitor) -> Markup {
+    let name = Namespace::probe().to_string();
+    let request = ListEventsRequest {
+        identifiers: vec![Identifier {
+            r#type: "account".to_owned(),
+            form: Some(Form::Value(name.clone())),
+        }],
+        namespace: name,
+        page_size: 1,
+        schema_version: visitor.schema_version(),
+        service: SERVICE.to_owned(),
+        ..Default::default()
+    };
+    // Without a majority it would keep the page waiting that says why.
+    let is_ready = visitor.api.authority().health().borrow().ready;
+    let (true, Ok(call)) = (is_ready, visitor.call(EVENTS)) else {
+        return html! {};
+    };
+    let last = match visitor.api.list_events(call, request).await {
+        Ok(mut page) => page.events.pop(),
+        Err(Failure::Refused(Refusal::NamespaceUnknown { .. })) => None,
+        Err(Failure::Denied(_)) => return html! {},
+        Err(failure) => return failed(&failure),
+    };
+    html! {
+        section {
+            h2 { "Probe" }
+            @match last {
+                None => p.none { (prose("None has run. `refrain probe --prepare --every 1m` tests the cluster from outside.")) },
+                Some(event) => p {
+                    "Its last pass was " (age(event.received_at.as_ref(), visitor.now())) ", " (time(event.received_at.as_ref())) ". "
+                    @if event.kind() == EventKind::OptIn { "It opted its person out, and in again." } @else { "It opted its person out, and has got no further." }
+                    " Its own output and metrics say whether every promise held."
+                },
             }
         }
     }
@@ -92,20 +150,10 @@ fn member(it: &Member, leader: &str) -> Vec<Markup> {
         name,
         answers,
         html! { (it.applied_lag) },
-        size(it.log_bytes),
-        size(it.disk_free_bytes),
+        html! { (size(it.log_bytes)) },
+        html! { (size(it.disk_free_bytes)) },
         html! { code { (it.state_hash.get(..12).unwrap_or_default()) } small { " at revision " (it.hash_revision) } },
-        time(it.certificate_expires_at.as_ref()),
+        html! { @if it.certificate_expires_at.is_some() { "until " (time(it.certificate_expires_at.as_ref())) } @else { "none" } },
         html! { (it.version) },
     ]
-}
-
-/// A number of bytes in the largest unit that fits.
-fn size(bytes: u64) -> Markup {
-    let (unit, by) = match bytes {
-        0..1_048_576 => ("KiB", 10),
-        1_048_576..1_073_741_824 => ("MiB", 20),
-        _ => ("GiB", 30),
-    };
-    html! { (bytes >> by) " " (unit) }
 }

@@ -1,22 +1,20 @@
 //! What is around every page: the menu, what was just done or went wrong, the style and the script; and the pieces that pages share.
 
-use std::{fmt::Display, sync::LazyLock};
+use std::{convert::Infallible, fmt::Display, sync::LazyLock};
 
 use axum::{
+    body::Body,
     http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use futures::{Stream, StreamExt as _, stream};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use prost_types::Timestamp;
 use sha2::{Digest as _, Sha256};
 
 use super::{PLACES, visitor::Visitor};
-use crate::{
-    admission::Permission,
-    api::status::{CORRECT, Failure},
-    domain::plain,
-};
+use crate::{admission::Permission, api::status::Failure, domain::plain, words};
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");
@@ -46,6 +44,8 @@ pub struct Place {
 pub enum Notice {
     None,
     Done(Markup),
+    /// What an act would do.
+    Shown(Markup),
     Failed(Failure),
 }
 
@@ -72,9 +72,30 @@ impl Visitor {
             (Notice::Failed(failure), Ok(content)) => (Some(failure.explained().status), content),
             (_, Ok(content)) => (None, content),
         };
-        let revision = self.api.authority().revision();
+        respond(
+            failed.unwrap_or_default(),
+            self.framed(place, notice, &content).into(),
+        )
+    }
+
+    /// A page whose content comes piece by piece.
+    pub fn growing(
+        &self,
+        place: &Place,
+        pieces: impl Stream<Item = Vec<u8>> + Send + 'static,
+    ) -> Response {
+        const HERE: &str = "<!--pieces-->";
+        let content = html! { h1 { (place.name) } section data-pieces { (PreEscaped(HERE)) } };
+        let page = self.framed(place, &Notice::None, &content);
+        let (before, after) = page.split_once(HERE).unwrap_or_default();
+        let [before, after] = [before, after].map(|it| stream::iter([Vec::from(it)]));
+        let all = before.chain(pieces).chain(after).map(Ok::<_, Infallible>);
+        respond(StatusCode::OK, Body::from_stream(all))
+    }
+
+    fn framed(&self, place: &Place, notice: &Notice, content: &Markup) -> String {
         let body = html! {
-            body data-revision=(revision) {
+            body data-revision=(self.revision) {
                 a.skip href="#main" { "Skip to the page" }
                 header {
                     a.brand href="/console" { "Refrain" }
@@ -91,7 +112,7 @@ impl Visitor {
                     }
                 }
                 p #lost .notice .bad role="alert" hidden {
-                    "This node doesn't answer. What you see may be outdated; the page goes on by itself once the node is back."
+                    "This node doesn't answer, or can't reach the others. What you see may be outdated; the page goes on by itself once the node is back."
                 }
                 p #ended .notice .bad role="alert" hidden {
                     "Your session has ended: this page stands still. " a href="/console" { "Sign in again" }
@@ -100,9 +121,11 @@ impl Visitor {
                     @match notice {
                         Notice::None => {}
                         Notice::Done(said) => div.notice.good role="status" data-said { (said) },
+                        Notice::Shown(said) => div.notice role="status" data-said { (said) },
                         Notice::Failed(failure) => div data-said { (self::failed(failure)) },
                     }
-                    (content)
+                    // A form that was sent back holds what was typed into it.
+                    div #content data-typed[matches!(notice, Notice::Shown(_) | Notice::Failed(_))] { (content) }
                 }
                 @if !place.elsewhere.is_empty() {
                     footer {
@@ -117,7 +140,7 @@ impl Visitor {
                 script { (PreEscaped(SCRIPT)) }
             }
         };
-        document(failed.unwrap_or_default(), place.name, &body)
+        document(place.name, &body)
     }
 }
 
@@ -132,10 +155,10 @@ pub fn bare(status: StatusCode, title: &str, content: &Markup) -> Response {
             }
         }
     };
-    document(status, title, &body)
+    respond(status, document(title, &body).into())
 }
 
-fn document(status: StatusCode, title: &str, body: &Markup) -> Response {
+fn document(title: &str, body: &Markup) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -149,6 +172,10 @@ fn document(status: StatusCode, title: &str, body: &Markup) -> Response {
             (body)
         }
     };
+    page.into_string()
+}
+
+fn respond(status: StatusCode, page: Body) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
         (header::CONTENT_SECURITY_POLICY, POLICY.as_str()),
@@ -157,13 +184,23 @@ fn document(status: StatusCode, title: &str, body: &Markup) -> Response {
         (header::REFERRER_POLICY, "same-origin"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (HeaderName::from_static("x-robots-tag"), "noindex"),
+        // nginx would collect the pieces of a page that grows.
+        (HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    (status, headers, page.into_string()).into_response()
+    (status, headers, page).into_response()
 }
 
 /// An octagon, as on a road sign.
 const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'%3E%3Cpath fill='%23b42318' \
                     d='M5 1h6l4 4v6l-4 4H5l-4-4V5z'/%3E%3Cpath fill='%23fff' d='M4 7h8v2H4z'/%3E%3C/svg%3E";
+
+/// An address with fields.
+pub fn with_query(url: &str, fields: &[(&str, &str)]) -> String {
+    let query = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(fields)
+        .finish();
+    format!("{url}?{query}")
+}
 
 /// Has the browser get a page: after a change, so that getting it again doesn't make the change again.
 pub fn to(path: &str) -> Response {
@@ -189,8 +226,9 @@ pub fn explained(failure: &Failure) -> Markup {
     let what_to_do = failure.explained().what_to_do;
     html! {
         p { (prose(&sentence(&failure.to_string()))) "." }
-        // The reason says what is to be corrected.
-        @if what_to_do != CORRECT { p { (prose(&sentence(what_to_do))) "." } }
+        // Advice for programs helps nobody here, and the reason says what is to be corrected.
+        @if what_to_do.contains("retry") { p { "Try again in a moment." } }
+        @else if !what_to_do.ends_with("refused again") { p { (prose(&sentence(what_to_do))) "." } }
     }
 }
 
@@ -212,12 +250,27 @@ pub fn prose(text: &str) -> Markup {
 
 /// A moment. The script adds the reader's own time.
 pub fn time(at: Option<&Timestamp>) -> Markup {
-    let Some(at) = at.map(ToString::to_string) else {
-        return html! {};
-    };
-    let (date, clock) = (at.get(..10), at.get(11..16));
     html! {
-        time datetime=(at) { (date.unwrap_or(&at)) " " (clock.unwrap_or_default()) " UTC" }
+        @if let Some(at) = at { time datetime=(at) { (words::minute(at)) } }
+    }
+}
+
+/// Seconds of a day.
+pub const DAY: i64 = 24 * 60 * 60;
+
+/// The moment so many seconds after 1970.
+pub fn at(seconds: i64) -> Timestamp {
+    Timestamp { seconds, nanos: 0 }
+}
+
+/// How long before now a moment was.
+pub fn age(at: Option<&Timestamp>, now: i64) -> String {
+    let minutes = u64::try_from((now - at.map_or(now, |it| it.seconds)) / 60).unwrap_or_default();
+    match minutes {
+        0 => "just now".to_owned(),
+        1..120 => words::counted(minutes, "minute") + " ago",
+        120..2_880 => words::counted(minutes / 60, "hour") + " ago",
+        _ => words::counted(minutes / 1_440, "day") + " ago",
     }
 }
 
@@ -250,7 +303,8 @@ pub fn names<T: Display>(names: impl IntoIterator<Item = T>) -> Markup {
     html! {
         @for (at, name) in names.into_iter().enumerate() {
             @if at > 0 { " " }
-            code { (plain(&name.to_string())) }
+            @let name = name.to_string();
+            @if name == "*" { "everything" } @else { code { (plain(&name)) } }
         }
     }
 }

@@ -4,9 +4,9 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    anomalies, approvals, cluster,
+    anomalies, approvals, cluster, events,
     frame::{Notice, Place, failed, known},
-    history, overrides, person, services,
+    overrides, person, services,
     visitor::Visitor,
 };
 use crate::{api::status::Failure, proto::v1::OverrideState};
@@ -15,7 +15,13 @@ pub const PLACE: Place = Place {
     path: "/console",
     name: "Today",
     permissions: &crate::admission::Permission::ALL,
-    elsewhere: &[],
+    elsewhere: &[
+        "refrain changes list",
+        "refrain violations",
+        "refrain cluster status",
+        "GET /admin/v1/changes",
+        "GET /admin/v1/violations",
+    ],
 };
 
 /// How many of each kind are shown here.
@@ -88,9 +94,9 @@ async fn content(visitor: &Visitor) -> Markup {
         }
         @if may(&services::PLACE) {
             section aria-labelledby="against" {
-                h2 #against { "Data used against people's will" }
-                @if violations.is_empty() { @if whole { p.none { "No service has reported that." } } } @else {
-                    (history::violations(&violations))
+                h2 #against { "Services that broke the rules" }
+                @if violations.is_empty() { @if whole { p.none { "None, as far as they report." } } } @else {
+                    (events::violations(&violations))
                     p { a href=(services::PLACE.path) { "All of them" } }
                 }
             }

@@ -1,14 +1,19 @@
 //! The console: pages for those who answer for opt-outs, made of the same calls as gRPC and REST.
 //!
-//! [`visitor`] finds out who looks, and makes calls in that name; [`frame`] is what is around each page. The other files are one page each.
+//! [`visitor`] finds out who looks, and makes calls in that name; [`frame`] is what is around each page; [`events`], [`changes`] and
+//! [`chart`] are pieces that pages share. The other files and folders are one page each.
 
 mod anomalies;
 mod approvals;
 mod audit;
+mod changes;
+mod chart;
 mod cluster;
+mod events;
 mod frame;
-mod history;
 mod home;
+mod lists;
+mod namespaces;
 mod overrides;
 mod person;
 mod purposes;
@@ -20,6 +25,7 @@ mod visitor;
 
 use axum::{
     Router,
+    http::StatusCode,
     middleware::from_fn,
     routing::{get, post},
 };
@@ -29,12 +35,14 @@ use super::Api;
 use crate::admission::SIGNED_ON;
 
 /// The menu.
-const PLACES: [&Place; 9] = [
+const PLACES: [&Place; 11] = [
     &home::PLACE,
     &person::PLACE,
+    &lists::PLACE,
     &approvals::PLACE,
     &overrides::PLACE,
     &purposes::PLACE,
+    &namespaces::PLACE,
     &services::PLACE,
     &anomalies::PLACE,
     &audit::PLACE,
@@ -44,12 +52,22 @@ const PLACES: [&Place; 9] = [
 pub fn routes() -> Router<Api> {
     Router::new()
         .route(home::PLACE.path, get(home::show))
-        .route(person::PLACE.path, get(person::show).post(person::show))
-        .route("/console/person/opt-out", post(person::stop))
-        .route("/console/person/opt-in", post(person::agree))
-        .route("/console/person/evidence", post(person::prove))
-        .route("/console/person/erase", post(person::forget))
-        .route("/console/receipts/{revision}", get(history::download))
+        .route("/console/", get(home::show))
+        .merge(person::routes())
+        .route(lists::PLACE.path, get(lists::show).post(lists::undo))
+        .route(
+            lists::import::PATH,
+            get(lists::show).post(lists::import::take),
+        )
+        .route(
+            lists::scrub::PATH,
+            get(lists::show).post(lists::scrub::take),
+        )
+        .route(
+            namespaces::PLACE.path,
+            get(namespaces::show).post(namespaces::act),
+        )
+        .route("/console/receipts/{revision}", get(events::download))
         .route(
             approvals::PLACE.path,
             get(approvals::show).post(approvals::decide),
@@ -65,10 +83,10 @@ pub fn routes() -> Router<Api> {
         .route(services::PLACE.path, get(services::show))
         .route(anomalies::PLACE.path, get(anomalies::show))
         .route(audit::PLACE.path, get(audit::show))
-        .route("/console/audit/events.jsonl", get(audit::export))
+        .route(audit::EXPORT_PATH, get(audit::export).post(audit::export))
         .route(cluster::PLACE.path, get(cluster::show))
         .route("/console/revision", get(revision))
-        .route("/console/sign-in", post(sign_in::enter))
+        .route("/console/sign-in", get(home::show).post(sign_in::enter))
         .route("/console/sign-out", post(sign_in::leave))
         .route(sign_on::BEGIN, get(sign_on::begin))
         .route(SIGNED_ON, get(sign_on::end))
@@ -76,6 +94,13 @@ pub fn routes() -> Router<Api> {
 }
 
 /// Up to which event this node has applied the log: an open page asks whether there is anything new.
-async fn revision(visitor: Visitor) -> String {
-    visitor.api.authority().revision().to_string()
+async fn revision(visitor: Visitor) -> (StatusCode, String) {
+    let authority = visitor.api.authority();
+    let is_ready = authority.health().borrow().ready;
+    let status = if is_ready {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (status, authority.revision().to_string())
 }

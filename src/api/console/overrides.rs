@@ -2,10 +2,9 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use prost_types::Timestamp;
 
 use super::{
-    frame::{Notice, Place, names, time},
+    frame::{Notice, Place, age, at, names, time},
     visitor::Visitor,
 };
 use crate::{
@@ -15,8 +14,8 @@ use crate::{
         middleware::gate::Row,
         status::{Failure, Input},
     },
-    clock::Millis,
     domain::plain,
+    limits,
     proto::v1::{
         ListOverridesRequest, Override, OverrideScope, OverrideState, ProposeOverrideRequest,
         RevokeOverrideRequest,
@@ -57,12 +56,12 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     Ok(html! {
         h1 { "Overrides" }
         p.soft { "An override lets services go on in spite of opt-outs, for a while and on record. It takes two principals." }
-        @if all.is_empty() {
+        @if !all.iter().any(|it| it.state() == OverrideState::Active) {
             section { p.none { "No opt-out is suspended." } }
         }
         @for one in &all {
             section {
-                (facts(one))
+                (facts(one, visitor.now()))
                 @if one.state() == OverrideState::Active {
                     form.acts method="post" action=(PLACE.path) {
                         input type="hidden" name="id" value=(one.override_id);
@@ -75,7 +74,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     })
 }
 
-/// Those that were approved, the newest first.
+/// Those that were approved: all that are in force, then the newest that are over.
 pub async fn standing(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
     let listed = visitor
         .api
@@ -83,11 +82,13 @@ pub async fn standing(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
     let mut all = listed.await?.overrides;
     all.retain(|it| it.state() != OverrideState::Proposed);
     all.reverse();
+    all.sort_by_key(|it| it.state() != OverrideState::Active);
+    all.truncate(limits::OVERRIDES);
     Ok(all)
 }
 
 /// What an override suspends, and who wanted it.
-pub fn facts(one: &Override) -> Markup {
+pub fn facts(one: &Override, now: i64) -> Markup {
     let scope = one.scope.clone().unwrap_or_default();
     let total: u64 = one.lifted.iter().map(|it| it.count).sum();
     html! {
@@ -112,7 +113,7 @@ pub fn facts(one: &Override) -> Markup {
             }
             dt { "For" } dd { (names(&scope.services)) }
             dt { "Until" } dd { (time(one.expires_at.as_ref())) }
-            dt { "Proposed by" } dd { (one.proposed_by) ", " (time(one.proposed_at.as_ref())) }
+            dt { "Proposed by" } dd { (one.proposed_by) ", " (age(one.proposed_at.as_ref(), now)) ": " (time(one.proposed_at.as_ref())) }
             @if !one.approved_by.is_empty() {
                 dt { "Approved by" } dd { (one.approved_by) }
                 dt { "Let through so far" }
@@ -175,26 +176,17 @@ pub async fn act(visitor: Visitor, fields: Fields) -> Response {
             visitor.api.revoke_override(call, request).await?;
             return Ok("The override has ended: the opt-outs hold again.");
         }
-        let words = |name: &str| {
-            let words = fields.get(name).split([' ', ',']);
-            let words = words.filter(|it| !it.is_empty());
-            words.map(str::to_owned).collect::<Vec<_>>()
-        };
-        let Millis(now) = visitor.api.parts().clock.now();
-        let seconds = i64::try_from(now / 1_000 + fields.number("hours").min(24) * 3_600);
+        let hours = fields.typed("hours")?.ok_or(Input::NumberInvalid)?;
         let request = ProposeOverrideRequest {
             request_id: String::new(),
             scope: Some(OverrideScope {
                 namespace: fields.get("namespace").to_owned(),
-                purposes: words("purposes"),
-                services: words("services"),
+                purposes: fields.words("purposes"),
+                services: fields.words("services"),
                 subject: None,
             }),
             reason: fields.get("reason").to_owned(),
-            expires_at: Some(Timestamp {
-                seconds: seconds.map_err(|_| Input::TimeInvalid)?,
-                nanos: 0,
-            }),
+            expires_at: Some(at(visitor.now() + i64::from(hours) * 3_600)),
         };
         let call = visitor.call(PROPOSE)?;
         visitor.api.propose_override(call, request).await?;

@@ -1,19 +1,24 @@
-//! Purposes as a tree and the namespaces, with what a change would do before it is made.
+//! Purposes as a tree and the schema floors, with what a change would do before it is made.
 
 use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, known, table},
+    changes::{self, Outcome},
+    frame::{Notice, Place, table},
     visitor::Visitor,
 };
 use crate::{
     admission::Permission::Check,
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{
+        fields::Fields,
+        middleware::gate::Row,
+        status::{Failure, Input},
+    },
     domain::plain,
     proto::v1::{
-        ListNamespacesRequest, ListPurposesRequest, PendingChange, ProposeChangeRequest, Purpose,
-        PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest, pending_change::Change,
+        ListPurposesRequest, Purpose, PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest,
+        pending_change::Change,
     },
     words,
 };
@@ -33,20 +38,19 @@ pub const PLACE: Place = Place {
 };
 
 const LIST: Row = Row::of("RegistryService/ListPurposes");
-const NAMESPACES: Row = Row::of("RegistryService/ListNamespaces");
 const PUT: Row = Row::of("RegistryService/PutPurpose");
 const FLOOR: Row = Row::of("RegistryService/SetSchemaFloor");
-const PROPOSE: Row = Row::of("RegistryService/ProposeChange");
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
-    answer(&visitor, &fields, &Notice::None).await
+    visitor.page(
+        &PLACE,
+        &Notice::None,
+        content(&visitor, &fields, false).await,
+    )
 }
 
-async fn answer(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Response {
-    visitor.page(&PLACE, notice, content(visitor, fields, notice).await)
-}
-
-async fn content(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Result<Markup, Failure> {
+/// `widens`: what the fields say takes two principals.
+async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Markup, Failure> {
     let listed = visitor
         .api
         .list_purposes(visitor.call(LIST)?, ListPurposesRequest {});
@@ -60,7 +64,7 @@ async fn content(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Result<
         vec![
             html! {
                 div class={ "depth-" (depth) } {
-                    a href={ (PLACE.path) "?name=" (it.name) "#change" } { (it.name) }
+                    @if visitor.may(PUT.permissions) { a href={ (PLACE.path) "?name=" (it.name) "#change" } { (it.name) } } @else { (it.name) }
                     small { " " (plain(&it.description)) }
                 }
             },
@@ -68,7 +72,6 @@ async fn content(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Result<
             html! { @if it.schema_floor > 0 { (it.schema_floor) } @else { "none" } },
         ]
     });
-    let widens = matches!(notice, Notice::Failed(it) if it.explained().reason == "WIDENS_ALLOW");
     Ok(html! {
         h1 { "Purposes" }
         p.soft {
@@ -79,7 +82,6 @@ async fn content(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Result<
         section {
             (table("Purposes", &["Purpose", "People who said nothing", "Schema floor"], rows))
         }
-        (namespaces(visitor).await?)
         @if visitor.may(PUT.permissions) {
             (change(fields, chosen, widens))
             (floor(fields, widens))
@@ -87,33 +89,7 @@ async fn content(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Result<
     })
 }
 
-async fn namespaces(visitor: &Visitor) -> Result<Markup, Failure> {
-    let listed = visitor
-        .api
-        .list_namespaces(visitor.call(NAMESPACES)?, ListNamespacesRequest {});
-    // Who may ask in one namespace doesn't learn of the others.
-    let Some(listed) = known(listed.await)? else {
-        return Ok(html! {});
-    };
-    let rows = listed
-        .namespaces
-        .iter()
-        .zip(&listed.settings)
-        .map(|(name, settings)| {
-            vec![
-                html! { strong { (name) } },
-                html! { (words::settings(settings)) },
-            ]
-        });
-    Ok(html! {
-        section aria-labelledby="namespaces" {
-            h2 #namespaces { "Namespaces" }
-            (table("Namespaces", &["Namespace", "Settings"], rows))
-        }
-    })
-}
-
-/// The form that adds a purpose or changes one. `widens`: it was refused, since it takes two principals.
+/// The form that adds a purpose or changes one.
 fn change(fields: &Fields, chosen: Option<&Purpose>, widens: bool) -> Markup {
     let of = |field: &str, standing: Option<&str>| match fields.get(field) {
         "" => standing.unwrap_or_default().to_owned(),
@@ -152,13 +128,7 @@ fn change(fields: &Fields, chosen: Option<&Purpose>, widens: bool) -> Markup {
                         label.tick { input type="radio" name="rule" value=(value) checked[value == rule]; (text) }
                     }
                 }
-                div.acts {
-                    button.quiet type="submit" name="what" value="preview" { "Show what it would do" }
-                    button type="submit" name="what" value="save" { "Save" }
-                    @if widens && fields.has("rule") {
-                        button type="submit" name="what" value="propose" { "Propose it to somebody else" }
-                    }
-                }
+                (changes::buttons(fields, widens && fields.has("rule")))
             }
         }
     }
@@ -174,44 +144,61 @@ fn floor(fields: &Fields, widens: bool) -> Markup {
                     label { "Purpose" input name="of" value=(fields.get("of")) placeholder="all of them"; }
                     label { "Version" input name="version" inputmode="numeric" required value=(fields.get("version")); }
                 }
-                div.acts {
-                    button.quiet type="submit" name="what" value="preview" { "Show whom it would refuse" }
-                    button type="submit" name="what" value="save" { "Set" }
-                    @if widens && fields.has("version") {
-                        button type="submit" name="what" value="propose" { "Propose it to somebody else" }
-                    }
-                }
+                (changes::buttons(fields, widens && fields.has("version")))
             }
         }
     }
 }
 
 pub async fn act(visitor: Visitor, fields: Fields) -> Response {
-    let done = if fields.has("version") {
-        set_floor(&visitor, &fields).await
-    } else {
-        put(&visitor, &fields).await
-    };
-    let kept = fields.get("what") == "preview" || done.is_err();
-    let notice = Notice::of(done, |said| said);
-    let fields = if kept { fields } else { Fields::default() };
-    answer(&visitor, &fields, &notice).await
+    let (notice, fields, widens) = changes::told(take(&visitor, &fields).await, fields);
+    visitor.page(&PLACE, &notice, content(&visitor, &fields, widens).await)
 }
 
-async fn put(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
+async fn take(visitor: &Visitor, fields: &Fields) -> Result<Outcome, Failure> {
+    if !fields.has("rule") {
+        let floor = SchemaFloor {
+            purpose: fields.get("of").to_owned(),
+            version: fields.typed("version")?.ok_or(Input::NumberInvalid)?,
+        };
+        let change = Change::Floor(floor.clone());
+        return changes::act(visitor, fields, change, |dry_run| {
+            set_floor(visitor, floor, dry_run)
+        })
+        .await;
+    }
+    // What the form doesn't show stays as it is, also in a proposal.
+    let listed = visitor
+        .api
+        .list_purposes(visitor.call(LIST)?, ListPurposesRequest {})
+        .await?;
+    let stands = listed
+        .purposes
+        .into_iter()
+        .find(|it| it.name == fields.get("name"));
+    let stands = stands
+        .filter(|_| fields.get("rule") != "essential")
+        .unwrap_or_default();
     let rule = fields.get("rule");
     let purpose = Purpose {
         name: fields.get("name").to_owned(),
         description: fields.get("description").to_owned(),
         default_deny: (rule != "essential").then_some(rule != "allow"),
         essential: rule == "essential",
+        also_denied_by: stands.also_denied_by,
+        regions: stands.regions,
+        consent_text: stands.consent_text,
         ..Purpose::default()
     };
+    let change = Change::Purpose(purpose.clone());
+    changes::act(visitor, fields, change, |dry_run| {
+        put(visitor, purpose, dry_run)
+    })
+    .await
+}
+
+async fn put(visitor: &Visitor, purpose: Purpose, dry_run: bool) -> Result<Markup, Failure> {
     let name = purpose.name.clone();
-    if fields.get("what") == "propose" {
-        return propose(visitor, Change::Purpose(purpose)).await;
-    }
-    let dry_run = fields.get("what") == "preview";
     let request = PutPurposeRequest {
         request_id: String::new(),
         purpose: Some(purpose),
@@ -229,7 +216,6 @@ async fn put(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
         .filter(|it| it.opted_out + it.signalled > 0)
         .collect();
     Ok(html! {
-        p { "You can save this. Nothing is changed yet." }
         @if !left.is_empty() {
             p { "People have left what is beside it. An opt-out of the purpose above it holds here too, one of the others doesn't:" }
             ul {
@@ -241,15 +227,11 @@ async fn put(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     })
 }
 
-async fn set_floor(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
-    let floor = SchemaFloor {
-        purpose: fields.get("of").to_owned(),
-        version: u32::try_from(fields.number("version")).unwrap_or(u32::MAX),
-    };
-    if fields.get("what") == "propose" {
-        return propose(visitor, Change::Floor(floor)).await;
-    }
-    let dry_run = fields.get("what") == "preview";
+async fn set_floor(
+    visitor: &Visitor,
+    floor: SchemaFloor,
+    dry_run: bool,
+) -> Result<Markup, Failure> {
     let request = SetSchemaFloorRequest {
         request_id: String::new(),
         floor: Some(floor),
@@ -260,7 +242,7 @@ async fn set_floor(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure
         .set_schema_floor(visitor.call(FLOOR)?, request)
         .await?;
     Ok(html! {
-        p { @if dry_run { "Nothing is changed yet." } @else if done.changed { "The floor is set." } @else { "The floor was that already." } }
+        @if !dry_run { p { @if done.changed { "The floor is set." } @else { "The floor was that already." } } }
         @if done.refused.is_empty() {
             p { "No service that called within the last day is below it." }
         } @else {
@@ -268,19 +250,4 @@ async fn set_floor(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure
             ul { @for it in &done.refused { li { (it.service) ", version " (it.schema_version) } } }
         }
     })
-}
-
-async fn propose(visitor: &Visitor, change: Change) -> Result<Markup, Failure> {
-    let request = ProposeChangeRequest {
-        reason: String::new(),
-        request_id: String::new(),
-        change: Some(PendingChange {
-            change: Some(change),
-        }),
-    };
-    visitor
-        .api
-        .propose_change(visitor.call(PROPOSE)?, request)
-        .await?;
-    Ok(html! { p { "Proposed. It is made once somebody else approves it." } })
 }

@@ -1,46 +1,87 @@
-// Shows times in the reader's zone beside UTC, and follows the feed: where something has changed, the page is got again.
+// Shows times in the reader's zone beside UTC, gets the page again when something has changed, and sends lists without leaving it.
 (() => {
+  const one = (what, within = document) => within.querySelector(what);
+  const parse = text => new DOMParser().parseFromString(text, 'text/html');
   const format = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });
-  const local = () => {
-    if (new Date().getTimezoneOffset() === 0) return;
-    for (const it of document.querySelectorAll('main time:not([title])')) {
+  const local = within => {
+    for (const it of within.querySelectorAll('time:not([title])')) {
+      const at = new Date(it.dateTime);
+      if (!at.getTimezoneOffset()) continue;
       it.title = it.textContent;
       const utc = document.createElement('small');
-      utc.textContent = ' ' + it.dateTime.slice(11, 16) + ' UTC';
-      it.replaceChildren(format.format(new Date(it.dateTime)), utc);
+      utc.textContent = it.dateTime.slice(11, 16) + ' UTC';
+      it.replaceChildren(format.format(at), ' ', utc);
     }
   };
-  local();
-  const main = document.getElementById('main');
-  const lost = document.getElementById('lost');
-  const ended = document.getElementById('ended');
-  let seen = document.body.dataset.revision;
-  // Nobody loses what they are writing, reading or about to press, nor what became of the last thing they did.
-  const busy = () => main.querySelector('[data-said], details[open], :focus, [type=checkbox]:checked') || String(getSelection());
+  local(document);
+
+  const live = one('#live') || one('#content');
+  let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
+  let typed = 'typed' in live.dataset || one('[data-pieces]');
+  live.addEventListener('input', () => { typed = true; });
+  live.addEventListener('pointermove', () => { pointed = Date.now(); });
+  // Nobody loses what they are writing, reading or about to press.
+  const busy = () => typed || one('details[open], :focus', live) || String(getSelection()) || Date.now() - pointed < 1000;
   const again = async () => {
     // A page about a person was asked for in a body: no address names anybody.
-    const form = main.querySelector('form[data-again]');
-    const answer = form
-      ? await fetch(form.action, { method: 'POST', body: new URLSearchParams(new FormData(form)) })
-      : await fetch(location.href);
-    const page = new DOMParser().parseFromString(await answer.text(), 'text/html');
-    const next = page.getElementById('main');
-    if (!answer.ok || !next || busy()) return;
-    main.replaceChildren(...next.childNodes);
+    const form = one('form[data-again]');
+    const sent = form && { method: 'POST', body: new URLSearchParams(new FormData(form)) };
+    const answer = await fetch(form?.action || location.href, { ...sent, signal: AbortSignal.timeout(30000) });
+    const page = parse(await answer.text());
+    got = Date.now();
+    if (!answer.ok || busy()) return;
+    const next = page.getElementById(live.id);
+    local(next);
+    // A screen reader keeps its place in a page that hasn't changed.
+    if (next.innerHTML !== live.innerHTML) live.replaceChildren(...next.childNodes);
     seen = page.body.dataset.revision;
-    local();
   };
-  setInterval(async () => {
-    if (document.hidden) return;
-    try {
-      const answer = await fetch('/console/revision');
-      ended.hidden = answer.status !== 401;
-      lost.hidden = true;
-      if (!answer.ok) return;
-      const now = await answer.text();
-      if (now !== seen && !busy()) await again();
+  const follow = async () => {
+    if (!document.hidden) try {
+      const answer = await fetch('/console/revision', { signal: AbortSignal.timeout(5000) });
+      one('#ended').hidden = answer.status !== 401;
+      one('#lost').hidden = answer.status < 500;
+      // Reports, and what becomes of nodes, are no events.
+      const changed = await answer.text() !== seen || Date.now() - got > 10000;
+      if (answer.status !== 401 && changed && !busy()) await again();
     } catch {
-      lost.hidden = false;
+      one('#lost').hidden = false;
     }
-  }, 2000);
+    setTimeout(follow, 2000);
+  };
+  setTimeout(follow, 2000);
+
+  for (const form of document.querySelectorAll('form[enctype]')) {
+    const result = one('.result', form), file = form.elements.file, preview = one('[value=preview]', form);
+    const lock = locked => { for (const it of form.elements) it.disabled = locked; };
+    form.addEventListener('change', event => {
+      file.setCustomValidity(file.files[0]?.size > file.dataset.most ? 'The file is too large: split it, or give it to the program refrain.' : '');
+      result.replaceChildren();
+      if (preview && event.target === file && form.checkValidity()) form.requestSubmit(preview);
+    });
+    form.addEventListener('submit', async event => {
+      event.preventDefault();
+      const body = new FormData(form, event.submitter);
+      lock(true);
+      result.textContent = 'Reading the file…';
+      try {
+        const answer = await fetch(form.action, { method: 'POST', body });
+        const pieces = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+        let text = '';
+        for (let piece; !(piece = await pieces.read()).done; text += piece.value) {
+          const last = [...parse(piece.value.slice(-300)).querySelectorAll('.progress')].pop();
+          if (last) result.replaceChildren(last);
+        }
+        const page = parse(text);
+        const shown = answer.ok ? one('[data-whole]', page)?.parentNode : one('main .notice', page);
+        if (!shown) throw new Error('incomplete');
+        result.replaceChildren(shown);
+        local(result);
+      } catch {
+        result.textContent = 'The answer broke off, so the list may not be done. Send it again, which harms nobody.';
+      }
+      lock(false);
+      event.submitter.focus({ preventScroll: true });
+    });
+  }
 })();

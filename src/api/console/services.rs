@@ -6,8 +6,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, table, time},
-    history,
+    chart, events,
+    frame::{Notice, Place, sentence, table, time},
     visitor::Visitor,
 };
 use crate::{
@@ -15,7 +15,9 @@ use crate::{
     api::{fields::Fields, middleware::gate::Row, status::Failure},
     proto::v1::{
         Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore,
+        ServiceSeen,
     },
+    words,
 };
 
 pub const PLACE: Place = Place {
@@ -47,7 +49,7 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
     let api = &visitor.api;
     let services = api.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
-    let services = services.await?.services;
+    let mut services = services.await?.services;
     let request = GetScoresRequest {
         service: String::new(),
         hours: HOURS,
@@ -55,7 +57,25 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
     let scores = api.get_scores(visitor.call(SCORES)?, request).await?.scores;
     let scores: BTreeMap<&str, &ServiceScore> =
         scores.iter().map(|it| (it.service.as_str(), it)).collect();
-    let violations = violations(visitor, service, 100).await?;
+    let violations = violations(visitor, service, 50).await?;
+    // One that reports and never asks is the one to look at.
+    for name in scores.keys() {
+        if !services.iter().any(|it| it.service == *name) {
+            services.push(ServiceSeen {
+                service: (*name).to_owned(),
+                ..Default::default()
+            });
+        }
+    }
+    let mut kinds = BTreeMap::<String, u64>::new();
+    let chosen = scores
+        .values()
+        .filter(|it| service.is_empty() || it.service == service);
+    for found in chosen.flat_map(|it| &it.violations) {
+        *kinds
+            .entry(sentence(words::violation(found.kind())))
+            .or_default() += found.count;
+    }
     let rows = services.iter().map(|it| {
         vec![
             html! {
@@ -64,7 +84,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
                 }
             },
             html! { @if it.schema_version == 0 { "unknown" } @else { (it.schema_version) } },
-            html! { (it.calls) },
+            html! { (words::grouped(it.calls)) },
             html! { @if it.below_floor > 0 { span.no { (it.below_floor) } } @else { "0" } },
             time(it.last_seen.as_ref()),
             scores
@@ -84,7 +104,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         h1 { "Services" }
         p.soft { "Who asks before using data, and who went on all the same. What a service doesn't report doesn't count in its score." }
         section aria-labelledby="asking" {
-            h2 #asking { "Who asks" }
+            h2 #asking { "Who asks" " " small { "Calls are counted once a minute." } }
             @if services.is_empty() {
                 p.none { "No service has asked yet." }
             } @else {
@@ -98,7 +118,8 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             @if violations.is_empty() {
                 p.none { "None was reported." }
             } @else {
-                (history::violations(&violations))
+                @if !kinds.is_empty() { (chart::bars("In the last week", &Vec::from_iter(kinds))) }
+                (events::violations(&violations))
             }
         }
     })
@@ -127,7 +148,7 @@ fn score(score: &ServiceScore) -> Markup {
         return html! { "nothing reported" };
     };
     html! {
-        meter min="0" max="100" low="99" high="100" optimum="100" value=(now) { (now) }
+        meter aria-label="Score" min="0" max="100" low="99" high="100" optimum="100" value=(now) { (now) }
         " " (now)
         @if let Some(before) = score.score_before { small { " before: " (before) } }
     }

@@ -8,14 +8,14 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use form_urlencoded::{Serializer, byte_serialize};
+use form_urlencoded::byte_serialize;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;
 
 use super::{
-    frame,
+    frame::{self, with_query},
     session::{self, Held, SIGNING_ON},
     sign_in::{form, welcome, with_cookie},
 };
@@ -56,11 +56,6 @@ pub fn name(issuer: &Issuer) -> &str {
 pub fn begins_at(issuer: &Issuer, next: &str) -> String {
     let fields = [("issuer", &*issuer.url), ("next", next)];
     with_query(BEGIN, &fields)
-}
-
-fn with_query(url: &str, fields: &[(&str, &str)]) -> String {
-    let query = Serializer::new(String::new()).extend_pairs(fields).finish();
-    format!("{url}?{query}")
 }
 
 /// Sends the browser to the issuer.

@@ -20,12 +20,17 @@ use crate::{
     limits,
 };
 
+/// What the console is called among the services.
+pub const SERVICE: &str = "refrain-console";
+
 /// Somebody who may see pages: known by a session, by the connection's certificate, or on a node without principals by the address.
 pub struct Visitor {
     pub api: Api,
     call: Call,
     /// Whether there is a session to end.
     pub signed_in: bool,
+    /// What this node had applied before anything of the page was read: the page is no older.
+    pub revision: u64,
 }
 
 impl Visitor {
@@ -36,6 +41,16 @@ impl Visitor {
 
     pub fn name(&self) -> &str {
         self.call.caller.principal().as_str()
+    }
+
+    /// Pages are made of today's purposes, so no schema floor refuses them.
+    pub fn schema_version(&self) -> u32 {
+        self.api.authority().registry().schema_version()
+    }
+
+    /// Seconds since 1970.
+    pub fn now(&self) -> i64 {
+        i64::try_from(self.api.parts().clock.now().0 / 1_000).unwrap_or(i64::MAX)
     }
 
     /// A call that the visitor may make, as if it had come by gRPC or REST.
@@ -89,6 +104,7 @@ impl FromRequestParts<Api> for Visitor {
                 caller,
             },
             signed_in: session.is_some(),
+            revision: api.authority().revision(),
         })
     }
 }

@@ -115,7 +115,7 @@ pub async fn ask(
                 tracing::warn!(
                     why = format!("{error:#}"),
                     "the mailer wasn't told that a person wants a link"
-                )
+                );
             })
         });
         if !matches!(told.await, Ok(Ok(()))) {

@@ -21,7 +21,7 @@ use axum::{
     body::Body,
     extract::{Path, rejection::PathRejection},
     http::{HeaderValue, header},
-    response::Response,
+    response::{IntoResponse as _, Redirect, Response},
     routing::get,
 };
 use tokio::sync::Semaphore;
@@ -77,6 +77,12 @@ fn link_in(given: Given) -> String {
 
 /// Only a POST changes anything: whatever scans mail opens links.
 async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
+    // Buttons go to their page's address, and at this one they would ask for a link again.
+    if !reader.posts() && reader.query.has("send") {
+        return reader.answer(Ok(
+            Redirect::to(&format!("?lang={}", reader.language)).into_response()
+        ));
+    }
     let text = link_in(given);
     let api = reader.api.clone();
     let answer = if let Some(link) = api.parts().link_key.read(&text) {

@@ -25,7 +25,6 @@ use crate::{
 pub use self::{
     http::{Explained, http_status},
     input::Input,
-    table::CORRECT,
     transport::Transport,
 };
 

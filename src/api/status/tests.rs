@@ -198,7 +198,7 @@ fn refusals() -> Vec<Refusal> {
     all
 }
 
-const INPUTS: [Input; 41] = [
+const INPUTS: [Input; 44] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,

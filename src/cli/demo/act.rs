@@ -10,13 +10,14 @@ use futures::StreamExt as _;
 use refrain::node::table::{Asked, Table};
 use refrain::{
     client::{Client, identifier},
-    proto::v1::{AddRequest, Evidence, ImportHeader, SetOptInRequest},
+    proto::v1::{AddRequest, Evidence, ImportHeader, Processing, SetOptInRequest},
 };
 
 use super::{
     PATIENCE, client_of,
     load::{self, Load, PURPOSE, Shown, question, stop_mailing},
     node::Node,
+    services,
     story::Story,
 };
 use crate::cli::{
@@ -30,7 +31,7 @@ const LIST: &[u8] = include_bytes!("../../../examples/suppression-list.csv");
 
 const LISTED: &str = "grace@example.com";
 
-const VISITOR: &str = "ada@example.com";
+pub const VISITOR: &str = "ada@example.com";
 
 const BEFORE_THE_KILL: Duration = Duration::from_secs(1);
 
@@ -44,10 +45,25 @@ pub async fn play(nodes: &mut [Node], story: &Story<'_>) -> Result<(u64, Shown),
 
     story.chapter("Opting out")?;
     let imported = import(nodes, story).await?;
-    preferences(nodes, story).await?;
+    let permitted = preferences(nodes, story).await?;
+    let opted_out = Instant::now();
 
     story.chapter("The leader dies")?;
-    Ok((imported, fail_over(nodes, story).await?))
+    let shown = fail_over(nodes, story).await?;
+
+    story.chapter("A service doesn't ask")?;
+    let task = story.task("old-crm sends a mail");
+    services::report(
+        &client_of(nodes.iter()).build()?,
+        permitted,
+        opted_out.into(),
+    )
+    .await?;
+    task.done(
+        format!("old-crm reports a mail to {VISITOR}"),
+        "a violation, on record",
+    )?;
+    Ok((imported, shown))
 }
 
 async fn start(nodes: &mut [Node], story: &Story<'_>) -> Result<(), Failure> {
@@ -98,7 +114,10 @@ async fn import(nodes: &[Node], story: &Story<'_>) -> Result<u64, Failure> {
     let table = Table::open(bytes, Asked::default())
         .map_err(|error| Failure::other(format!("the list that ships is broken: {error}")))?;
     let report = RefCell::new(Report::default());
-    let header = ImportHeader::default();
+    let header = ImportHeader {
+        list: "suppression-list".to_owned(),
+        ..Default::default()
+    };
     let taken = rows::take(&client, header, table, &report, |done, _| {
         task.now(format!("importing: {} rows", grouped(done.next_row)));
     })
@@ -126,13 +145,15 @@ async fn import(nodes: &[Node], story: &Story<'_>) -> Result<u64, Failure> {
     Ok(import.rows)
 }
 
-async fn preferences(nodes: &[Node], story: &Story<'_>) -> Result<(), Failure> {
+/// Returns a mail that was sent before the first opt-out.
+async fn preferences(nodes: &[Node], story: &Story<'_>) -> Result<Processing, Failure> {
     let client = client_of(nodes).build()?;
     let allowed = "ALLOW on all three nodes";
     let denied = "DENY on all three nodes";
 
     let task = story.task("asking for somebody unknown");
     expect(nodes, VISITOR, true).await?;
+    let permitted = services::newsletter(&client).await?;
     task.done(format!("{VISITOR} has said nothing yet"), allowed)?;
 
     let task = story.task("opting out");
@@ -158,7 +179,8 @@ async fn preferences(nodes: &[Node], story: &Story<'_>) -> Result<(), Failure> {
     let task = story.task("opting out again");
     client.opt_out(stop_mailing(VISITOR)).await?;
     expect(nodes, VISITOR, false).await?;
-    task.done(format!("{VISITOR} opts out again"), denied)
+    task.done(format!("{VISITOR} opts out again"), denied)?;
+    Ok(permitted)
 }
 
 async fn fail_over(nodes: &mut [Node], story: &Story<'_>) -> Result<Shown, Failure> {

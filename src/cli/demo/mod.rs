@@ -4,6 +4,7 @@ mod act;
 mod folder;
 mod load;
 mod node;
+mod services;
 mod story;
 
 use std::{io, time::Duration};
@@ -76,7 +77,8 @@ impl DemoArgs {
         *held = true;
         story.say(summary(&shown, output.paint))?;
         if !self.once {
-            story.say(invitation(&nodes, output.paint))?;
+            let page = services::her_page(&client_of(&nodes).build()?).await?;
+            story.say(invitation(&nodes, &page, output.paint))?;
         }
         if output.format == Format::Json {
             output.line(as_json(&nodes, imported, &shown))?;
@@ -113,7 +115,7 @@ fn summary(shown: &Shown, paint: Paint) -> String {
 }
 
 /// Where the nodes are, and what to try on them.
-fn invitation(nodes: &[Node], paint: Paint) -> String {
+fn invitation(nodes: &[Node], page: &str, paint: Paint) -> String {
     let program = program().unwrap_or_else(|_| "refrain".to_owned());
     let one = &nodes[0].client;
     let head = |text: &str| paint.text(Bold, text);
@@ -123,6 +125,8 @@ fn invitation(nodes: &[Node], paint: Paint) -> String {
     });
     format!(
         "\n{}\n{}\n  console  http://{one}/console\n\n{}\n  \
+         Look up ada@example.com; on this machine you are signed in as `local`:\n    http://{one}/console/person\n  \
+         Her own page:\n    http://{one}{page}\n  \
          curl http://{one}/readyz\n  \
          grpcurl -plaintext -d '{{\"identifiers\":[{{\"type\":\"email\",\"value\":\"grace@example.com\"}}],\"purpose\":\
          \"marketing.email\"}}' {one} refrain.v1.DecisionService/Check\n  \

@@ -70,7 +70,7 @@ const BRINGS: [(u32, &str); 5] = [
     (5, "nodes talk to each other only with encryption"),
     (
         7,
-        "evidence can be read, on record, and events name everybody whom a violation is about",
+        "evidence can be read, on record; proposals say why; and events name everybody whom a violation is about",
     ),
 ];
 

@@ -321,7 +321,8 @@ async fn whoever_has_the_permission_and_nobody_else_is_let_in() {
             let sent = request(&method, &asked.path, &headers, asked.body);
             let status = raw(&node, sent).await.status().as_u16();
             assert_ne!(status, 401, "{method} {template} with {permission}");
-            let allowed = permissions.contains(&permission);
+            // It takes several permissions at once.
+            let allowed = permissions.contains(&permission) && !template.ends_with("page-links");
             assert_eq!(
                 status != 403,
                 allowed,

@@ -95,7 +95,7 @@ pub fn request(
     let mut request = Request::builder()
         .method(method)
         .uri(path)
-        .header("host", "node");
+        .header("host", "localhost");
     for (name, value) in headers {
         request = request.header(*name, *value);
     }

@@ -1,0 +1,28 @@
+//! Numbers as a small chart of bars that is its own table.
+
+use maud::{Markup, html};
+
+use crate::words::grouped;
+
+/// A bar for each name.
+pub fn bars(title: &str, numbers: &[(String, u64)]) -> Markup {
+    let most = numbers
+        .iter()
+        .map(|it| it.1)
+        .max()
+        .unwrap_or_default()
+        .max(1);
+    html! {
+        table.chart {
+            caption { (title) }
+            @for (name, number) in numbers {
+                tr {
+                    th scope="row" { (name) }
+                    td { (grouped(*number)) }
+                    // Rounded up, so that one among millions shows.
+                    td aria-hidden="true" { svg { rect rx="3" height="100%" width={ ((u128::from(*number) * 100).div_ceil(most.into())) "%" } {} } }
+                }
+            }
+        }
+    }
+}

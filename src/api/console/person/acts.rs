@@ -1,0 +1,238 @@
+//! What support does for a person: opting her out and in, reading and erasing evidence.
+
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::{Who, answer};
+use crate::{
+    api::{
+        console::{
+            frame::{Notice, names},
+            visitor::{SERVICE, Visitor},
+        },
+        download::download,
+        fields::Fields,
+        middleware::gate::Row,
+        status::Input,
+    },
+    clock,
+    domain::plain,
+    proto::v1::{
+        Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Purpose,
+        ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest,
+    },
+    receipt,
+};
+
+pub const OPT_OUT: Row = Row::of("PreferenceService/SetOptOut");
+pub const OPT_IN: Row = Row::of("PreferenceService/SetOptIn");
+pub const READ: Row = Row::of("PreferenceService/ReadEvidence");
+pub const ERASE: Row = Row::of("PreferenceService/EraseEvidence");
+
+/// The receipt of a change, for whoever made it.
+fn proof(revision: u64, receipt: Option<&Receipt>) -> Markup {
+    html! {
+        @if let Some(Ok(receipt)) = receipt.map(receipt::to_json) {
+            p {
+                (download(&format!("receipt-{revision}.json"), format!("{receipt:#}\n").as_bytes(), "Download the receipt to give to the person"))
+                ". Anybody can " a href="/u/verify" target="_blank" { "verify it in a browser" } "."
+            }
+        }
+    }
+}
+
+pub fn opt_in(who: &Who, standing: &GetPreferencesResponse, purposes: &[Purpose]) -> Markup {
+    let denied = standing.decisions.iter();
+    let denied = denied.filter(|it| it.decision() != Decision::Allow);
+    let denied: Vec<&str> = denied.map(|it| it.purpose.as_str()).collect();
+    if denied.is_empty() {
+        return html! {};
+    }
+    let texts = purposes.iter().filter(|it| !it.consent_text.is_empty());
+    let mut texts: Vec<&str> = texts.map(|it| it.consent_text.as_str()).collect();
+    texts.sort_unstable();
+    texts.dedup();
+    html! {
+        section {
+            h2 { "They want it after all" }
+            details {
+                summary { "Opt this person in" }
+                form method="post" action="/console/person/opt-in" {
+                    (who.hidden())
+                    // So that getting the page again, days later, lifts no opt-out that came since.
+                    input type="hidden" name="last_revision" value=(standing.last_revision);
+                    fieldset {
+                        legend { "To what" }
+                        @for purpose in &denied {
+                            label.tick { input type="checkbox" name="purpose" value=(purpose); (purpose) }
+                        }
+                    }
+                    label { "What the person saw and said"
+                        small { "It is encrypted, and proves the consent. 4,096 characters at most." }
+                        textarea name="statement" required maxlength="4096" {}
+                    }
+                    label { "When they said it, in UTC"
+                        small { "Leave it empty for now. An opt-out that is newer than this stands." }
+                        input type="datetime-local" name="said_at";
+                    }
+                    @if !texts.is_empty() {
+                        label { "Version of the text that they were shown"
+                            select name="consent_text" {
+                                option value="" { "None" }
+                                @for text in texts { option { (text) } }
+                            }
+                        }
+                    }
+                    button type="submit" { "Opt in" }
+                }
+            }
+        }
+    }
+}
+
+pub fn erase(who: &Who) -> Markup {
+    html! {
+        section {
+            h2 { "Evidence of opt-ins" }
+            details {
+                summary { "Erase it for good" }
+                p { "Nobody can read it afterwards. The opt-ins and the history stay as they are." }
+                form method="post" action="/console/person/erase" {
+                    (who.hidden())
+                    button.stop type="submit" { "Erase the evidence" }
+                }
+            }
+        }
+    }
+}
+
+pub async fn stop(visitor: Visitor, fields: Fields) -> Response {
+    let who = Who::of(&fields);
+    let purposes = if fields.get("what") == "all" {
+        vec!["*".to_owned()]
+    } else {
+        fields.all("purpose")
+    };
+    let request = SetOptOutRequest {
+        namespace: who.namespace.clone(),
+        identifiers: who.identifiers(),
+        purposes: purposes.clone(),
+        schema_version: visitor.schema_version(),
+        service: SERVICE.to_owned(),
+        receipt: true,
+        ..Default::default()
+    };
+    let done = async {
+        visitor
+            .api
+            .set_opt_out(visitor.call(OPT_OUT)?, request)
+            .await
+    };
+    let notice = Notice::of(done.await, |done| {
+        html! {
+            p {
+                @if done.changed { "Opted out of " } @else { "Already opted out of " }
+                @if purposes == ["*"] { "everything that isn't essential" } @else { (names(&purposes)) }
+                ". Every node denies it from now on."
+            }
+            (proof(done.revision, done.receipt.as_ref()))
+        }
+    });
+    answer(&visitor, &fields, notice).await
+}
+
+pub async fn agree(visitor: Visitor, fields: Fields) -> Response {
+    let who = Who::of(&fields);
+    let purposes = fields.all("purpose");
+    let done = async {
+        let said_at = fields.get("said_at");
+        let said_at = match said_at {
+            "" => None,
+            // Browsers leave the seconds out where they are 0.
+            at if at.len() == 16 => Some(clock::moment(&format!("{at}:00Z"))),
+            at => Some(clock::moment(&format!("{at}Z"))),
+        };
+        let said_at = said_at.map(|it| it.ok_or(Input::TimeInvalid));
+        let request = SetOptInRequest {
+            namespace: who.namespace.clone(),
+            identifiers: who.identifiers(),
+            purposes: purposes.clone(),
+            schema_version: visitor.schema_version(),
+            service: SERVICE.to_owned(),
+            receipt: true,
+            evidence: Some(Evidence {
+                statement: fields.get("statement").to_owned(),
+                ..Evidence::default()
+            }),
+            if_last_revision: Some(fields.number("last_revision")),
+            expressed_at: said_at.transpose()?,
+            consent_text: fields.get("consent_text").to_owned(),
+            ..Default::default()
+        };
+        visitor.api.set_opt_in(visitor.call(OPT_IN)?, request).await
+    };
+    let notice = Notice::of(done.await, |done| {
+        html! {
+            p { "Opted in to " (names(&purposes)) "." }
+            (proof(done.revision, done.receipt.as_ref()))
+        }
+    });
+    answer(&visitor, &fields, notice).await
+}
+
+pub async fn prove(visitor: Visitor, fields: Fields) -> Response {
+    let who = Who::of(&fields);
+    let read = async {
+        let request = ReadEvidenceRequest {
+            request_id: String::new(),
+            namespace: who.namespace.clone(),
+            identifiers: who.identifiers(),
+            revision: fields.number("revision"),
+            reason: fields.get("reason").to_owned(),
+        };
+        visitor
+            .api
+            .read_evidence(visitor.call(READ)?, request)
+            .await
+    };
+    let notice = Notice::of(read.await, |read| {
+        let evidence = read.evidence.unwrap_or_default();
+        html! {
+            p { "This came with the opt-in. That you have read it is on record." }
+            blockquote { @for line in evidence.statement.lines() { (plain(line)) "\n" } }
+            @if !evidence.ip_address.is_empty() { p.soft { "From the address " (plain(&evidence.ip_address)) } }
+            @if !evidence.user_agent.is_empty() { p.soft { "With " (plain(&evidence.user_agent)) } }
+        }
+    });
+    answer(&visitor, &fields, notice).await
+}
+
+pub async fn forget(visitor: Visitor, fields: Fields) -> Response {
+    let who = Who::of(&fields);
+    let erased = async {
+        let mut erased = 0;
+        loop {
+            let request = EraseEvidenceRequest {
+                namespace: who.namespace.clone(),
+                identifiers: who.identifiers(),
+                ..Default::default()
+            };
+            let done = visitor
+                .api
+                .erase_evidence(visitor.call(ERASE)?, request)
+                .await?;
+            erased += done.erased;
+            if done.remaining == 0 || done.erased == 0 {
+                return Ok(erased);
+            }
+        }
+    };
+    let notice = Notice::of(erased.await, |erased: u64| match erased {
+        0 => html! { p { "There was no evidence to erase." } },
+        1 => html! { p { "The evidence of one opt-in is erased: nobody can read it any more." } },
+        many => {
+            html! { p { "The evidence of " (many) " opt-ins is erased: nobody can read it any more." } }
+        }
+    });
+    answer(&visitor, &fields, notice).await
+}

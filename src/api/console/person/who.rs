@@ -1,0 +1,131 @@
+//! Whom a page is about, and the form that asks for her.
+
+use maud::{Markup, html};
+
+use super::PLACE;
+use crate::{
+    api::{
+        console::{namespaces, visitor::Visitor},
+        fields::Fields,
+    },
+    proto::v1::{Identifier, identifier::Form},
+};
+
+/// Whom a page is about: what was typed in, which stands in bodies alone.
+pub struct Who {
+    pub namespace: String,
+    pub kind: String,
+    pub value: String,
+}
+
+impl Who {
+    pub fn of(fields: &Fields) -> Self {
+        let value = fields.get("who").to_owned();
+        let kind = match fields.get("type") {
+            "" => guessed(&value),
+            kind => kind,
+        };
+        Self {
+            namespace: namespaces::chosen(fields),
+            kind: kind.to_owned(),
+            value,
+        }
+    }
+
+    pub fn identifiers(&self) -> Vec<Identifier> {
+        let value = self.value.clone();
+        let form = if is_token(&value) {
+            Form::Token(value)
+        } else {
+            Form::Value(value)
+        };
+        vec![Identifier {
+            r#type: self.kind.clone(),
+            form: Some(form),
+        }]
+    }
+
+    /// The fields that name her again in another form of the page.
+    pub fn hidden(&self) -> Markup {
+        html! {
+            input type="hidden" name="namespace" value=(self.namespace);
+            input type="hidden" name="type" value=(self.kind);
+            input type="hidden" name="who" value=(self.value);
+        }
+    }
+}
+
+/// What a text is, if nobody says it.
+fn guessed(value: &str) -> &'static str {
+    if value.contains('@') {
+        "email"
+    } else if looks_like_phone(value) {
+        "phone"
+    } else {
+        "account"
+    }
+}
+
+/// Whether it can be a telephone number, as people write them.
+fn looks_like_phone(value: &str) -> bool {
+    let digits = value.bytes().filter(u8::is_ascii_digit).count();
+    digits >= 6
+        && value
+            .chars()
+            .all(|it| it.is_ascii_digit() || "+ ()-./".contains(it))
+}
+
+/// Whether it is a token, as lists and histories show it, and no identifier.
+fn is_token(value: &str) -> bool {
+    let digits = value.split_once(':').map(|(_, digits)| digits);
+    digits.is_some_and(|it| {
+        it.len() >= 32 && it.is_char_boundary(32) && hex::decode(&it[..32]).is_ok()
+    })
+}
+
+/// The types of identifiers that people know.
+const KINDS: [(&str, &str); 4] = [
+    ("email", "E-mail address"),
+    ("phone", "Telephone number"),
+    ("account", "Account"),
+    ("device", "Device"),
+];
+
+pub fn named_kind(kind: &str) -> &str {
+    let mut known = KINDS.iter();
+    let known = known.find(|(known, _)| *known == kind);
+    known.map_or(kind, |(_, named)| named)
+}
+
+/// The form that everything begins with.
+pub async fn search(visitor: &Visitor, who: &Who) -> Markup {
+    let namespace = namespaces::choice(visitor, &who.namespace).await;
+    // What was guessed is guessed anew for the next text.
+    let chosen = if who.kind == guessed(&who.value) {
+        ""
+    } else {
+        &who.kind
+    };
+    html! {
+        section {
+            form.row method="post" action=(PLACE.path) {
+                label.wide { "Address, number or account"
+                    input name="who" value=(who.value) required maxlength="512" autocomplete="off" spellcheck="false" autofocus[who.value.is_empty()];
+                }
+                label { "Which of them"
+                    select name="type" {
+                        option value="" { "E-mail, telephone or account" }
+                        @for (kind, named) in KINDS {
+                            option value=(kind) selected[kind == chosen] { (named) }
+                        }
+                        @if !chosen.is_empty() && !KINDS.iter().any(|(kind, _)| *kind == chosen) {
+                            option value=(chosen) selected { (chosen) }
+                        }
+                    }
+                }
+                (namespace)
+                button type="submit" { "Look up" }
+            }
+        }
+    }
+}

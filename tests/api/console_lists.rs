@@ -1,0 +1,130 @@
+//! Lists in the console: what is imported, what is handed back, and what is refused.
+
+use std::io::{Cursor, Write as _};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use refrain::{node::limits, proto::v1::Decision};
+
+use super::{
+    rest::wire::{get, revision, send},
+    support::Node,
+};
+
+async fn upload(node: &Node, act: &str, fields: &[(&str, &str)], file: &[u8]) -> String {
+    let part = "--cut\r\nContent-Disposition: form-data; name=";
+    let fields: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| format!("{part}\"{name}\"\r\n\r\n{value}\r\n"))
+        .collect();
+    let head = format!(
+        "{}{part}\"file\"; filename=\"left 2026.csv\"\r\n\r\n",
+        fields.concat()
+    );
+    let body = [head.as_bytes(), file, b"\r\n--cut--\r\n"].concat();
+    let headers = [
+        ("content-type", "multipart/form-data; boundary=cut"),
+        ("sec-fetch-site", "same-origin"),
+    ];
+    send(
+        node,
+        "POST",
+        &format!("/console/lists/{act}"),
+        &headers,
+        body,
+    )
+    .await
+    .text
+}
+
+fn downloaded(page: &str, name: &str) -> Option<Vec<u8>> {
+    let (_, rest) = page.split_once(&format!("download=\"{name}\""))?;
+    STANDARD
+        .decode(rest.split_once("base64,")?.1.split('"').next()?)
+        .ok()
+}
+
+const IMPORT: [(&str, &str); 2] = [("purpose", "sale"), ("what", "import")];
+
+#[tokio::test]
+async fn refused_rows_come_back_with_their_cells_and_are_imported_once_corrected() {
+    let node = Node::start().await;
+    let rows: Vec<_> = (0..1_500)
+        .map(|it| format!("{it}@example.com;x;\r\n"))
+        .collect();
+    let file = format!(
+        "E-Mail;Name;purposes\r\n{}bob at example.com;=1+1;\r\neve@example.com;<b>;slae\r\n",
+        rows.concat()
+    );
+    let before = revision(&node).await;
+    let page = upload(&node, "import", &IMPORT[..1], file.as_bytes()).await;
+    assert!(page.contains("Nothing is changed yet") && revision(&node).await == before);
+    let page = upload(&node, "import", &IMPORT, file.as_bytes()).await;
+    assert!(
+        page.contains("Imported 1,500 rows: 1,500 new") && page.contains("<progress"),
+        "{page}"
+    );
+    let imports = get(&node, "/v1/default/imports").await.ok();
+    assert_eq!(imports["imports"][0]["list"], "left");
+    let refused = String::from_utf8(downloaded(&page, "refused.csv").unwrap()).unwrap();
+    assert!(
+        refused.contains("\n1503,") && refused.contains("'=1+1"),
+        "{refused}"
+    );
+    let corrected = refused.replace("bob at ", "bob@").replace("slae", "sale");
+    upload(&node, "import", &IMPORT, corrected.as_bytes()).await;
+    for who in ["1499@example.com", "bob@example.com", "eve@example.com"] {
+        assert_eq!(
+            node.check(who, "sale").await.decision(),
+            Decision::Deny,
+            "{who}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_scrubbed_list_keeps_its_bytes_and_none_is_given_after_an_error() {
+    let node = Node::start().await;
+    node.opt_out("ada@example.com", "sale").await;
+    let file = b"email;name\r\nAda@example.com;A\r\nbob@example.com;B\xe4r\r\nnobody;C\r\n";
+    let page = upload(&node, "scrub", &[("purpose", "sale")], file).await;
+    let allowed = downloaded(&page, "left 2026.allowed.csv").unwrap();
+    assert_eq!(allowed, b"email;name\r\nbob@example.com;B\xe4r\r\n");
+    assert!(page.contains("1 of 3 rows may be used") && page.contains("in neither file"));
+    let page = upload(&node, "scrub", &[("purpose", "slae")], file).await;
+    assert!(
+        page.contains("slae") && !page.contains("download="),
+        "{page}"
+    );
+}
+
+#[tokio::test]
+async fn a_spreadsheet_is_read_and_one_that_unpacks_to_too_much_is_refused() {
+    let node = Node::start().await;
+    let mut book = rust_xlsxwriter::Workbook::new();
+    book.add_worksheet()
+        .write_column(0, 0, ["Email", "ada@example.com"])
+        .unwrap();
+    let page = upload(&node, "import", &IMPORT, &book.save_to_buffer().unwrap()).await;
+    assert!(page.contains("Imported 1 row"), "{page}");
+    let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    archive
+        .start_file(
+            "xl/sharedStrings.xml",
+            zip::write::SimpleFileOptions::default(),
+        )
+        .unwrap();
+    archive
+        .write_all(&vec![b' '; limits::UNPACKED_BYTES + 1])
+        .unwrap();
+    for (file, says) in [
+        (
+            &archive.finish().unwrap().into_inner()[..],
+            "too large when it is unpacked",
+        ),
+        (b"%PDF-1.7", "PDF document"),
+        (b"a,b\nc,d\n", "under Options"),
+    ] {
+        let page = upload(&node, "import", &IMPORT, file).await;
+        assert!(page.contains(says), "{page}");
+    }
+}

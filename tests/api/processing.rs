@@ -1,0 +1,77 @@
+//! What services did with one person's data.
+
+use std::time::SystemTime;
+
+use refrain::node::storage::{log::MemoryLog, memory::MemoryFiles};
+use serde_json::{Value, json};
+
+use super::{
+    principals::ADA,
+    rest::wire::{email, json as call},
+    support::Node,
+};
+
+async fn post(node: &Node, route: &str, body: Value) -> Value {
+    call(node, "POST", &format!("/v1/default/{route}"), &body)
+        .await
+        .ok()
+}
+
+#[tokio::test]
+async fn her_reports_are_found_by_any_identifier_and_her_violations_outlive_the_node() {
+    let (log, files) = (MemoryLog::new(), MemoryFiles::new());
+    let node = Node::start_on(log.clone(), files.clone(), |_| {}).await;
+    let account = json!({ "type": "account", "value": "4711" });
+    post(
+        &node,
+        "identifiers:link",
+        json!({ "identifiers": [email(ADA), account] }),
+    )
+    .await;
+    let allowed = post(
+        &node,
+        "check",
+        json!({ "identifiers": [email(ADA)], "purpose": "sale", "service": "shop" }),
+    )
+    .await;
+    let now = prost_types::Timestamp::from(SystemTime::now()).to_string();
+    let earlier = "2026-01-31T12:00:00Z";
+    let reports = json!([
+        { "identifiers": [email("bob@example.com")], "purpose": "sale", "processed_at": earlier },
+        { "identifiers": [account], "purpose": "sale", "processed_at": earlier },
+        { "identifiers": [email(ADA)], "purpose": "sale", "processed_at": now, "decision_id": allowed["decision_id"] },
+    ]);
+    post(
+        &node,
+        "processing",
+        json!({ "service": "shop", "reports": reports }),
+    )
+    .await;
+    let whose = json!({ "identifiers": [email(ADA)] });
+    let found = post(&node, "processing:query", whose.clone()).await;
+    let [right, wrong] = &found["reports"].as_array().unwrap()[..] else {
+        panic!("{found}")
+    };
+    assert_eq!(
+        (&right["violation"], &right["allowed_revision"]),
+        (&Value::Null, &allowed["revision"])
+    );
+    assert_eq!(wrong["violation"], "no_check");
+    let samples = found["violations"][0]["violations"]["samples"]
+        .as_array()
+        .unwrap();
+    assert!(
+        samples.len() == 1 && samples[0]["type"] == "account",
+        "{found}"
+    );
+
+    node.running.shutdown();
+    node.running.wait().await.unwrap();
+    let node = Node::start_on(log, files, |_| {}).await;
+    let later = post(&node, "processing:query", whose).await;
+    assert_eq!(
+        (&later["reports"], &later["violations"]),
+        (&json!([]), &found["violations"])
+    );
+    assert_ne!(later["complete_since"], found["complete_since"]);
+}
