@@ -110,7 +110,7 @@ pub fn violation(kind: ViolationKind) -> &'static str {
         ViolationKind::AfterOptOut => "used the data after the opt-out",
         ViolationKind::StaleStamp => "relied on a stamp that was older than the opt-out",
         ViolationKind::ExpiredOverride => "relied on an override that had ended",
-        ViolationKind::FalseProof => "named a permission that doesn't fit what it did",
+        ViolationKind::FalseProof => "showed an answer that doesn't cover what it did",
         ViolationKind::NoCheck => "didn't ask before",
         ViolationKind::BelowFloor => "was built for too old a schema version",
     }

@@ -34,7 +34,7 @@ use crate::limits;
 
 /// Refrain's own messages, and of openraft only warnings, without a line for each heartbeat that a dead peer misses: Refrain
 /// reports that peer once.
-const DEFAULT_FILTER: &str = "info,openraft=warn,openraft::core::heartbeat=error";
+pub const DEFAULT_FILTER: &str = "info,openraft=warn,openraft::core::heartbeat=error";
 
 /// The settings of a node, valid and complete.
 #[derive(Debug, Clone, PartialEq)]

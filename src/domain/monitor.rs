@@ -125,7 +125,7 @@ pub struct Violations {
     pub first_at: Millis,
     /// By the service's clock.
     pub last_at: Millis,
-    /// Whose data it was, each person once: 1 to 64. Before feature level 7 some of them, 1 to 4.
+    /// Whose data it was, each identifier once: 1 to 64. Before feature level 7 some of them, 1 to 4.
     pub samples: Vec<Sample>,
     pub reported_by: Principal,
 }
@@ -133,7 +133,7 @@ pub struct Violations {
 /// One violation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
-    /// The first token that was named.
+    /// Of an identifier that was named.
     pub token: SubjectToken,
     /// By the service's clock.
     pub at: Millis,
@@ -168,7 +168,10 @@ impl Violations {
 impl ReportViolations {
     /// Whether members of before feature level 7 would take it.
     pub(super) fn names_few(&self) -> bool {
-        let few = |it: &Violations| it.samples.len() <= limits::VIOLATION_SAMPLES_BEFORE;
+        let few = |it: &Violations| {
+            it.samples.len() <= limits::VIOLATION_SAMPLES_BEFORE
+                && it.count >= it.samples.len() as u64
+        };
         self.found.iter().all(few)
     }
 
@@ -176,7 +179,7 @@ impl ReportViolations {
         let valid = |it: &Violations| {
             !it.service.is_none()
                 && !it.purpose.is_root()
-                && it.count >= it.samples.len() as u64
+                && it.count >= it.samples.len().div_ceil(limits::IDENTIFIERS) as u64
                 && (1..=limits::VIOLATION_SAMPLES).contains(&it.samples.len())
                 && it.first_at <= it.last_at
                 && it.last_at <= Millis::MAX

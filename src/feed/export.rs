@@ -7,8 +7,8 @@ use futures::Stream;
 use super::{Feed, FeedEnd, event, events};
 use crate::{
     domain::{
-        Detail, Event, EventId, EventKind, Millis, Namespace, ProposedChange, Revision,
-        ServiceName, Token,
+        Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, ProposedChange,
+        Revision, ServiceName, Token,
     },
     limits,
     storage::journal::Journal,
@@ -31,8 +31,8 @@ pub struct Selection {
 /// Some of the wanted events.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exported {
-    /// By revision; it may be none.
-    pub events: Vec<Event>,
+    /// By revision; it may be none. What became of an override has the terms of that beside it.
+    pub events: Vec<(Event, Option<OverrideTerms>)>,
     /// Everything before it has been looked at.
     pub next: Revision,
     /// Whether this is the last.
@@ -49,11 +49,14 @@ impl Selection {
     }
 }
 
-/// Whether an event is a service's: a change that it sent, an override for it from its proposal to its end, a violation of it.
-fn is_of_service(journal: &Journal, event: &Event, service: &ServiceName) -> Result<bool, FeedEnd> {
-    if is_of(event, service) {
-        return Ok(true);
-    }
+/// An event with the terms of the override that it is about, unless it isn't the service's: a change that it sent, an override for it from
+/// its proposal to its end, a violation of it.
+fn exported(
+    journal: &Journal,
+    event: Event,
+    service: Option<&ServiceName>,
+) -> Result<Option<(Event, Option<OverrideTerms>)>, FeedEnd> {
+    let is_wanted = |event: &Event| service.is_none_or(|it| is_of(event, it));
     let change = event.change_id.filter(|_| {
         matches!(
             event.kind,
@@ -64,11 +67,18 @@ fn is_of_service(journal: &Journal, event: &Event, service: &ServiceName) -> Res
         )
     });
     let Some(change) = change else {
-        return Ok(false);
+        return Ok(is_wanted(&event).then_some((event, None)));
     };
     // Which services it is for stands in its proposal alone. Where that cannot be found, better too much than too little.
     let proposal = find(journal, change, event.revision)?;
-    Ok(proposal.is_none_or(|proposal| is_of(&proposal, service)))
+    let is_wanted = is_wanted(&event) || proposal.as_ref().is_none_or(is_wanted);
+    let mut terms = None;
+    if let Some(Detail::Proposed(change)) = proposal.map(|it| it.detail)
+        && let ProposedChange::Override(proposed) = *change
+    {
+        terms = Some(proposed);
+    }
+    Ok(is_wanted.then_some((event, terms)))
 }
 
 /// The event of an id, looked for from the time in the id on: it was received then, or a little later by the log's time.
@@ -195,11 +205,8 @@ fn look_through(
                 });
             }
             next = event.revision + 1;
-            let is_of_service = |service| is_of_service(journal, &event, service);
-            if selection.takes(&event)
-                && selection.service.as_ref().map_or(Ok(true), is_of_service)?
-            {
-                wanted.push(event);
+            if selection.takes(&event) {
+                wanted.extend(exported(journal, event, selection.service.as_ref())?);
             }
         }
         if !wanted.is_empty() {

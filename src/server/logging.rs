@@ -9,9 +9,14 @@ use tracing_subscriber::{
 };
 
 use super::{log_sink::LogSink, traces};
-use crate::config::{LogFormat, LogSettings};
+use crate::config::{DEFAULT_FILTER, LogFormat, LogSettings};
 use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_LINES_WAITING};
 use crate::traces::TARGET;
+
+/// openraft warns of each attempt to reach a node that is down. This is no part of the setting's default, since nodes of different versions
+/// compare that.
+const QUIET: &str =
+    ",openraft::replication=error,openraft::engine::handler::replication_handler=error";
 
 /// Writes the last lines when it is dropped, as long as that takes no more than a moment.
 #[must_use = "what is said last is lost without it"]
@@ -35,9 +40,14 @@ pub fn say_last(text: &str) {
 
 /// Begins logging to standard error and, if `traced`, collecting spans. Called once, by the program.
 pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<Logging> {
+    let quiet = if settings.filter == DEFAULT_FILTER {
+        QUIET
+    } else {
+        ""
+    };
     // Spans are for the tracer alone, whatever is logged.
-    let filter =
-        EnvFilter::try_new(&settings.filter)?.add_directive(format!("{TARGET}=off").parse()?);
+    let filter = EnvFilter::try_new(settings.filter.clone() + quiet)?
+        .add_directive(format!("{TARGET}=off").parse()?);
     let sink = LogSink::begin(std::io::stderr(), LOG_LINES_WAITING)?;
     let colours = std::io::stderr().is_terminal();
     let installed = if traced {

@@ -34,11 +34,7 @@ fn services(event: &Event) -> String {
     }
     match &event.violations {
         Some(violations) => violations.service.clone(),
-        None if event.lifted.is_empty() => event.service.clone(),
-        None => {
-            let services = event.lifted.iter().map(|it| it.service.as_str());
-            services.collect::<Vec<_>>().join(" ")
-        }
+        None => event.service.clone(),
     }
 }
 

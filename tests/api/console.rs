@@ -10,11 +10,13 @@ use refrain::{
     },
     proto::v1::{Decision, Purpose, PutPurposeRequest},
 };
+use serde_json::json;
 
 use super::{
     http::{Answer, ask},
     people::Ahead,
-    principals::{ADA, entry, with_principals},
+    principals::{ADA, entry, grant, with_principals},
+    rest::wire::{email, json as call},
     support::Node,
 };
 
@@ -208,6 +210,10 @@ async fn an_opt_in_that_a_browser_sends_again_lifts_no_newer_opt_out() {
     let last = last.split('"').next().expect("a revision");
     let agree =
         format!("{who}&purpose=marketing.email&statement=by+telephone&last_revision={last}");
+    let undated = ida.post("/console/person/opt-in", &agree).await;
+    assert_eq!(undated.code, 409, "staff has to say when she said it");
+    let now = page.split("name=\"shown_at\" value=\"").nth(1).unwrap();
+    let agree = format!("{agree}&shown_at={}", now.split('"').next().unwrap());
     let agreed = ida.post("/console/person/opt-in", &agree).await;
     assert!(agreed.body.contains("Opted in to"), "{}", agreed.body);
     ida.post(
@@ -296,6 +302,18 @@ async fn what_takes_two_is_proposed_by_one_and_approved_by_the_other() {
         "{}",
         ended.body
     );
+    for kind in ["OVERRIDE_BEGAN", "OVERRIDE_REVOKED"] {
+        let table = ida
+            .get(&format!("/console/audit/export?kind={kind}"))
+            .await
+            .body;
+        assert!(
+            [",newsletter,", "The flood", "expires_at"]
+                .iter()
+                .all(|it| table.contains(it)),
+            "{table}"
+        );
+    }
 }
 
 #[tokio::test]
@@ -319,6 +337,13 @@ async fn a_purpose_is_shown_before_it_is_saved_and_its_text_stays_text() {
         let page = browser.get(page).await.body;
         assert!(!page.contains("<script>alert"), "{page}");
     }
+    assert!(
+        browser
+            .get("/console/audit")
+            .await
+            .body
+            .contains("denied by default")
+    );
     let widens = "name=marketing.fax&rule=allow&what=save";
     let refused = browser.post("/console/purposes", widens).await;
     assert!(
@@ -383,6 +408,12 @@ async fn a_schema_floor_refuses_no_page_and_is_lowered_with_a_reason_on_record()
         "{}",
         page.body
     );
+    assert!(
+        ida.get("/console/audit")
+            .await
+            .body
+            .contains("floor set: version 1")
+    );
     let lower = "version=0&what=propose&reason=";
     assert_eq!(
         ida.post(
@@ -433,4 +464,60 @@ async fn the_pages_of_the_audit_have_every_event_once_from_the_newest_on() {
             .body
             .contains("Nothing matches.")
     );
+}
+
+#[tokio::test]
+async fn an_export_and_an_erasure_cover_all_her_identifiers_and_nobody_else() {
+    let node = Node::start().await;
+    let post = async |route: &str, body| {
+        call(&node, "POST", &format!("/v1/default/{route}"), &body)
+            .await
+            .ok()
+    };
+    let [account, device] =
+        ["account", "device"].map(|it| json!({ "type": it, "value": "4155550123" }));
+    post(
+        "identifiers:link",
+        json!({ "identifiers": [email(ADA), account] }),
+    )
+    .await;
+    let wish = json!({ "identifiers": [account], "preferences": { "sale": "in" }, "evidence": { "statement": "yes" } });
+    call(&node, "PATCH", "/v1/default/preferences", &wish)
+        .await
+        .ok();
+    let bob = json!([email("bob@example.com")]);
+    let reports = [&bob, &json!([device, email(ADA)])].map(|it| json!({ "identifiers": it, "purpose": "sale", "processed_at": "2026-01-31T12:00:00Z" }));
+    post(
+        "processing",
+        json!({ "service": "shop", "reports": reports }),
+    )
+    .await;
+    let bob = post("tokens", json!({ "identifiers": bob })).await;
+    let (browser, who) = (Browser::new(&node), format!("who={ADA}"));
+    let table = browser.post("/console/audit/export", &who).await.body;
+    assert!(
+        table.contains(",OPT_IN,") && table.contains(",VIOLATION,"),
+        "{table}"
+    );
+    assert!(!table.contains(bob["tokens"][0]["token"].as_str().unwrap()));
+    assert!(
+        browser
+            .post("/console/person/erase", &who)
+            .await
+            .body
+            .contains("one opt-in is erased")
+    );
+    let unsure = browser.post("/console/person", "who=4155550123").await.body;
+    assert!(unsure.contains("a telephone number or an account?") && !unsure.contains("Opt out of"));
+}
+
+#[tokio::test]
+async fn who_audits_one_namespace_is_not_told_that_no_service_broke_the_rules() {
+    let node = with_principals([(
+        "ida".to_owned(),
+        vec![grant(&[Permission::Audit], Some(&["default"]), None)],
+    )])
+    .await;
+    let home = Browser::signed_in(&node, "ida").await.get("/console").await;
+    assert!(home.code == 200 && !home.body.contains("broke the rules"));
 }

@@ -36,7 +36,9 @@ struct Page<'a> {
 
 impl<'a> Page<'a> {
     async fn open(node: &'a Node, mut wish: Value) -> Self {
-        wish["identifiers"] = json!([email(ADA)]);
+        if wish["identifiers"].is_null() {
+            wish["identifiers"] = json!([email(ADA)]);
+        }
         let made = call(node, "POST", "/v1/default/page-links", &wish)
             .await
             .ok();
@@ -59,9 +61,10 @@ impl<'a> Page<'a> {
                 .unwrap_or_default()
         };
         format!(
-            "{button}&last_revision={}&shown={}",
+            "{button}&last_revision={}&shown={}&request_id={}",
             field("last_revision"),
-            field("shown")
+            field("shown"),
+            field("request_id")
         )
     }
 
@@ -252,4 +255,35 @@ async fn a_link_is_short_lived_and_no_form_is_open_by_default() {
     )
     .await;
     assert_eq!(sent.status, 404);
+}
+
+#[tokio::test]
+async fn an_old_page_lifts_no_opt_out_that_was_said_again_since() {
+    let clock = Arc::new(Ahead::default());
+    let node = Node::start_by(clock.clone(), MemoryLog::new(), MemoryFiles::new(), |_| {}).await;
+    node.opt_out(ADA, "sale").await;
+    let mut page = Page::open(&node, json!({})).await;
+    clock.0.store(1_000, Relaxed);
+    assert!(!node.opt_out(ADA, "sale").await.changed);
+    assert_eq!(page.press("on=sale").await, 409);
+    assert_eq!(page.press("on=sale").await, 200, "she has looked again");
+}
+
+#[tokio::test]
+async fn what_is_allowed_by_one_identifier_or_in_one_region_can_be_turned_off() {
+    let node = Node::start().await;
+    Page::open(&node, json!({}))
+        .await
+        .press("on=ai_training")
+        .await;
+    let meaning = json!({ "default_deny": false, "essential": false, "regions": [{ "region": "EU", "deny": true }] });
+    call(&node, "PUT", "/admin/v1/purposes/sale", &meaning)
+        .await
+        .ok();
+    let both = json!({ "identifiers": [email(ADA), { "type": "phone", "value": "+14155550123" }] });
+    let mut page = Page::open(&node, both).await;
+    assert!(page.is_on("ai_training") && page.shown.text.contains("name=\"off\" value=\"sale\""));
+    page.press("off=sale").await;
+    assert!(!page.shown.text.contains("where you live"));
+    assert_eq!(page.press("on=sale").await, 200);
 }

@@ -57,12 +57,17 @@ def support(browser):
     assert b"old-crm" in ida.download("Export all as a table", "button")
     # An open page follows.
     watching.sees("The person opted out")
+    watching.page.get_by_role("checkbox", name="analytics").check()
     # She wants one thing after all, and that is proven.
     ida.page.get_by_text("Opt this person in").click()
     ida.page.get_by_role("checkbox", name="marketing.email").last.check()
     ida.page.get_by_label("What the person saw and said").fill("called us\n" + HOSTILE)
+    ida.page.get_by_label("They are telling me right now").check()
     ida.press("Opt in")
     ida.sees("Opted in to marketing.email")
+    # A page on which somebody is at work says that it is outdated.
+    watching.press("Show what holds now")
+    watching.sees("The person opted in")
     ida.page.get_by_text("What proves it").click()
     ida.page.get_by_label("Why you read it").fill("she asked")
     ida.press("Show it")

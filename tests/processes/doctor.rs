@@ -1,6 +1,7 @@
 //! `refrain doctor` on three nodes: no findings while they are alike, and a finding for each that differs.
 
 use crate::support::{Cluster, eventually, expect};
+use crate::ways_in::trio::{ADA, STEADY, Trio};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_other_settings_is_named_and_so_is_one_that_is_down() {
@@ -51,4 +52,35 @@ async fn a_node_with_other_settings_is_named_and_so_is_one_that_is_down() {
         said.contains(&id) && said.contains("2 of 3 nodes were compared"),
         "{said}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_doctor_nor_the_log_raises_a_false_alarm() {
+    let mut trio = Trio::start(&STEADY).await;
+    let [leader, follower, _] = trio.places().await;
+    let template = tempfile::NamedTempFile::new().unwrap();
+    let said = trio.output(
+        leader,
+        ADA,
+        &["doctor", "--template", template.path().to_str().unwrap()],
+    );
+    let said = String::from_utf8(said.stdout).unwrap();
+    assert!(
+        said.contains("findings") && !said.contains("principal is"),
+        "{said}"
+    );
+
+    trio.nodes[follower].kill();
+    let done = trio.run(
+        leader,
+        ADA,
+        &["opt-out", "--email", "ada@example.com", "--all"],
+    );
+    let revision = format!("0,{:03}", done["revision"].as_u64().unwrap());
+    trio.run(leader, ADA, &["receipt", &revision]);
+    let log = eventually("the leader misses it", || async {
+        Some(trio.nodes[leader].log()).filter(|it| it.contains("does not answer any more"))
+    })
+    .await;
+    assert!(!log.contains("replication"), "{log}");
 }

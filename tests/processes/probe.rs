@@ -50,6 +50,18 @@ async fn a_pass_holds_every_promise_and_names_a_node_that_is_down() {
         assert!(round == 0 || size == before + 2, "{before} and {size}");
         before = size;
     }
+    let mut shut_out = Command::new(REFRAIN);
+    shut_out
+        .env("REFRAIN_TOKEN", "revoked")
+        .args(["probe", "-o", "json"]);
+    shut_out.args(trio.nodes.iter().flat_map(|it| ["--endpoint", &it.client]));
+    let shut_out = shut_out.output().unwrap().stdout;
+    assert_eq!(
+        step(&serde_json::from_slice(&shut_out).unwrap(), "reach")["ok"],
+        false
+    );
+    // A floor is no fault.
+    trio.run(leader, ADA, &["schema", "floor", "1"]);
     trio.nodes[follower].kill();
     let output = trio.output(leader, ADA, &["probe"]);
     expect(&output, 1);

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 
+use super::preferences::asked_about;
 use crate::{
     admission::{Need, Permission},
     api::{
@@ -23,11 +24,27 @@ impl Api {
         call: Call,
         request: ExportRequest,
     ) -> Result<impl Stream<Item = Result<ExportResponse, Failure>> + Send + use<>, Failure> {
+        self.export_of(call, request, false).await
+    }
+
+    /// The same; `for_her`: of all linked identifiers of the person that it names, and without the other people of a violation.
+    pub async fn export_of(
+        &self,
+        call: Call,
+        request: ExportRequest,
+        for_her: bool,
+    ) -> Result<impl Stream<Item = Result<ExportResponse, Failure>> + Send + use<>, Failure> {
         let from = request.from_revision;
-        let (selection, newest) = self.selected(&call, request).await?;
+        let (selection, newest) = self.selected(&call, request, for_her).await?;
+        let hers = Some(selection.tokens.clone()).filter(|it| for_her && !it.is_empty());
         let pieces = self.parts().feed.export(from, newest, selection);
-        Ok(pieces.map(|piece| {
-            let piece = piece?;
+        Ok(pieces.map(move |piece| {
+            let mut piece = piece?;
+            if let Some(hers) = &hers {
+                for (event, _) in &mut piece.events {
+                    answers::without_others(event, hers);
+                }
+            }
             Ok(ExportResponse {
                 events: piece.events.into_iter().map(answers::audited).collect(),
                 next_revision: piece.next,
@@ -45,7 +62,7 @@ impl Api {
         limit: usize,
         wanted: impl Fn(&Event) -> bool,
     ) -> Result<(Vec<Event>, Revision), Failure> {
-        let (selection, newest) = self.selected(&call, request).await?;
+        let (selection, newest) = self.selected(&call, request, false).await?;
         let feed = &self.parts().feed;
         let newest = before.checked_sub(1).map_or(newest, |it| it.min(newest));
         let Range { start, mut end } = feed.span(&selection, newest).await?;
@@ -72,13 +89,13 @@ impl Api {
         &self,
         call: &Call,
         request: ExportRequest,
+        linked: bool,
     ) -> Result<(Selection, Revision), Failure> {
         let mut namespace = convert::namespace_if_named(&request.namespace)?;
         let mut tokens = Vec::new();
         if !request.identifiers.is_empty() {
             let namespace = namespace.get_or_insert_with(Namespace::default_namespace);
-            let subject = self.tokens(namespace, request.identifiers)?;
-            tokens.extend(subject.into_iter().map(|it| it.token));
+            tokens = self.tokens(namespace, request.identifiers)?;
         }
         let since = request.since.as_ref().map(convert::time).transpose()?;
         let since = since.unwrap_or_default();
@@ -93,6 +110,7 @@ impl Api {
         let newest = self.read_by(call, deadline, need, |state, _| {
             if let Some(namespace) = &namespace {
                 super::check_namespace(state, namespace)?;
+                (tokens, _) = asked_about(state, namespace, &tokens, linked && !tokens.is_empty())?;
             }
             // The one after the newest is valid: there is nothing new since.
             let (asked, reached) = (request.from_revision, state.revision());
@@ -109,7 +127,7 @@ impl Api {
         }
         let selection = Selection {
             namespace,
-            tokens,
+            tokens: tokens.iter().map(|it| it.token).collect(),
             service,
             since,
             until,

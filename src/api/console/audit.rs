@@ -5,7 +5,7 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use maud::{Markup, html};
 
 use super::{
@@ -15,11 +15,11 @@ use super::{
     visitor::Visitor,
 };
 use crate::{
-    admission::Permission::Audit,
+    admission::{Lasting, Permission::Audit},
     api::{
         fields::Fields,
         middleware::gate::Row,
-        status::{Failure, Input},
+        status::{Failure, Input, Transport},
     },
     clock, json,
     proto::v1::{Event, EventKind, ExportRequest},
@@ -174,7 +174,24 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     let pieces = async {
         let wanted = Wanted::of(&fields)?;
         let call = visitor.call(EXPORT)?;
-        let pieces = visitor.api.export(call, wanted.request.clone()).await?;
+        let place = call
+            .pace
+            .as_ref()
+            .map(|it| it.open(Lasting::Stream))
+            .transpose()?;
+        let mut outdated = Box::pin(visitor.api.parts().principals.outdated(&call.caller).fuse());
+        let pieces = visitor
+            .api
+            .export_of(call, wanted.request.clone(), true)
+            .await?;
+        // As for any stream: it has its place to its end, and that comes when the principal is changed.
+        let pieces = pieces.map(move |piece| {
+            let _ = &place;
+            match (&mut outdated).now_or_never() {
+                Some(()) => Err(Transport::PrincipalChanged.into()),
+                None => piece,
+            }
+        });
         Ok::<_, Failure>((pieces, wanted))
     };
     let (pieces, wanted) = match pieces.await {

@@ -64,13 +64,20 @@ pub fn told(outcome: Result<Outcome, Failure>, fields: Fields) -> (Notice, Field
     }
 }
 
-pub fn buttons(fields: &Fields, widens: bool) -> Markup {
+/// The field for why something is proposed; earlier feature levels have no place for that.
+pub fn reason(visitor: &Visitor, typed: &str) -> Markup {
     html! {
-        @if widens {
+        @if visitor.api.authority().names_all() {
             label { "Why" small { "For whoever approves it, and for audits. No personal data." }
-                input #reason name="reason" required maxlength="1024" value=(fields.get("reason"));
+                input name="reason" required maxlength="1024" value=(typed);
             }
         }
+    }
+}
+
+pub fn buttons(visitor: &Visitor, fields: &Fields, widens: bool) -> Markup {
+    html! {
+        @if widens { div #reason { (reason(visitor, fields.get("reason"))) } }
         div.acts {
             @if widens { button type="submit" name="what" value="propose" { "Propose it to somebody else" } }
             button.quiet type="submit" name="what" value="preview" formnovalidate[widens] { "Show what it would do" }

@@ -135,7 +135,7 @@ fn member(it: &Member, leader: &str) -> Vec<Markup> {
     let name = html! {
         code { (it.node_id) } br;
         (it.role) @if it.node_id == leader { ", leads" }
-        small { " " (it.client_address) }
+        small.more { (it.client_address) }
     };
     let health = it.health.clone().unwrap_or_default();
     if !it.reachable {
@@ -152,7 +152,7 @@ fn member(it: &Member, leader: &str) -> Vec<Markup> {
         html! { (it.applied_lag) },
         html! { (size(it.log_bytes)) },
         html! { (size(it.disk_free_bytes)) },
-        html! { code { (it.state_hash.get(..12).unwrap_or_default()) } small { " at revision " (it.hash_revision) } },
+        html! { code { (it.state_hash.get(..12).unwrap_or_default()) } small.more { "at revision " (it.hash_revision) } },
         html! { @if it.certificate_expires_at.is_some() { "until " (time(it.certificate_expires_at.as_ref())) } @else { "none" } },
         html! { (it.version) },
     ]

@@ -114,6 +114,7 @@ impl Visitor {
                 p #lost .notice .bad role="alert" hidden {
                     "This node doesn't answer, or can't reach the others. What you see may be outdated; the page goes on by itself once the node is back."
                 }
+                p #stale .notice role="status" hidden { "Something has changed since. " button.link type="button" { "Show what holds now" } }
                 p #ended .notice .bad role="alert" hidden {
                     "Your session has ended: this page stands still. " a href="/console" { "Sign in again" }
                 }
@@ -223,13 +224,47 @@ pub fn failed(failure: &Failure) -> Markup {
 
 /// What went wrong, and what to do.
 pub fn explained(failure: &Failure) -> Markup {
+    if let Some(said) = in_plain_words(failure.explained().reason) {
+        return html! { p { (said) } };
+    }
     let what_to_do = failure.explained().what_to_do;
     html! {
         p { (prose(&sentence(&failure.to_string()))) "." }
         // Advice for programs helps nobody here, and the reason says what is to be corrected.
         @if what_to_do.contains("retry") { p { "Try again in a moment." } }
-        @else if !what_to_do.ends_with("refused again") { p { (prose(&sentence(what_to_do))) "." } }
+        @else if !matches!(failure, Failure::Refused(_)) && !what_to_do.ends_with("refused again") { p { (prose(&sentence(what_to_do))) "." } }
     }
+}
+
+/// For the reasons whose messages speak of fields, ids and revisions that no page shows.
+fn in_plain_words(reason: &str) -> Option<&'static str> {
+    Some(match reason {
+        "PURPOSES_REQUIRED" => "Choose at least one purpose.",
+        "EVIDENCE_REQUIRED" => "Write down what the person saw and said.",
+        "EVIDENCE_UNKNOWN" => "That evidence was erased: nobody can read it any more.",
+        "EXPRESSED_AT_REQUIRED" => {
+            "This person has opted out before. Say when they agreed, so that no newer opt-out is undone."
+        }
+        "EXPRESSED_AT_INVALID" => "That time is in the future. Give it in UTC.",
+        "OPTED_OUT_SINCE" => "This person has opted out after that, so the opt-out stands.",
+        "SUBJECT_CHANGED" => {
+            "This person's choices have changed since the page was shown, so nothing was done. Look at them again."
+        }
+        "CONSENT_TEXT_DIFFERS" => {
+            "The person has to agree to the purpose's current text. Choose its version, if they were shown it."
+        }
+        "CHANGE_UNKNOWN" => "That is over already: it was approved or withdrawn, or has expired.",
+        "CHANGE_WIDENS_NOTHING" => "This needs no approval: show what it would do, and save it.",
+        "IMPORT_UNKNOWN" => "That import can't be taken back, or was already.",
+        "MESSAGE_TOO_LARGE" => "That is too large. Shorten the text, or split the file.",
+        "OUTCOME_UNKNOWN" => {
+            "The cluster didn't answer in time, so this may or may not be done. Look, and do it again if it isn't."
+        }
+        "NO_QUORUM" => {
+            "This node can't reach enough of the others, so nothing was done. Try again in a moment."
+        }
+        _ => return None,
+    })
 }
 
 /// A text with a capital at its beginning.
@@ -288,8 +323,10 @@ pub fn table(named: &str, columns: &[&str], rows: impl IntoIterator<Item = Vec<M
             tbody {
                 @for row in rows {
                     tr {
-                        @for (column, cell) in columns.iter().zip(row) {
-                            td data-label=(column) { (cell) }
+                        // The last cell of a short row takes the rest.
+                        @let (last, rest) = (row.len(), columns.len().saturating_sub(row.len()));
+                        @for (at, (column, cell)) in (1..).zip(columns.iter().zip(row)) {
+                            td data-label=(column) colspan=[(at == last && rest > 0).then_some(rest + 1)] { (cell) }
                         }
                     }
                 }

@@ -58,11 +58,14 @@ async fn content(visitor: &Visitor) -> Markup {
         lifted = part(overrides::standing(visitor).await, &mut failure);
         lifted.retain(|it| it.state() == OverrideState::Active);
     }
-    let (mut violations, mut odd) = (Vec::new(), Vec::new());
-    if may(&services::PLACE) {
-        violations = part(services::violations(visitor, "", FEW).await, &mut failure);
-        odd = part(anomalies::newest(visitor, FEW).await, &mut failure);
-    }
+    // Who may audit some namespaces alone isn't told that nothing was found.
+    let found = async {
+        Ok(Some((
+            services::violations(visitor, "", FEW).await?,
+            anomalies::newest(visitor, FEW).await?,
+        )))
+    };
+    let found = part(found.await, &mut failure);
     let whole = failure.is_none();
     let calm = whole && alarms.is_empty() && waiting == 0 && lifted.is_empty();
     html! {
@@ -92,17 +95,17 @@ async fn content(visitor: &Visitor) -> Markup {
                 p { a href=(cluster::PLACE.path) { "Alarms of the cluster: " (alarms.len()) } }
             }
         }
-        @if may(&services::PLACE) {
+        @if let Some((violations, odd)) = found {
             section aria-labelledby="against" {
                 h2 #against { "Services that broke the rules" }
-                @if violations.is_empty() { @if whole { p.none { "None, as far as they report." } } } @else {
+                @if violations.is_empty() { p.none { "None, as far as they report." } } @else {
                     (events::violations(&violations))
                     p { a href=(services::PLACE.path) { "All of them" } }
                 }
             }
             section aria-labelledby="odd" {
                 h2 #odd { "Out of the ordinary" }
-                @if odd.is_empty() { @if whole { p.none { "Nothing." } } } @else {
+                @if odd.is_empty() { p.none { "Nothing." } } @else {
                     (anomalies::list(&odd))
                     p { a href=(anomalies::PLACE.path) { "All of them" } }
                 }

@@ -30,6 +30,7 @@ use axum::{
     routing::{get, post},
 };
 
+pub use self::audit::EXPORT_PATH;
 use self::{frame::Place, visitor::Visitor};
 use super::Api;
 use crate::admission::SIGNED_ON;

@@ -104,7 +104,7 @@ async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Mar
         p.soft { "Companies and their brands. An opt-out holds in its namespace, and in those below it." }
         section { (table("Namespaces", &["Namespace", "Settings"], rows)) }
         @if may {
-            @if let Some((name, settings)) = chosen { (change(fields, name, settings, widens)) }
+            @if let Some((name, settings)) = chosen { (change(visitor, fields, name, settings, widens)) }
             section {
                 form.row method="post" action=(PLACE.path) {
                     label { "Name of a new namespace" input name="new" required value=(fields.get("new")); }
@@ -115,7 +115,13 @@ async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Mar
     })
 }
 
-fn change(fields: &Fields, name: &str, stands: &NamespaceSettings, widens: bool) -> Markup {
+fn change(
+    visitor: &Visitor,
+    fields: &Fields,
+    name: &str,
+    stands: &NamespaceSettings,
+    widens: bool,
+) -> Markup {
     let days = stands.ask_again_after_days().to_string();
     let parent = if has_parent(stands) {
         &stands.parent
@@ -156,7 +162,7 @@ fn change(fields: &Fields, name: &str, stands: &NamespaceSettings, widens: bool)
                         input name=(field) required[field != "parent" && !stands.is_empty()] value=(if fields.has("what") { fields.get(field) } else { stands });
                     }
                 }
-                (changes::buttons(fields, widens))
+                (changes::buttons(visitor, fields, widens))
             }
         }
     }

@@ -83,14 +83,14 @@ async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Mar
             (table("Purposes", &["Purpose", "People who said nothing", "Schema floor"], rows))
         }
         @if visitor.may(PUT.permissions) {
-            (change(fields, chosen, widens))
-            (floor(fields, widens))
+            (change(visitor, fields, chosen, widens))
+            (floor(visitor, fields, widens))
         }
     })
 }
 
 /// The form that adds a purpose or changes one.
-fn change(fields: &Fields, chosen: Option<&Purpose>, widens: bool) -> Markup {
+fn change(visitor: &Visitor, fields: &Fields, chosen: Option<&Purpose>, widens: bool) -> Markup {
     let of = |field: &str, standing: Option<&str>| match fields.get(field) {
         "" => standing.unwrap_or_default().to_owned(),
         given => given.to_owned(),
@@ -128,13 +128,13 @@ fn change(fields: &Fields, chosen: Option<&Purpose>, widens: bool) -> Markup {
                         label.tick { input type="radio" name="rule" value=(value) checked[value == rule]; (text) }
                     }
                 }
-                (changes::buttons(fields, widens && fields.has("rule")))
+                (changes::buttons(visitor, fields, widens && fields.has("rule")))
             }
         }
     }
 }
 
-fn floor(fields: &Fields, widens: bool) -> Markup {
+fn floor(visitor: &Visitor, fields: &Fields, widens: bool) -> Markup {
     html! {
         section aria-labelledby="floor" {
             h2 #floor { "Schema floor" }
@@ -144,7 +144,7 @@ fn floor(fields: &Fields, widens: bool) -> Markup {
                     label { "Purpose" input name="of" value=(fields.get("of")) placeholder="all of them"; }
                     label { "Version" input name="version" inputmode="numeric" required value=(fields.get("version")); }
                 }
-                (changes::buttons(fields, widens && fields.has("version")))
+                (changes::buttons(visitor, fields, widens && fields.has("version")))
             }
         }
     }

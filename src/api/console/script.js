@@ -17,25 +17,32 @@
 
   const live = one('#live') || one('#content');
   let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
-  let typed = 'typed' in live.dataset || one('[data-pieces]');
+  // What answers a form isn't what its address shows.
+  const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces]');
+  let typed = false, shown = live.textContent;
   live.addEventListener('input', () => { typed = true; });
   live.addEventListener('pointermove', () => { pointed = Date.now(); });
   // Nobody loses what they are writing, reading or about to press.
   const busy = () => typed || one('details[open], :focus', live) || String(getSelection()) || Date.now() - pointed < 1000;
-  const again = async () => {
+  const again = async asked => {
     // A page about a person was asked for in a body: no address names anybody.
     const form = one('form[data-again]');
     const sent = form && { method: 'POST', body: new URLSearchParams(new FormData(form)) };
     const answer = await fetch(form?.action || location.href, { ...sent, signal: AbortSignal.timeout(30000) });
     const page = parse(await answer.text());
     got = Date.now();
-    if (!answer.ok || busy()) return;
-    const next = page.getElementById(live.id);
+    const next = answer.ok && page.getElementById(live.id);
+    if (!next) return;
     local(next);
+    const differs = next.textContent !== shown, waits = differs && !asked && busy();
+    one('#stale').hidden = !waits;
+    if (waits) return;
     // A screen reader keeps its place in a page that hasn't changed.
-    if (next.innerHTML !== live.innerHTML) live.replaceChildren(...next.childNodes);
+    if (differs) live.replaceChildren(...next.childNodes);
+    [shown, typed] = [live.textContent, typed && !differs];
     seen = page.body.dataset.revision;
   };
+  one('#stale button').addEventListener('click', () => again(true));
   const follow = async () => {
     if (!document.hidden) try {
       const answer = await fetch('/console/revision', { signal: AbortSignal.timeout(5000) });
@@ -43,7 +50,7 @@
       one('#lost').hidden = answer.status < 500;
       // Reports, and what becomes of nodes, are no events.
       const changed = await answer.text() !== seen || Date.now() - got > 10000;
-      if (answer.status !== 401 && changed && !busy()) await again();
+      if (answer.status !== 401 && changed && !stays) await again();
     } catch {
       one('#lost').hidden = false;
     }

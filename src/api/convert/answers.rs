@@ -4,7 +4,7 @@ use crate::{
     domain::{
         Change, Decision, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
         Preferences, ProposedChange, Purpose, PurposeName, Reason, SchemaFloor, ServiceSeen,
-        Standing, SubjectToken,
+        Standing, SubjectToken, Token,
     },
     proto::v1,
 };
@@ -14,8 +14,8 @@ pub(in crate::api) use crate::receipt::contract::{
 };
 
 /// An event with what was decided. Receipts lack that: those of earlier versions have to stay the same.
-pub fn audited(event: Event) -> v1::Event {
-    let (mut terms, mut floor, mut rule) = (None, None, None);
+pub fn audited((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event {
+    let (mut terms, mut floor, mut rule) = (terms.as_ref().map(override_terms), None, None);
     match &event.detail {
         Detail::Purpose(purpose) => rule = Some(purpose_rule(purpose)),
         Detail::SchemaFloor(set) => floor = Some(self::floor(set)),
@@ -35,6 +35,13 @@ pub fn audited(event: Event) -> v1::Event {
         purpose_rule: rule,
         reason: (event.basis.as_ref()).map_or_else(String::new, |it| it.reason.clone()),
         ..self::event(event)
+    }
+}
+
+/// Takes the other people out of an event of violations.
+pub fn without_others(event: &mut Event, hers: &[Token]) {
+    if let Detail::Violations(found) = &mut event.detail {
+        found.samples.retain(|it| hers.contains(&it.token.token));
     }
 }
 

@@ -56,9 +56,10 @@ const UNBOUNDED: [&str; 4] = ["/livez", "/readyz", "/metrics", "/grpc."];
 
 const WATCH: &str = "/refrain.v1.WatchService/Watch";
 
-/// The RPCs that stay open. They have a bound of their own, so that idle watchers never crowd out checks.
-const LONG_LIVED: [&str; 6] = [
+/// The calls that stay open. They have a bound of their own, so that idle watchers never crowd out checks.
+const LONG_LIVED: [&str; 7] = [
     WATCH,
+    super::console::EXPORT_PATH,
     "/refrain.v1.MonitorService/ReportProcessing",
     "/refrain.v1.AuditService/Export",
     "/refrain.v1.BackupService/GetEvents",

@@ -14,7 +14,7 @@ use crate::{
         status::{Failure, Input},
     },
     authority::Taken,
-    domain::{CommandOutcome, PurposeName, Question, ServiceName, Signal},
+    domain::{CommandOutcome, PurposeName, Question, ServiceName, Signal, SubjectToken},
     proto::v1::{Evidence, GetPreferencesResponse, SetOptInRequest},
 };
 
@@ -62,9 +62,13 @@ pub async fn visit(
 }
 
 impl Holder {
-    /// Her choices; none once the link has expired, by the time that ends consents too.
-    pub async fn standing(&self, api: &Api) -> Result<Option<GetPreferencesResponse>, Failure> {
-        let Subject { namespace, tokens } = &self.subject;
+    /// Her choices under some of her tokens; none once the link has expired, by the time that ends consents too.
+    pub async fn standing(
+        &self,
+        api: &Api,
+        tokens: &[SubjectToken],
+    ) -> Result<Option<GetPreferencesResponse>, Failure> {
+        let namespace = &self.subject.namespace;
         let need = Need::over(Permission::Check, Some(namespace));
         let found = api.read_by(
             &self.call,
@@ -92,8 +96,18 @@ impl Holder {
     }
 
     async fn switches(&self, reader: &Reader) -> Result<Option<Switches>, Failure> {
-        let standing = self.standing(&reader.api).await?;
-        Ok(standing.map(|it| Switches::new(reader, &it, &reader.api.authority().registry())))
+        let api = &reader.api;
+        // Of the time at which she looks, so that the form lifts no opt-out that is said again later.
+        let request_id = api
+            .request_id_of_knowing("", reader.deadline.step())
+            .await?;
+        // A service may know her by one identifier alone.
+        let mut each = Vec::new();
+        for tokens in SubjectToken::identifiers(&self.subject.tokens).collect::<Vec<_>>() {
+            each.push(self.standing(api, tokens).await?);
+        }
+        let each: Option<Vec<_>> = each.into_iter().collect();
+        Ok(each.map(|it| Switches::new(reader, &it, request_id)))
     }
 
     async fn show(
@@ -147,8 +161,7 @@ impl Holder {
         };
         let changed = html! { p.said role="alert" { (reader.text("changed")) } };
         let consent = switches.consent(reader, purpose);
-        let Some(consent) = consent.filter(|_| reader.form.get("shown") == switches.digest(reader))
-        else {
+        let Some(consent) = consent.filter(|_| switches.are_as_shown(reader)) else {
             return Ok(page(
                 reader,
                 StatusCode::CONFLICT,
@@ -156,6 +169,7 @@ impl Holder {
             ));
         };
         let request = SetOptInRequest {
+            request_id: reader.form.get("request_id").to_owned(),
             namespace: self.link.who.namespace.clone(),
             identifiers: self.link.who.identifiers.clone(),
             purposes: consent.purposes,
@@ -171,7 +185,13 @@ impl Holder {
             receipt: true,
             ..Default::default()
         };
-        let since = ["SUBJECT_CHANGED", "OPTED_OUT_SINCE", "CONSENT_TEXT_DIFFERS"];
+        let since = [
+            "SUBJECT_CHANGED",
+            "OPTED_OUT_SINCE",
+            "CONSENT_TEXT_DIFFERS",
+            "REQUEST_ID_EXPIRED",
+            "REQUEST_ID_REUSED",
+        ];
         let (code, said) = match reader.api.set_opt_in(self.call.clone(), request).await {
             Ok(done) => (
                 StatusCode::OK,

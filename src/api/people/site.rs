@@ -35,7 +35,7 @@ pub fn follow(api: Api, holder: Holder) -> Response {
         let last_change = || api.authority().last_change(&holder.subject.namespace, &holder.subject.tokens);
         loop {
             let seen = last_change();
-            let standing = holder.standing(&api).await;
+            let standing = holder.standing(&api, &holder.subject.tokens).await;
             let stays = place.is_ok() && matches!(standing, Ok(Some(_)));
             // Without an answer, nothing is allowed.
             let decisions = standing.iter().flatten().flat_map(|it| &it.decisions);

@@ -1,13 +1,15 @@
 //! A person's choices as switches, and what she agrees to by turning one on.
 
+use std::collections::BTreeMap;
+
 use maud::{Markup, html};
 use sha2::{Digest as _, Sha256};
 
 use super::reader::Reader;
 use crate::{
-    domain::{PurposeName, Registry},
+    domain::{PurposeName, RequestId},
     limits,
-    proto::v1::{Decision, GetPreferencesResponse},
+    proto::v1::{Decision, GetPreferencesResponse, Reason},
 };
 
 pub struct Switches {
@@ -16,6 +18,7 @@ pub struct Switches {
     /// What essential purposes mean.
     always: Vec<String>,
     last_revision: u64,
+    request_id: RequestId,
 }
 
 struct Switch {
@@ -23,6 +26,8 @@ struct Switch {
     meaning: String,
     consent_text: String,
     allowed: bool,
+    /// Whether a service that knows where she lives may be allowed all the same.
+    by_region: bool,
 }
 
 /// What a switch opts in to.
@@ -34,31 +39,57 @@ pub struct Consent {
 }
 
 impl Switches {
-    pub fn new(reader: &Reader, standing: &GetPreferencesResponse, registry: &Registry) -> Self {
+    /// `standing` has her choices under each of her identifiers.
+    pub fn new(
+        reader: &Reader,
+        standing: &[GetPreferencesResponse],
+        request_id: RequestId,
+    ) -> Self {
+        let mut decided = BTreeMap::<&str, Vec<_>>::new();
+        for one in standing.iter().flat_map(|it| &it.decisions) {
+            decided.entry(&one.purpose).or_default().push(one);
+        }
+        let registry = reader.api.authority().registry();
         let (mut all, mut always) = (Vec::new(), Vec::new());
-        for decided in &standing.decisions {
-            let name = PurposeName::parse(&decided.purpose).ok();
-            let Some(purpose) = name.and_then(|it| registry.get(&it)) else {
+        for (name, decided) in decided {
+            let Some(purpose) = PurposeName::parse(name)
+                .ok()
+                .and_then(|it| registry.get(&it))
+            else {
                 continue;
             };
-            let meaning = reader.meaning(&decided.purpose, &purpose.description);
+            let meaning = reader.meaning(name, &purpose.description);
             if purpose.essential {
                 always.push(meaning);
             } else {
                 all.push(Switch {
-                    name: decided.purpose.clone(),
+                    name: name.to_owned(),
                     meaning,
                     consent_text: purpose.consent_text.clone(),
-                    allowed: decided.decision() == Decision::Allow,
+                    allowed: decided.iter().any(|it| it.decision() == Decision::Allow),
+                    by_region: !purpose.regions.is_empty()
+                        && decided.iter().any(|it| it.reason() == Reason::DefaultDeny),
                 });
             }
         }
-        all.sort_by(|one, other| one.name.cmp(&other.name));
+        let last_revision = standing
+            .iter()
+            .map(|it| it.last_revision)
+            .max()
+            .unwrap_or_default();
         Self {
             all,
             always,
-            last_revision: standing.last_revision,
+            last_revision,
+            request_id,
         }
+    }
+
+    /// Whether the form that was sent showed the same.
+    pub fn are_as_shown(&self, reader: &Reader) -> bool {
+        let form = &reader.form;
+        form.get("shown") == self.digest(reader)
+            && form.number("last_revision") == self.last_revision
     }
 
     /// A purpose, and then its parts.
@@ -75,7 +106,7 @@ impl Switches {
     }
 
     /// Differs as soon as any text does: evidence must quote what she has read.
-    pub fn digest(&self, reader: &Reader) -> String {
+    fn digest(&self, reader: &Reader) -> String {
         let each = self
             .all
             .iter()
@@ -112,6 +143,7 @@ impl Switches {
         html! {
             form method="post" action={ "?lang=" (reader.language) } {
                 input type="hidden" name="last_revision" value=(self.last_revision);
+                input type="hidden" name="request_id" value=(self.request_id);
                 input type="hidden" name="shown" value=(self.digest(reader));
                 button type="submit" name="off" value="*" { (reader.text("all_off")) }
                 @if self.group(pressed).next().is_none() { (said) }
@@ -125,6 +157,9 @@ impl Switches {
                                 disabled[reader.for_site && !on] autofocus[switch.name == pressed && !reader.for_site] {
                                 (switch.meaning)
                                 small aria-hidden="true" { (reader.text(if on { "on" } else { "off" })) }
+                            }
+                            @if switch.by_region && !on {
+                                p.said { (reader.text("by_region")) button.quiet type="submit" name="off" value=(switch.name) { (reader.text("by_region_button")) } }
                             }
                             @if switch.name == pressed { (said) }
                         }

@@ -34,6 +34,10 @@ pub async fn make(nodes: &[Node], number: usize, patience: Duration) -> Pass {
 async fn run(pass: &mut Pass, nodes: &[Node], number: usize, patience: Duration) {
     let up = members(pass, nodes).await;
     let Some(first) = up.first() else {
+        // A node that is down has an alert of its own; a probe that is shut out by all has only this.
+        let mut trial = Trial::new("reach");
+        trial.fault("no node answers the probe, so nothing was tested");
+        pass.trials.push(trial);
         return;
     };
     let purpose = match purpose(first).await {

@@ -141,7 +141,7 @@ pub fn or<'a>(text: &'a str, none: &'a str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
-    use refrain::node::words::{counted, grouped, moment, size, word};
+    use refrain::node::words::{counted, grouped, size, word};
 
     use super::*;
 

@@ -217,6 +217,7 @@ impl RegistryService for Api {
             let change_id = model.change_id(&asked.request_id);
             if !model.pending.iter().any(|it| it.change_id == change_id) {
                 model.pending.push(Pending {
+                    reason: String::new(),
                     change_id: change_id.clone(),
                     change: asked.change,
                     proposed_by,

@@ -8,7 +8,7 @@ use crate::{
         convert::{Subject, answers},
         status::Failure,
     },
-    domain::{Detail, Millis, Role, Token},
+    domain::{Millis, Role, Token},
     proto::v1::{ListProcessingRequest, ListProcessingResponse, ReportedProcessing},
 };
 
@@ -38,9 +38,7 @@ impl Api {
             .violations_of(hers.clone(), violations, deadline);
         let mut violations = violations.await?;
         for event in &mut violations {
-            if let Detail::Violations(found) = &mut event.detail {
-                found.samples.retain(|it| hers.contains(&it.token.token));
-            }
+            answers::without_others(event, &hers);
         }
         let kept = self
             .authority()

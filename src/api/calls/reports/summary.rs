@@ -6,7 +6,8 @@ use super::judging::{JudgedReport, RefusedReports};
 use crate::{
     api::convert::answers,
     domain::{
-        Judged, Namespace, Principal, PurposeName, Sample, ServiceName, ViolationKind, Violations,
+        Judged, Namespace, Principal, PurposeName, Sample, ServiceName, SubjectToken,
+        ViolationKind, Violations,
     },
     proto::v1::{FoundViolation, ItemError, RefusedReport, ReportProcessingResponse},
 };
@@ -51,9 +52,11 @@ pub fn violations(
         let Judged::Violation { kind, opt_out } = *verdict else {
             continue;
         };
-        let token = report.tokens.first().cloned();
-        let sample = token.map(|token| Sample {
-            token,
+        // So that an export finds it by any of them.
+        let named =
+            SubjectToken::identifiers(&report.tokens).take(if names_all { usize::MAX } else { 1 });
+        let samples = named.map(|tokens| Sample {
+            token: tokens[0].clone(),
             at: report.at,
             opt_out,
         });
@@ -65,7 +68,7 @@ pub fn violations(
             count: 1,
             first_at: report.at,
             last_at: report.at,
-            samples: sample.into_iter().collect(),
+            samples: samples.collect(),
             reported_by: reported_by.clone(),
         };
         match open.entry((report.purpose.clone(), kind)) {

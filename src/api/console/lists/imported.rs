@@ -6,7 +6,7 @@ use super::PLACE;
 use crate::{
     api::{
         console::{
-            changes::PROPOSE,
+            changes::{PROPOSE, reason},
             frame::{DAY, at, day, known, names, prose, table, time},
             visitor::Visitor,
         },
@@ -40,7 +40,7 @@ pub async fn of(visitor: &Visitor, namespace: &str, choice: &Markup) -> Result<M
                     form method="post" action=(PLACE.path) {
                         input type="hidden" name="namespace" value=(namespace);
                         input type="hidden" name="id" value=(it.import_id);
-                        label { "Why" input name="reason" required maxlength="1024"; }
+                        (reason(visitor, ""))
                         button.quiet type="submit" { "Propose it to somebody else" }
                     }
                 }

@@ -23,7 +23,6 @@ use crate::{
     api::{fields::Fields, middleware::gate::Row, status::Failure},
     limits,
     proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change},
-    words,
 };
 
 pub const PLACE: Place = Place {
@@ -73,7 +72,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let imported = imported::of(visitor, &namespace, &choice).await?;
     Ok(html! {
         h1 { "Lists" }
-        p.soft { "CSV, Excel (.xlsx) or JSON, as your program exports it, up to " (words::size(limits::UPLOAD_BYTES as u64)) ". No node stores the file." }
+        p.soft { "CSV, Excel (.xlsx) or JSON, as your program exports it, up to " (limits::UPLOAD_BYTES >> 20) " MiB. No node stores the file." }
         @if visitor.may(import::IMPORT.permissions) {
             section aria-labelledby="import" {
                 h2 #import { "Import people who have opted out" }

@@ -10,6 +10,7 @@ use crate::{
             frame::{Notice, names},
             visitor::{SERVICE, Visitor},
         },
+        convert::answers,
         download::download,
         fields::Fields,
         middleware::gate::Row,
@@ -17,9 +18,10 @@ use crate::{
     },
     clock,
     domain::plain,
+    limits,
     proto::v1::{
-        Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Purpose,
-        ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest,
+        Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
+        ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
     },
     receipt,
 };
@@ -41,7 +43,12 @@ fn proof(revision: u64, receipt: Option<&Receipt>) -> Markup {
     }
 }
 
-pub fn opt_in(who: &Who, standing: &GetPreferencesResponse, purposes: &[Purpose]) -> Markup {
+pub fn opt_in(
+    visitor: &Visitor,
+    who: &Who,
+    standing: &GetPreferencesResponse,
+    purposes: &[Purpose],
+) -> Markup {
     let denied = standing.decisions.iter();
     let denied = denied.filter(|it| it.decision() != Decision::Allow);
     let denied: Vec<&str> = denied.map(|it| it.purpose.as_str()).collect();
@@ -71,8 +78,13 @@ pub fn opt_in(who: &Who, standing: &GetPreferencesResponse, purposes: &[Purpose]
                         small { "It is encrypted, and proves the consent. 4,096 characters at most." }
                         textarea name="statement" required maxlength="4096" {}
                     }
-                    label { "When they said it, in UTC"
-                        small { "Leave it empty for now. An opt-out that is newer than this stands." }
+                    // When the page was shown, so that a form which is sent again says nothing newer.
+                    label.tick {
+                        input type="checkbox" name="shown_at" value=(answers::timestamp(visitor.api.parts().clock.now()));
+                        "They are telling me right now"
+                    }
+                    label { "Or when they said it, in UTC"
+                        small { "An opt-out that is newer than this stands." }
                         input type="datetime-local" name="said_at";
                     }
                     @if !texts.is_empty() {
@@ -96,7 +108,7 @@ pub fn erase(who: &Who) -> Markup {
             h2 { "Evidence of opt-ins" }
             details {
                 summary { "Erase it for good" }
-                p { "Nobody can read it afterwards. The opt-ins and the history stay as they are." }
+                p { "Nobody can read it afterwards; with the permission to audit, that holds for all linked identifiers. The opt-ins and the history stay as they are." }
                 form method="post" action="/console/person/erase" {
                     (who.hidden())
                     button.stop type="submit" { "Erase the evidence" }
@@ -147,6 +159,7 @@ pub async fn agree(visitor: Visitor, fields: Fields) -> Response {
     let done = async {
         let said_at = fields.get("said_at");
         let said_at = match said_at {
+            "" if fields.has("shown_at") => Some(clock::moment(fields.get("shown_at"))),
             "" => None,
             // Browsers leave the seconds out where they are 0.
             at if at.len() == 16 => Some(clock::moment(&format!("{at}:00Z"))),
@@ -164,6 +177,7 @@ pub async fn agree(visitor: Visitor, fields: Fields) -> Response {
                 statement: fields.get("statement").to_owned(),
                 ..Evidence::default()
             }),
+            signal: Signal::Operator.into(),
             if_last_revision: Some(fields.number("last_revision")),
             expressed_at: said_at.transpose()?,
             consent_text: fields.get("consent_text").to_owned(),
@@ -186,7 +200,11 @@ pub async fn prove(visitor: Visitor, fields: Fields) -> Response {
         let request = ReadEvidenceRequest {
             request_id: String::new(),
             namespace: who.namespace.clone(),
-            identifiers: who.identifiers(),
+            // The opt-in may have named another of her identifiers.
+            identifiers: vec![Identifier {
+                r#type: fields.get("named_type").to_owned(),
+                form: Some(Form::Token(fields.get("named").to_owned())),
+            }],
             revision: fields.number("revision"),
             reason: fields.get("reason").to_owned(),
         };
@@ -211,21 +229,26 @@ pub async fn forget(visitor: Visitor, fields: Fields) -> Response {
     let who = Who::of(&fields);
     let erased = async {
         let mut erased = 0;
-        loop {
-            let request = EraseEvidenceRequest {
-                namespace: who.namespace.clone(),
-                identifiers: who.identifiers(),
-                ..Default::default()
-            };
-            let done = visitor
-                .api
-                .erase_evidence(visitor.call(ERASE)?, request)
-                .await?;
-            erased += done.erased;
-            if done.remaining == 0 || done.erased == 0 {
-                return Ok(erased);
+        let linked = who.linked(&visitor).await?;
+        let linked = linked.chunks(limits::IDENTIFIERS).map(<[_]>::to_vec);
+        for identifiers in [who.identifiers()].into_iter().chain(linked) {
+            loop {
+                let request = EraseEvidenceRequest {
+                    namespace: who.namespace.clone(),
+                    identifiers: identifiers.clone(),
+                    ..Default::default()
+                };
+                let done = visitor
+                    .api
+                    .erase_evidence(visitor.call(ERASE)?, request)
+                    .await?;
+                erased += done.erased;
+                if done.remaining == 0 || done.erased == 0 {
+                    break;
+                }
             }
         }
+        Ok(erased)
     };
     let notice = Notice::of(erased.await, |erased: u64| match erased {
         0 => html! { p { "There was no evidence to erase." } },

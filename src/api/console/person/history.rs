@@ -14,7 +14,7 @@ use crate::{
         middleware::gate::Row,
         status::Failure,
     },
-    proto::v1::ListEventsRequest,
+    proto::v1::{Event, ListEventsRequest},
 };
 
 const EVENTS: Row = Row::of("PreferenceService/ListEvents");
@@ -43,7 +43,7 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
             time(event.received_at.as_ref()),
             html! {
                 (what(event))
-                @if reads && !event.evidence_sha256.is_empty() { (evidence(who, event.revision)) }
+                @if reads && !event.evidence_sha256.is_empty() { (evidence(who, event)) }
             },
             by(event),
             receipt(event.revision, &event.namespace, "Receipt"),
@@ -53,7 +53,7 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
         section aria-labelledby="history" {
             h2 #history { "How this came about" }
             @if page.events.is_empty() {
-                p.none { "Nothing was ever recorded for this person: the defaults of the purposes decide." }
+                p.none { "Nothing was ever recorded for this person in this namespace." }
             } @else {
                 (table("History", &["When", "What", "By", "Proof"], rows))
             }
@@ -69,13 +69,17 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
 }
 
 /// Has the evidence of an opt-in shown, for a reason.
-fn evidence(who: &Who, revision: u64) -> Markup {
+fn evidence(who: &Who, event: &Event) -> Markup {
     html! {
         details {
             summary { "What proves it" }
             form.row method="post" action="/console/person/evidence" {
                 (who.hidden())
-                input type="hidden" name="revision" value=(revision);
+                input type="hidden" name="revision" value=(event.revision);
+                @if let Some(named) = event.tokens.first() {
+                    input type="hidden" name="named_type" value=(named.r#type);
+                    input type="hidden" name="named" value=(named.token);
+                }
                 label { "Why you read it, for audits"
                     input name="reason" required maxlength="1024" autocomplete="off";
                 }

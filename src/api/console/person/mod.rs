@@ -17,15 +17,15 @@ use self::{
 };
 use super::{
     frame::{Notice, Place, day, failed, known, names, sentence, table, time},
-    visitor::{SERVICE, Visitor},
+    visitor::Visitor,
 };
 use crate::{
     admission::Permission::Check,
     api::{Api, fields::Fields, middleware::gate::Row, status::Failure},
     domain::plain,
     proto::v1::{
-        Change, Decision, GetPreferencesRequest, GetPreferencesResponse, ListPurposesRequest,
-        Preference, Purpose, PurposeDecision,
+        Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,
+        PurposeDecision, Reason,
     },
     words,
 };
@@ -68,6 +68,10 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
     let search = search(visitor, &who).await;
     let found = if who.value.is_empty() {
         Ok(html! {})
+    } else if who.kind.is_empty() {
+        Ok(
+            html! { p.notice role="status" { "Is that a telephone number or an account? Choose which, and look it up again." } },
+        )
     } else {
         found(visitor, &who, fields.number("before")).await
     };
@@ -83,6 +87,7 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
                 (plain(&who.value)) " " small { (named_kind(&who.kind)) }
             }
         }
+        form hidden data-again method="post" action=(PLACE.path) { (who.hidden()) input type="hidden" name="before" value=(fields.number("before")); }
         (search)
         (found)
     };
@@ -91,13 +96,7 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
 
 /// What there is of a person.
 async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Failure> {
-    let request = GetPreferencesRequest {
-        namespace: who.namespace.clone(),
-        identifiers: who.identifiers(),
-        schema_version: visitor.schema_version(),
-        service: SERVICE.to_owned(),
-        ..Default::default()
-    };
+    let request = who.question(visitor);
     let standing = visitor.api.get_preferences(visitor.call(LOOK_UP)?, request);
     let standing = standing.await?;
     let purposes = visitor
@@ -109,14 +108,13 @@ async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fail
     let history = part(history::of(visitor, who, before).await);
     let reported = part(reported::of(visitor, who, &standing).await);
     Ok(html! {
-        form hidden data-again method="post" action=(PLACE.path) { (who.hidden()) input type="hidden" name="before" value=(before); }
         (reported)
         section aria-labelledby="decisions" {
             h2 #decisions { (summary(&standing.decisions)) }
             (decisions(visitor, who, &standing, &purposes))
             (records(&standing.preferences))
         }
-        @if visitor.may(OPT_IN.permissions) { (opt_in(who, &standing, &purposes)) }
+        @if visitor.may(OPT_IN.permissions) { (opt_in(visitor, who, &standing, &purposes)) }
         (history)
         @if visitor.may(ERASE.permissions) { (erase(who)) }
     })
@@ -167,7 +165,12 @@ fn decisions(
         let verdict = html! {
             @if allowed { span.yes { "Yes" } } @else { span.no { "No" } }
         };
-        vec![name, verdict, why(decided, record)]
+        let regional = purpose.filter(|it| decided.reason() == Reason::DefaultDeny && !it.regions.is_empty());
+let why = html! {
+            (why(decided, record))
+            @if let Some(it) = regional { small.more { "A service that knows where they live may be told yes: " (words::rule(it)) "." } }
+        };
+vec![name, verdict, why]
     });
     let table = table("Decisions", &["Purpose", "May we?", "Why"], rows);
     html! {

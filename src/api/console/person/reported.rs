@@ -74,7 +74,7 @@ pub async fn of(
             @if reports.is_empty() { p.none { "No service has reported anything." } } @else { (listed("Reports", &shown)) }
             @if !older.is_empty() { details { summary { "Older reports" } (listed("Older reports", &older)) } }
             p { small {
-                "Correct use that was reported before " (time(found.complete_since.as_ref())) " may be missing."
+                "Correct use that was reported before " (time(found.complete_since.as_ref())) " may be missing. The export below has every violation."
                 @if found.nodes_missing > 0 { " " (words::counted(found.nodes_missing.into(), "node")) " didn't answer, so newer use may be too." }
             } }
         }
@@ -112,7 +112,7 @@ fn why(report: &ReportedProcessing, standing: &GetPreferencesResponse) -> Markup
         @match (decided, came_later) {
             (Some(it), None) if it.decision() == Decision::Allow => { (sentence(words::why(it.reason()))) "." }
             (Some(it), Some(record)) if it.reason() == Reason::OptedOut => { "It asked before the opt-out of " (time(record.received_at.as_ref())) "." }
-            (Some(it), None) if it.reason() == Reason::OptedOut => "An override, or a consent of that time, set the opt-out aside.",
+            (Some(it), None) if record.is_some() && it.reason() == Reason::OptedOut => "An override, or a consent of that time, set the opt-out aside.",
             _ => "It was allowed at the time.",
         }
     }

@@ -2,13 +2,18 @@
 
 use maud::{Markup, html};
 
-use super::PLACE;
+use super::{LOOK_UP, PLACE};
 use crate::{
     api::{
-        console::{namespaces, visitor::Visitor},
+        console::{
+            frame::known,
+            namespaces,
+            visitor::{SERVICE, Visitor},
+        },
         fields::Fields,
+        status::Failure,
     },
-    proto::v1::{Identifier, identifier::Form},
+    proto::v1::{GetPreferencesRequest, Identifier, identifier::Form},
 };
 
 /// Whom a page is about: what was typed in, which stands in bodies alone.
@@ -45,6 +50,38 @@ impl Who {
         }]
     }
 
+    /// The tokens that are linked to her, as far as the visitor may know them.
+    pub async fn linked(&self, visitor: &Visitor) -> Result<Vec<Identifier>, Failure> {
+        let request = GetPreferencesRequest {
+            linked: true,
+            ..self.question(visitor)
+        };
+        let found = async {
+            visitor
+                .api
+                .get_preferences(visitor.call(LOOK_UP)?, request)
+                .await
+        };
+        let persons = known(found.await)?.unwrap_or_default().linked;
+        let tokens = persons.into_iter().flat_map(|it| it.tokens);
+        Ok(tokens
+            .map(|it| Identifier {
+                r#type: it.r#type,
+                form: Some(Form::Token(it.token)),
+            })
+            .collect())
+    }
+
+    pub fn question(&self, visitor: &Visitor) -> GetPreferencesRequest {
+        GetPreferencesRequest {
+            namespace: self.namespace.clone(),
+            identifiers: self.identifiers(),
+            schema_version: visitor.schema_version(),
+            service: SERVICE.to_owned(),
+            ..Default::default()
+        }
+    }
+
     /// The fields that name her again in another form of the page.
     pub fn hidden(&self) -> Markup {
         html! {
@@ -55,12 +92,12 @@ impl Who {
     }
 }
 
-/// What a text is, if nobody says it.
+/// What a text is, if nobody says it; empty for digits that may be an account.
 fn guessed(value: &str) -> &'static str {
     if value.contains('@') {
         "email"
     } else if looks_like_phone(value) {
-        "phone"
+        if value.starts_with('+') { "phone" } else { "" }
     } else {
         "account"
     }

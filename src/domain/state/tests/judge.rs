@@ -195,6 +195,11 @@ fn a_floor_counts_from_when_it_was_set() {
     assert_eq!(at(before), None);
     let counts = driven.now + limits::PROCESSED_GRACE_MS;
     assert_eq!(at(counts), Some(ViolationKind::BelowFloor));
+    // It was refused, so it has no answer to show.
+    assert_eq!(
+        kind(&driven, counts, Proof::None),
+        Some(ViolationKind::BelowFloor)
+    );
     let mut new = processed(counts, Proof::Decided(as_of(1, counts)));
     new.schema_version = version;
     assert_eq!(driven.state.judge(&new, None), Ok(Judged::Right));
