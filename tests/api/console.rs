@@ -223,7 +223,7 @@ async fn an_opt_in_that_a_browser_sends_again_lifts_no_newer_opt_out() {
     .await;
     let again = ida.post("/console/person/opt-in", &agree).await;
     assert_eq!(again.code, 412, "{}", again.body);
-    assert!(!again.body.contains("role=\"status\""), "{}", again.body);
+    assert!(!again.body.contains("notice good"), "{}", again.body);
 }
 
 #[tokio::test]
