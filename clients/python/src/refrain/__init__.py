@@ -1,0 +1,29 @@
+"""The client of Refrain: ask before you process anything about a person."""
+
+from ._async_client import AsyncClient
+from ._client import Client
+from ._decision import Decision, Decisions, Denied
+from ._error import Error
+from ._frames import Scrubbed
+from ._identifier import Identifier, Person, account, device, email, phone
+from ._permit import Permit
+from ._watch import AsyncWatch, Watch
+
+__all__ = [
+    "AsyncClient",
+    "AsyncWatch",
+    "Client",
+    "Decision",
+    "Decisions",
+    "Denied",
+    "Error",
+    "Identifier",
+    "Permit",
+    "Person",
+    "Scrubbed",
+    "Watch",
+    "account",
+    "device",
+    "email",
+    "phone",
+]

@@ -1,0 +1,86 @@
+"""Reading people from a pandas or polars frame, and dividing its rows. Neither library is imported."""
+
+import math
+import re
+from collections.abc import Mapping, Sized
+from dataclasses import dataclass
+from numbers import Integral, Number
+from typing import Any, Generic, TypeVar
+
+from ._decision import Decisions
+from ._error import Error
+from ._identifier import Identifier, Person
+from ._settings import invalid
+
+Frame = TypeVar("Frame", bound=Sized)
+
+# What becomes of floats, missing values, bytes and a wrong encoding when a column is turned into text.
+_MANGLED = re.compile(
+    r"[+-]?\d+\.0+|[+-]?\d([.,]\d+e\+?|e\+)\d+|nan|nat|none|null|<na>|-?inf|b'.*'|.*\ufffd.*", re.IGNORECASE
+)
+
+
+@dataclass(frozen=True, repr=False)
+class Scrubbed(Generic[Frame]):
+    """Each row is in exactly one of these frames, in its order."""
+
+    allowed: Frame
+    denied: Frame
+    unreadable: Frame
+
+    def __repr__(self) -> str:
+        return f"Scrubbed(allowed={len(self.allowed)}, denied={len(self.denied)}, unreadable={len(self.unreadable)})"
+
+
+def people(frame: Any, columns: Mapping[str, str], integers: bool) -> list[Person]:
+    if not (hasattr(frame, "itertuples") or hasattr(frame, "get_column")):
+        raise invalid("scrub takes a DataFrame of pandas or polars")
+    if not columns:
+        raise invalid("name at least one column with identifiers")
+    read = [[_identifier(cell, name, kind, integers) for cell in _cells(frame, name)] for name, kind in columns.items()]
+    return [[it for it in row if it is not None] for row in zip(*read, strict=True)]
+
+
+def _cells(frame: Any, name: str) -> list[Any]:
+    if list(frame.columns).count(name) != 1:
+        raise invalid(f"the frame must have exactly one column {name!r}")
+    column = frame[name]
+    missing = column.isna() if hasattr(frame, "itertuples") else column.is_null()
+    return [None if gone else cell for cell, gone in zip(column.to_list(), missing.to_list(), strict=True)]
+
+
+def _identifier(cell: Any, name: str, kind: str, integers: bool) -> Identifier | None:
+    if cell is None or (isinstance(cell, float) and math.isnan(cell)) or (isinstance(cell, str) and not cell.strip()):
+        return None
+    # No value shows whether it was rounded or has lost zeros, and whom it names then has never opted out.
+    if isinstance(cell, Integral):
+        if not integers:
+            raise Error(
+                "COLUMN_INVALID",
+                f"{name!r} holds integers, which may have lost leading zeros: read it as text, or pass integers=True",
+            )
+    elif isinstance(cell, Number):
+        raise Error("COLUMN_INVALID", f"{name!r} holds floats or decimals, which may be rounded: read it as text")
+    value: Any = None if isinstance(cell, str) and _MANGLED.fullmatch(cell.strip()) else cell
+    return Identifier(kind, value)
+
+
+def divide(frame: Frame, decisions: Decisions) -> Scrubbed[Frame]:
+    allowed: list[int] = []
+    denied: list[int] = []
+    unreadable: list[int] = []
+    for row, decision in enumerate(decisions):
+        if decision.error is None:
+            (allowed if decision else denied).append(row)
+        elif decision.error.bad_identifier:
+            unreadable.append(row)
+        else:
+            # A shorter list would look like a result, and lose people who are allowed.
+            raise decision.error
+    return Scrubbed(_rows(frame, allowed), _rows(frame, denied), _rows(frame, unreadable))
+
+
+def _rows(frame: Any, rows: list[int]) -> Any:
+    if not rows:
+        return frame.head(0)
+    return frame.take(rows) if hasattr(frame, "itertuples") else frame[rows]

@@ -1,0 +1,98 @@
+"""Celery tasks that run only while the person allows it."""
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, NoReturn, Unpack
+
+from celery import Task
+from celery.exceptions import Ignore, Reject, Retry
+
+from ._background import log
+from ._checks import CheckOptions
+from ._client import Client
+from ._decision import Denied
+from ._error import Error
+from ._identifier import Person
+from ._interrupt import run_while
+from ._permit import Permit
+
+__all__ = ["current_permit", "guarded"]
+
+_current: ContextVar[Permit] = ContextVar("the permit of a guarded task")
+
+
+def current_permit() -> Permit:
+    """The permit of the guarded task that is running."""
+    return _current.get()
+
+
+def guarded(
+    client: Client,
+    purpose: str,
+    person: Callable[..., Person],
+    *,
+    interrupt: bool = True,
+    retry_after: float = 10,
+    **options: Unpack[CheckOptions],
+) -> type[Any]:
+    """A class for `@app.task(base=...)`. `person` gets the task's arguments.
+
+    A DENY revokes the task. Without an answer it is queued again, to run after `retry_after` seconds.
+    With `interrupt=False`, a running task stops only where it calls `current_permit().require()`.
+    """
+
+    def run(permit: Permit, work: Callable[[], Any]) -> Any:
+        before = _current.set(permit)
+        try:
+            with permit:
+                return run_while(permit, work) if interrupt else work()
+        finally:
+            _current.reset(before)
+
+    class Guarded(Task):  # type: ignore[misc]
+        # The broker must keep the message until the task is done or has been queued again.
+        acks_late = True
+        reject_on_worker_lost = True
+        dont_autoretry_for = (Denied, Error)
+
+        def __call__(self, *args: Any, **kwargs: Any) -> Any:
+            direct = self.request.called_directly
+            work = partial(super().__call__ if direct else self.run, *args, **kwargs)
+            who = person(*args, **kwargs)
+            if direct or self.request.is_eager:
+                return run(client.permit(who, purpose, **options), work)
+            permit = None
+            try:
+                permit = client.permit(who, purpose, **options)
+                return run(permit, work)
+            except Denied as denied:
+                if permit is not None and permit.decision.error is not None:
+                    raise  # It is about somebody or something else that the task has asked for.
+                _drop(self, denied)
+            except Error as error:
+                from_guard = permit is None or error is permit.decision.error
+                # An expired token or a missing purpose can be put right, so the task waits for that too.
+                if error.temporary or (from_guard and not error.bad_identifier):
+                    _queue_again(self, error, retry_after)
+                raise
+
+    return Guarded
+
+
+def _drop(task: Any, denied: Denied) -> NoReturn:
+    log.info("the task %s is dropped: %s", task.name, denied.reason)
+    task.backend.mark_as_revoked(
+        task.request.id, denied.reason, request=task.request, store_result=not task.ignore_result
+    )
+    raise Ignore from None
+
+
+def _queue_again(task: Any, error: Error, seconds: float) -> NoReturn:
+    # Not `task.retry`, which would use up `max_retries` and then lose the task.
+    again = task.signature_from_request(countdown=seconds, retries=task.request.retries)
+    try:
+        again.apply_async()
+    except Exception as cause:
+        raise Reject(f"cannot queue the task again: {type(cause).__name__}", requeue=True) from cause
+    raise Retry(exc=error, when=seconds) from None

@@ -1,0 +1,1 @@
+"""The messages of the calls, generated from the proto files."""

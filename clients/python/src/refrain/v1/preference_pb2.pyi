@@ -1,0 +1,535 @@
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from refrain.v1 import journal_pb2 as _journal_pb2
+from refrain.v1 import types_pb2 as _types_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class SetOptOutRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "purposes", "signal", "schema_version", "min_revision", "service", "if_last_revision", "receipt", "expressed_at", "region")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    MIN_REVISION_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    IF_LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    EXPRESSED_AT_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    purposes: _containers.RepeatedScalarFieldContainer[str]
+    signal: _types_pb2.Signal
+    schema_version: int
+    min_revision: int
+    service: str
+    if_last_revision: int
+    receipt: bool
+    expressed_at: _timestamp_pb2.Timestamp
+    region: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ...) -> None: ...
+
+class SetOptOutResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_MISSING_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    changed: bool
+    received_at: _timestamp_pb2.Timestamp
+    request_id: str
+    receipt: _journal_pb2.Receipt
+    receipt_missing: str
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ...) -> None: ...
+
+class Evidence(_message.Message):
+    __slots__ = ("statement", "ip_address", "user_agent")
+    STATEMENT_FIELD_NUMBER: _ClassVar[int]
+    IP_ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    USER_AGENT_FIELD_NUMBER: _ClassVar[int]
+    statement: str
+    ip_address: str
+    user_agent: str
+    def __init__(self, statement: _Optional[str] = ..., ip_address: _Optional[str] = ..., user_agent: _Optional[str] = ...) -> None: ...
+
+class SetOptInRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "purposes", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    MIN_REVISION_FIELD_NUMBER: _ClassVar[int]
+    EVIDENCE_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    IF_LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    EXPRESSED_AT_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_DAYS_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_TEXT_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    purposes: _containers.RepeatedScalarFieldContainer[str]
+    signal: _types_pb2.Signal
+    schema_version: int
+    min_revision: int
+    evidence: Evidence
+    service: str
+    if_last_revision: int
+    receipt: bool
+    expressed_at: _timestamp_pb2.Timestamp
+    region: str
+    valid_for_days: int
+    consent_text: str
+    confirm: bool
+    list: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
+
+class SetOptInResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_MISSING_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMATION_PATH_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    changed: bool
+    received_at: _timestamp_pb2.Timestamp
+    request_id: str
+    receipt: _journal_pb2.Receipt
+    receipt_missing: str
+    confirmation_path: str
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ...) -> None: ...
+
+class SetPreferencesRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "opt_out", "opt_in", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    OPT_OUT_FIELD_NUMBER: _ClassVar[int]
+    OPT_IN_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    MIN_REVISION_FIELD_NUMBER: _ClassVar[int]
+    EVIDENCE_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    IF_LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    EXPRESSED_AT_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_DAYS_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_TEXT_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    opt_out: _containers.RepeatedScalarFieldContainer[str]
+    opt_in: _containers.RepeatedScalarFieldContainer[str]
+    signal: _types_pb2.Signal
+    schema_version: int
+    min_revision: int
+    evidence: Evidence
+    service: str
+    if_last_revision: int
+    receipt: bool
+    expressed_at: _timestamp_pb2.Timestamp
+    region: str
+    valid_for_days: int
+    consent_text: str
+    confirm: bool
+    list: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
+
+class SetPreferencesResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_FIELD_NUMBER: _ClassVar[int]
+    RECEIPT_MISSING_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMATION_PATH_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    changed: bool
+    received_at: _timestamp_pb2.Timestamp
+    request_id: str
+    receipt: _journal_pb2.Receipt
+    receipt_missing: str
+    confirmation_path: str
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ...) -> None: ...
+
+class LinkIdentifiersRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
+
+class LinkIdentifiersResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "changed", "request_id")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    changed: bool
+    request_id: str
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ...) -> None: ...
+
+class ReportSignalRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "signal", "schema_version", "service")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    signal: _types_pb2.Signal
+    schema_version: int
+    service: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ...) -> None: ...
+
+class ReportSignalResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "purposes")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    changed: bool
+    received_at: _timestamp_pb2.Timestamp
+    request_id: str
+    purposes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class EraseEvidenceRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
+
+class EraseEvidenceResponse(_message.Message):
+    __slots__ = ("event_id", "revision", "erased", "remaining", "request_id")
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ERASED_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    event_id: str
+    revision: int
+    erased: int
+    remaining: int
+    request_id: str
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., erased: _Optional[int] = ..., remaining: _Optional[int] = ..., request_id: _Optional[str] = ...) -> None: ...
+
+class ReadEvidenceRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "revision", "reason")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    revision: int
+    reason: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., revision: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class ReadEvidenceResponse(_message.Message):
+    __slots__ = ("evidence", "event_id", "request_id")
+    EVIDENCE_FIELD_NUMBER: _ClassVar[int]
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    evidence: Evidence
+    event_id: str
+    request_id: str
+    def __init__(self, evidence: _Optional[_Union[Evidence, _Mapping]] = ..., event_id: _Optional[str] = ..., request_id: _Optional[str] = ...) -> None: ...
+
+class ImportOptOutsRequest(_message.Message):
+    __slots__ = ("header", "rows")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    header: ImportHeader
+    rows: ImportRows
+    def __init__(self, header: _Optional[_Union[ImportHeader, _Mapping]] = ..., rows: _Optional[_Union[ImportRows, _Mapping]] = ...) -> None: ...
+
+class ImportHeader(_message.Message):
+    __slots__ = ("import_id", "namespace", "schema_version", "list")
+    IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    import_id: str
+    namespace: str
+    schema_version: int
+    list: str
+    def __init__(self, import_id: _Optional[str] = ..., namespace: _Optional[str] = ..., schema_version: _Optional[int] = ..., list: _Optional[str] = ...) -> None: ...
+
+class ImportRows(_message.Message):
+    __slots__ = ("first_row", "rows")
+    FIRST_ROW_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    first_row: int
+    rows: _containers.RepeatedCompositeFieldContainer[ImportRow]
+    def __init__(self, first_row: _Optional[int] = ..., rows: _Optional[_Iterable[_Union[ImportRow, _Mapping]]] = ...) -> None: ...
+
+class ImportRow(_message.Message):
+    __slots__ = ("identifiers", "purposes", "expressed_at")
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    EXPRESSED_AT_FIELD_NUMBER: _ClassVar[int]
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    purposes: _containers.RepeatedScalarFieldContainer[str]
+    expressed_at: _timestamp_pb2.Timestamp
+    def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
+class ImportOptOutsResponse(_message.Message):
+    __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row")
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    REFUSED_FIELD_NUMBER: _ClassVar[int]
+    REFUSALS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_ROW_FIELD_NUMBER: _ClassVar[int]
+    rows: int
+    changed: int
+    unchanged: int
+    skipped: int
+    refused: int
+    refusals: _containers.RepeatedCompositeFieldContainer[ImportRefusal]
+    revision: int
+    next_row: int
+    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ...) -> None: ...
+
+class ImportRefusal(_message.Message):
+    __slots__ = ("row", "reason", "message")
+    ROW_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    row: int
+    reason: str
+    message: str
+    def __init__(self, row: _Optional[int] = ..., reason: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
+class GetImportRequest(_message.Message):
+    __slots__ = ("import_id", "namespace")
+    IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    import_id: str
+    namespace: str
+    def __init__(self, import_id: _Optional[str] = ..., namespace: _Optional[str] = ...) -> None: ...
+
+class GetImportResponse(_message.Message):
+    __slots__ = ("next_row",)
+    NEXT_ROW_FIELD_NUMBER: _ClassVar[int]
+    next_row: int
+    def __init__(self, next_row: _Optional[int] = ...) -> None: ...
+
+class ListImportsRequest(_message.Message):
+    __slots__ = ("namespace",)
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    def __init__(self, namespace: _Optional[str] = ...) -> None: ...
+
+class ListImportsResponse(_message.Message):
+    __slots__ = ("imports",)
+    IMPORTS_FIELD_NUMBER: _ClassVar[int]
+    imports: _containers.RepeatedCompositeFieldContainer[ListedImport]
+    def __init__(self, imports: _Optional[_Iterable[_Union[ListedImport, _Mapping]]] = ...) -> None: ...
+
+class ListedImport(_message.Message):
+    __slots__ = ("import_id", "list", "principal", "began_at", "rows", "undone")
+    IMPORT_ID_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    BEGAN_AT_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    UNDONE_FIELD_NUMBER: _ClassVar[int]
+    import_id: str
+    list: str
+    principal: str
+    began_at: _timestamp_pb2.Timestamp
+    rows: int
+    undone: bool
+    def __init__(self, import_id: _Optional[str] = ..., list: _Optional[str] = ..., principal: _Optional[str] = ..., began_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., rows: _Optional[int] = ..., undone: bool = ...) -> None: ...
+
+class GetPreferencesRequest(_message.Message):
+    __slots__ = ("namespace", "identifiers", "schema_version", "min_revision", "service", "linked", "region")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    MIN_REVISION_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    LINKED_FIELD_NUMBER: _ClassVar[int]
+    REGION_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    schema_version: int
+    min_revision: int
+    service: str
+    linked: bool
+    region: str
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ..., region: _Optional[str] = ...) -> None: ...
+
+class Preference(_message.Message):
+    __slots__ = ("token", "type", "purpose", "change", "event_id", "revision", "received_at", "signalled", "valid_until", "unconfirmed", "list")
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    PURPOSE_FIELD_NUMBER: _ClassVar[int]
+    CHANGE_FIELD_NUMBER: _ClassVar[int]
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
+    SIGNALLED_FIELD_NUMBER: _ClassVar[int]
+    VALID_UNTIL_FIELD_NUMBER: _ClassVar[int]
+    UNCONFIRMED_FIELD_NUMBER: _ClassVar[int]
+    LIST_FIELD_NUMBER: _ClassVar[int]
+    token: str
+    type: str
+    purpose: str
+    change: _types_pb2.Change
+    event_id: str
+    revision: int
+    received_at: _timestamp_pb2.Timestamp
+    signalled: bool
+    valid_until: _timestamp_pb2.Timestamp
+    unconfirmed: bool
+    list: str
+    def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ...) -> None: ...
+
+class GetPreferencesResponse(_message.Message):
+    __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked")
+    PREFERENCES_FIELD_NUMBER: _ClassVar[int]
+    DECISIONS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
+    LINKED_FIELD_NUMBER: _ClassVar[int]
+    preferences: _containers.RepeatedCompositeFieldContainer[Preference]
+    decisions: _containers.RepeatedCompositeFieldContainer[_types_pb2.PurposeDecision]
+    revision: int
+    last_revision: int
+    linked: _containers.RepeatedCompositeFieldContainer[_types_pb2.LinkedIdentifiers]
+    def __init__(self, preferences: _Optional[_Iterable[_Union[Preference, _Mapping]]] = ..., decisions: _Optional[_Iterable[_Union[_types_pb2.PurposeDecision, _Mapping]]] = ..., revision: _Optional[int] = ..., last_revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ...) -> None: ...
+
+class ListEventsRequest(_message.Message):
+    __slots__ = ("namespace", "identifiers", "page_size", "before_revision", "min_revision", "schema_version", "service", "linked")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    MIN_REVISION_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    LINKED_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    page_size: int
+    before_revision: int
+    min_revision: int
+    schema_version: int
+    service: str
+    linked: bool
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., page_size: _Optional[int] = ..., before_revision: _Optional[int] = ..., min_revision: _Optional[int] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ...) -> None: ...
+
+class ListEventsResponse(_message.Message):
+    __slots__ = ("events", "next_before_revision", "revision", "linked")
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    LINKED_FIELD_NUMBER: _ClassVar[int]
+    events: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
+    next_before_revision: int
+    revision: int
+    linked: _containers.RepeatedCompositeFieldContainer[_types_pb2.LinkedIdentifiers]
+    def __init__(self, events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ...) -> None: ...
+
+class GetTokensRequest(_message.Message):
+    __slots__ = ("namespace", "identifiers")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
+
+class GetTokensResponse(_message.Message):
+    __slots__ = ("tokens",)
+    TOKENS_FIELD_NUMBER: _ClassVar[int]
+    tokens: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    def __init__(self, tokens: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
+
+class CreateLinkRequest(_message.Message):
+    __slots__ = ("namespace", "identifiers", "purposes")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    purposes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class CreateLinkResponse(_message.Message):
+    __slots__ = ("path",)
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    def __init__(self, path: _Optional[str] = ...) -> None: ...
+
+class CreatePageLinkRequest(_message.Message):
+    __slots__ = ("namespace", "identifiers", "minutes", "for_site")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    MINUTES_FIELD_NUMBER: _ClassVar[int]
+    FOR_SITE_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    minutes: int
+    for_site: bool
+    def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: bool = ...) -> None: ...
+
+class CreatePageLinkResponse(_message.Message):
+    __slots__ = ("path", "expires_at")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_AT_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    expires_at: _timestamp_pb2.Timestamp
+    def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
