@@ -1,0 +1,35 @@
+"""A Django site that recommends only to those who allow it. Run it with `python django_shop.py runserver`."""
+
+import os
+import secrets
+
+from django.conf import settings
+from django.core.management import execute_from_command_line
+from django.http import HttpRequest, JsonResponse
+from django.urls import path
+
+import refrain
+
+client = refrain.Client(
+    os.environ.get("REFRAIN_ENDPOINT", "127.0.0.1:7400"),
+    service="shop",
+    deadline=float(os.environ.get("SHOP_DEADLINE", "5")),
+)
+if not settings.configured:
+    settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], SECRET_KEY=secrets.token_hex())
+
+
+def recommendations(request: HttpRequest) -> JsonResponse:
+    # The header stands in for your sign-in: take `request.user.pk`.
+    decision = client.check(refrain.account(request.headers.get("x-account", "")), "personalization")
+    if decision:
+        return JsonResponse({"items": ["teapot"]})
+    if decision.error is None:
+        return JsonResponse({"reason": decision.reason}, status=403)
+    return JsonResponse({"reason": decision.reason}, status=400 if decision.error.bad_identifier else 503)
+
+
+urlpatterns = [path("recommendations", recommendations)]
+
+if __name__ == "__main__":
+    execute_from_command_line()

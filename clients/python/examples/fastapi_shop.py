@@ -1,0 +1,33 @@
+"""A FastAPI service that recommends only to those who allow it. Run it with `uvicorn fastapi_shop:app`."""
+
+import os
+from typing import Annotated
+
+from fastapi import FastAPI, Header, Request
+from fastapi.responses import JSONResponse
+
+import refrain
+
+client = refrain.AsyncClient(
+    os.environ.get("REFRAIN_ENDPOINT", "127.0.0.1:7400"),
+    service="shop",
+    deadline=float(os.environ.get("SHOP_DEADLINE", "5")),
+)
+app = FastAPI()
+
+
+@app.exception_handler(refrain.Denied)
+async def denied(_: Request, denial: refrain.Denied) -> JSONResponse:
+    return JSONResponse({"reason": denial.reason}, 403)
+
+
+@app.exception_handler(refrain.Error)
+async def unanswered(_: Request, error: refrain.Error) -> JSONResponse:
+    return JSONResponse({"reason": error.reason}, 400 if error.bad_identifier else 503)
+
+
+# The header stands in for your sign-in: take the account from the session.
+@app.get("/recommendations")
+@client.requires("personalization", lambda x_account: refrain.account(x_account))
+async def recommendations(x_account: Annotated[str, Header()] = "") -> dict[str, list[str]]:
+    return {"items": ["teapot"]}

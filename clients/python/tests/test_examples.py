@@ -1,0 +1,53 @@
+import asyncio
+import importlib
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import django
+import django.test
+import pytest
+from fastapi.testclient import TestClient
+from support import PATIENCE, Node, until
+
+from refrain import Client, Denied, account
+
+
+@pytest.mark.parametrize("name", ["django_shop", "fastapi_shop"])
+def test_a_shop_recommends_only_after_an_allow(
+    name: str, node: Node, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("REFRAIN_ENDPOINT", node.address)
+    monkeypatch.setenv("SHOP_DEADLINE", str(PATIENCE))
+    shop = importlib.import_module(name)
+    if name == "django_shop":
+        django.setup()
+    browser = django.test.Client() if name == "django_shop" else TestClient(shop.app)
+
+    def status(who: str) -> object:
+        return browser.get("/recommendations", headers={"x-account": who, "host": "127.0.0.1"}).status_code
+
+    assert (status(name), status("")) == (200, 400)
+    client.opt_out(account(name), "personalization")
+    assert status(name) == 403
+    if closing := shop.client.close():
+        asyncio.run(closing)
+    assert status("another") == 503
+
+
+def test_the_job_does_not_begin_after_an_opt_out(node: Node, client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REFRAIN_ENDPOINT", node.address)
+    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+    client.opt_out(account("job"), "analytics")
+    analyze = importlib.import_module("celery_jobs").analyze
+    until(lambda: isinstance(analyze.apply(["job"]).result, Denied))
+
+
+def test_the_manual_runs_as_typed(node: Node) -> None:
+    manual = (Path(__file__).parents[3] / "docs/python.md").read_text()
+    code = "".join(re.findall(r"```python\n(.*?)```", manual, re.DOTALL))
+    code = code.replace('"127.0.0.1:7400"', f'"{node.address}", deadline={PATIENCE}, permit_life=600')
+    shown = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=PATIENCE)
+    for promised in ["ended: OPTED_OUT", *re.findall(r"print\(.*\)  # (.*)", code)]:
+        assert promised in shown
