@@ -141,3 +141,17 @@ def test_the_async_client_does_the_same(node: Node) -> None:
         assert (await client.check(ada, "sale")).reason == "CLOSED"
 
     asyncio.run(story())
+
+
+def test_an_opt_out_outlives_its_cancelled_caller(node: Node, client: Client) -> None:
+    person = somebody()
+
+    async def hang_up() -> None:
+        async with AsyncClient(node.address, deadline=PATIENCE) as other:
+            call = asyncio.ensure_future(other.opt_out(person, "sale"))
+            asyncio.get_running_loop().call_soon(call.cancel)
+            with pytest.raises(asyncio.CancelledError):
+                await call
+            until(lambda: client.check(person, "sale").reason == "OPTED_OUT")
+
+    asyncio.run(hang_up())

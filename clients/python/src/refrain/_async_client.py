@@ -6,7 +6,7 @@ from typing import Self, Unpack
 
 from . import _frames
 from ._awaited import must_be_awaited
-from ._background import open_async, run_async
+from ._background import open_async, run_async, to_its_end
 from ._base import BaseClient
 from ._changes import OptInOptions, OptOutOptions
 from ._checks import CheckOptions, check_many, question
@@ -41,7 +41,8 @@ class AsyncClient(BaseClient):
         self, person: Person, purposes: str | Sequence[str], **options: Unpack[OptOutOptions]
     ) -> SetOptOutResponse:
         """Returns once every node denies, or raises `Error`."""
-        return await run_async(self._session.changes.opt_out(person, purposes, options))
+        with to_its_end(self._session.changes.opt_out(person, purposes, options)) as future:
+            return await asyncio.shield(asyncio.wrap_future(future))
 
     async def opt_in(
         self,

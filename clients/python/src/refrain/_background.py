@@ -8,8 +8,9 @@ import logging
 import os
 import selectors
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -68,6 +69,22 @@ def run(work: Coroutine[Any, Any, T]) -> T:
 
 async def run_async(work: Coroutine[Any, Any, T]) -> T:
     return await asyncio.wrap_future(submit(work))
+
+
+@contextmanager
+def to_its_end(opt_out: Coroutine[Any, Any, T]) -> Iterator[Future[T]]:
+    """Goes on until its deadline if the caller is cancelled: a visitor who hangs up has still opted out."""
+
+    def tell(done: Future[T]) -> None:
+        if error := done.exception():
+            log.error("an opt-out failed after its caller was cancelled: %s", error)
+
+    future = submit(opt_out)
+    try:
+        yield future
+    finally:
+        if not future.done():
+            future.add_done_callback(tell)
 
 
 async def open_async(work: Coroutine[Any, Any, T], close: Callable[[T], None]) -> T:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Self, Unpack
 
 from . import _frames
-from ._background import run
+from ._background import run, to_its_end
 from ._base import BaseClient
 from ._changes import OptInOptions, OptOutOptions
 from ._checks import CheckOptions, check_many, question
@@ -35,7 +35,8 @@ class Client(BaseClient):
         self, person: Person, purposes: str | Sequence[str], **options: Unpack[OptOutOptions]
     ) -> SetOptOutResponse:
         """Returns once every node denies, or raises `Error`."""
-        return run(self._session.changes.opt_out(person, purposes, options))
+        with to_its_end(self._session.changes.opt_out(person, purposes, options)) as future:
+            return future.result()
 
     def opt_in(
         self,

@@ -92,7 +92,7 @@ def _queue_again(task: Any, error: Error, seconds: float) -> NoReturn:
     # Not `task.retry`, which would use up `max_retries` and then lose the task.
     again = task.signature_from_request(countdown=seconds, retries=task.request.retries)
     try:
-        again.apply_async()
+        again.apply_async(argsrepr=task.request.get("argsrepr"), kwargsrepr=task.request.get("kwargsrepr"))
     except Exception as cause:
         raise Reject(f"cannot queue the task again: {type(cause).__name__}", requeue=True) from cause
     raise Retry(exc=error, when=seconds) from None
