@@ -24,6 +24,9 @@ const PUBLIC: [&str; 13] = [
 /// gRPC's own health check, for the client; the server has it from a crate.
 const HEALTH: &str = "grpc/health/v1/health.proto";
 
+/// What Envoy calls.
+const ENVOY: &str = "envoy/authorization.proto";
+
 /// What only nodes and disks see.
 const INTERNAL: [&str; 2] = ["internal/peer.proto", "internal/persisted.proto"];
 
@@ -51,6 +54,9 @@ fn main() -> anyhow::Result<()> {
         .compile_fds(health)?;
 
     if server {
+        tonic_prost_build::configure()
+            .build_client(false)
+            .compile_fds(protox::compile([ENVOY], ["proto"])?)?;
         let internal = protox::compile(INTERNAL, ["proto"])?;
         tonic_prost_build::configure()
             .bytes(".")

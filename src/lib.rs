@@ -150,4 +150,6 @@ mod manual {
     struct Readme;
     #[doc = include_str!("../docs/calls.md")]
     struct Calls;
+    #[doc = include_str!("../docs/permits.md")]
+    struct Permits;
 }

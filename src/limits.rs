@@ -262,6 +262,15 @@ pub const WATCH_FILTERS: usize = 64;
 /// Snapshots that are read from one node at a time: each may keep a whole old state in memory. More: `TOO_MANY_SNAPSHOTS`.
 pub const SNAPSHOTS_READ: usize = 4;
 
+// Permits
+
+/// How long a permit lasts after the last check that allowed it was sent: longer than a renewal and a fail-over together.
+pub const PERMIT_LIFE: Duration = Duration::from_secs(3);
+/// The longest time between two renewals.
+pub const PERMIT_RENEWAL: Duration = Duration::from_secs(1);
+/// The shortest.
+pub const PERMIT_PAUSE: Duration = Duration::from_millis(50);
+
 // Reports of processing
 
 /// Reports in a batch.

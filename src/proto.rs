@@ -26,6 +26,13 @@ pub(crate) mod health {
     tonic::include_proto!("grpc.health.v1");
 }
 
+/// Envoy's external authorization.
+#[cfg(feature = "server")]
+#[allow(missing_docs, clippy::pedantic, clippy::all)]
+pub(crate) mod envoy {
+    tonic::include_proto!("envoy.service.auth.v3");
+}
+
 /// The protocol between the nodes of a cluster.
 #[cfg(feature = "server")]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]

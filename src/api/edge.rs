@@ -22,7 +22,7 @@ use super::{
     grpc::{self, Served},
     health::{self, Readiness, Reporting},
     middleware::{Middleware, gate::Gate, respond, speaks_grpc},
-    people, rest,
+    people, proxy, rest,
     status::Transport,
 };
 use crate::{net::Connection, proto::v1};
@@ -55,6 +55,7 @@ impl Edge {
         let api = Api::new(parts);
         let mut routes = Routes::builder();
         grpc::add_services(&api, &mut routes);
+        routes.add_service(proxy::envoy::service(api.clone()));
         let health = HealthService::from_health_reporter(reporter.clone());
         routes.add_service(HealthServer::new(health));
         if reflection {
@@ -66,6 +67,7 @@ impl Edge {
             .routes()
             .into_axum_router()
             .merge(health::probes(readiness.clone()))
+            .merge(proxy::http::routes(api.clone()))
             .merge(rest::routes(
                 api.clone(),
                 people::routes().merge(console::routes()),

@@ -21,6 +21,7 @@ mod grpc;
 mod health;
 mod middleware;
 mod people;
+mod proxy;
 mod rest;
 pub mod signed;
 mod status;
@@ -49,7 +50,7 @@ use crate::{
     admission::{Caller, Needs, Pace, Roster, Unauthenticated},
     authority::Authority,
     clock::{Clock, Entropy},
-    config::{Deadlines, pages::Pages},
+    config::{Deadlines, pages::Pages, proxies::Rules},
     domain::{Body, CommandOutcome, Millis, Refusal, State, TokenKey},
     feed::Feed,
     limits,
@@ -70,6 +71,7 @@ pub struct Parts {
     pub link_key: LinkKey,
     pub session_key: SessionKey,
     pub pages: Pages,
+    pub proxies: Rules,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub deadlines: Deadlines,

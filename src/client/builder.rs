@@ -247,6 +247,7 @@ impl ClientBuilder {
             endpoints,
             settings,
             newest_change: AtomicU64::new(0),
+            permits: super::permit::Permits::default(),
         })))
     }
 }

@@ -58,6 +58,7 @@ mod import;
 mod journal;
 mod monitor;
 mod overrides;
+mod permit;
 mod preferences;
 mod registry;
 pub mod stamps;
@@ -75,6 +76,7 @@ pub use builder::ClientBuilder;
 pub use check::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};
 pub use import::{Import, ImportRefused, ImportStep, TaggedRow};
+pub use permit::Permit;
 pub use watch::Seen;
 
 use self::{builder::Settings, endpoints::Endpoints};
@@ -92,6 +94,7 @@ struct Inner {
     settings: Settings,
     /// The latest time of a change that the cluster has reported, in milliseconds since the epoch.
     newest_change: AtomicU64,
+    permits: permit::Permits,
 }
 
 impl Client {

@@ -38,6 +38,10 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE")]
     pub pages: Option<String>,
 
+    /// A TOML file that says where the person and the purpose stand in the requests that proxies ask about [default: none]
+    #[arg(long, value_name = "FILE")]
+    pub proxies: Option<String>,
+
     /// A PEM file with the certificate that clients are shown, and those that lead to its authority; read again when it changes.
     /// `refrain cert` makes one [default: none, and nothing is encrypted for clients]
     #[arg(long, value_name = "FILE")]

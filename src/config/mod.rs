@@ -7,6 +7,7 @@ mod issuers;
 mod layers;
 pub mod pages;
 mod principals;
+pub mod proxies;
 mod rules;
 mod secret;
 mod settings;
@@ -49,6 +50,8 @@ pub struct Config {
     pub public_listen: Option<SocketAddr>,
     /// The file that says how those pages look.
     pub pages: Option<PathBuf>,
+    /// The file with the rules by which proxies ask.
+    pub proxies: Option<PathBuf>,
     /// The certificate that clients are shown, in PEM; without it, nothing is encrypted for them.
     pub tls_cert: Option<PathBuf>,
     /// Its key, if that isn't in the same file.
@@ -157,6 +160,7 @@ impl Config {
             peer_listen: loopback(7401),
             public_listen: None,
             pages: None,
+            proxies: None,
             tls_cert: None,
             tls_key: None,
             tls_client_ca: None,

@@ -55,6 +55,7 @@ impl Config {
             address("peer_listen", &mut self.peer_listen).own(),
             optional_address("public_listen", &mut self.public_listen).own(),
             optional_path("pages", &mut self.pages).own(),
+            optional_path("proxies", &mut self.proxies).own(),
             optional_path("tls_cert", &mut self.tls_cert).own(),
             optional_path("tls_key", &mut self.tls_key).own(),
             optional_path("tls_client_ca", &mut self.tls_client_ca).own(),

@@ -118,6 +118,7 @@ async fn service() -> Service {
         link_key: LinkKey::derive(&[7; 32]),
         session_key: SessionKey::derive(&[7; 32]),
         pages: crate::config::pages::Pages::default(),
+        proxies: crate::config::proxies::Rules::new(),
         clock,
         entropy: Arc::new(entropy),
         deadlines: Deadlines {

@@ -44,7 +44,7 @@ use crate::{
     api::{Edge, Parts},
     authority::Authority,
     clock::{Clock, Entropy},
-    config::{Config, pages::Pages},
+    config::{Config, pages::Pages, proxies},
     consensus::{self, Consensus, Peer, StartError},
     domain::NodeId,
     feed::Feed,
@@ -102,6 +102,7 @@ impl Drop for Running {
 /// Starts a node. When this returns, it listens; its health says whether it serves.
 pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running> {
     let pages = config.pages.as_deref().map(Pages::read).transpose()?;
+    let proxies = config.proxies.as_deref().map(proxies::read).transpose()?;
     let keys = Keys::get(&config, &*injected.entropy, injected.disk.new)?;
     let certificate = encryption::certificate(&config)?;
     let peers = encryption::peers(&config, &keys.secret)?;
@@ -174,6 +175,7 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         link_key: keys.link,
         session_key: keys.session,
         pages: pages.unwrap_or_default(),
+        proxies: proxies.unwrap_or_default(),
         clock: injected.clock,
         entropy: injected.entropy,
         deadlines: config.deadlines,

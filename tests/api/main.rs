@@ -33,6 +33,7 @@ mod preference;
 mod principals;
 mod processing;
 mod program;
+mod proxies;
 mod registry;
 mod reload;
 mod renamed;

@@ -92,9 +92,11 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "words",
             "doctor",
             "table",
-            // How long calls may take, and how pages look, are settings.
+            // How long calls may take, how pages look and what proxies ask are settings.
             "config::Deadlines",
             "config::pages",
+            "config::proxies",
+            "proto::envoy",
         ],
     ),
     // An event with its proof, made by `api` and read by whoever verifies.

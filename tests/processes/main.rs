@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod authorization;
 mod backup;
 mod bench;
 mod collector;
@@ -21,10 +22,12 @@ mod load;
 mod manual;
 mod many_reports;
 mod membership;
+mod permits;
 mod power_cuts;
 mod privacy;
 mod probe;
 mod proof;
+mod proxy;
 mod python;
 mod recovery;
 mod refusals;

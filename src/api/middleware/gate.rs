@@ -126,9 +126,17 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
     })
 }
 
+/// Envoy's call is let in, and counted, as the check that it makes.
+fn call_of(path: &str) -> Option<&str> {
+    let of_envoy = || {
+        (path == "/envoy.service.auth.v3.Authorization/Check").then_some("DecisionService/Check")
+    };
+    path.strip_prefix(OURS).or_else(of_envoy)
+}
+
 /// The name of an RPC in the contract, by its path.
 pub fn name_of(path: &str) -> Option<&str> {
-    let call = path.strip_prefix(OURS)?;
+    let call = call_of(path)?;
     let open = OPEN.contains(&path);
     (open || permissions(call).is_some()).then_some(call)
 }
@@ -262,7 +270,7 @@ impl Gate {
         if OPEN.contains(&path) || OPEN_BELOW.iter().any(|below| path.starts_with(below)) {
             return Ok(None);
         }
-        let permissions = path.strip_prefix(OURS).map(permissions);
+        let permissions = call_of(path).map(permissions);
         let authorization = request.headers().get_all(header::AUTHORIZATION);
         let bearer = Bearer::of(authorization.iter().map(HeaderValue::as_bytes));
         let shown = shown(request.headers(), request.extensions(), bearer);

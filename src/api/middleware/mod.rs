@@ -40,6 +40,7 @@ use self::{
 };
 use super::{
     connections::Through,
+    proxy,
     status::{Failure, Transport},
 };
 use crate::{
@@ -138,7 +139,8 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Body>) -> ResponseFuture {
+    fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
+        proxy::http::set_visitor_apart(&mut request);
         let grpc = speaks_grpc(request.headers());
         let span = traced::begin(&request, grpc);
         if span.is_none() {

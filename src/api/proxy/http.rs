@@ -1,0 +1,64 @@
+//! `/authorize/{rule}`, for nginx's `auth_request`, Traefik's `forwardAuth` and Caddy's `forward_auth`: any status of 2xx lets a request go on.
+
+use axum::{
+    Extension, Router,
+    extract::{Path, State},
+    http::{HeaderMap, Request, StatusCode, header},
+    response::{IntoResponse as _, Response},
+    routing::get,
+};
+
+use super::{DECISION_ID, Visit, authorize};
+use crate::api::{Api, Call, middleware::gate::Row};
+
+/// The headers of the request that is asked about.
+#[derive(Clone)]
+struct OfVisitor(HeaderMap);
+
+/// These proxies pass the visitor's headers on as their own, and none of them may steer the node: with gRPC's media type, an error would have
+/// the status 200.
+pub fn set_visitor_apart<T>(request: &mut Request<T>) {
+    if !request.uri().path().starts_with("/authorize") {
+        return;
+    }
+    let mut visitor = std::mem::take(request.headers_mut());
+    let own = request.headers_mut();
+    own.extend(
+        visitor
+            .remove("refrain-authorization")
+            .map(|it| (header::AUTHORIZATION, it)),
+    );
+    // With one of these the call is never `local`, as on every route.
+    for name in ["forwarded", "via", "x-real-ip", "x-forwarded-for"] {
+        if let Some(value) = visitor.get(name) {
+            own.insert(name, value.clone());
+        }
+    }
+    request.extensions_mut().insert(OfVisitor(visitor));
+}
+
+pub fn routes(api: Api) -> Router {
+    let answer = const { Row::of("DecisionService/Check") }.before(get(answer));
+    Router::new()
+        .route("/authorize/{rule}", answer)
+        .with_state(api)
+}
+
+async fn answer(
+    State(api): State<Api>,
+    call: Call,
+    Path(rule): Path<String>,
+    Extension(OfVisitor(headers)): Extension<OfVisitor>,
+) -> Response {
+    // The proxy's is the last, if a visitor has sent one too.
+    let target = headers.get_all("x-forwarded-uri").iter().next_back();
+    let target = target.and_then(|it| str::from_utf8(it.as_bytes()).ok());
+    let visit = Visit {
+        headers: &headers,
+        target: target.unwrap_or_default(),
+    };
+    match authorize(&api, call, &rule, &visit).await {
+        Ok(id) => [(DECISION_ID, &*id), ("cache-control", "no-store")].into_response(),
+        Err(refused) => (StatusCode::FORBIDDEN, refused.headers(), refused.body()).into_response(),
+    }
+}

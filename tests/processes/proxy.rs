@@ -1,0 +1,92 @@
+//! A real proxy, with an example of `deploy` as it is there but for the ports.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use crate::skip::skip;
+
+pub struct Proxy {
+    child: Child,
+    pub address: String,
+    pub log: std::path::PathBuf,
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A port that was free a moment ago.
+fn free_port() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.local_addr().unwrap().port().to_string()
+}
+
+impl Proxy {
+    /// Starts a program with its example in `deploy`, which listens on the port `own`; `behind` has an address for each other port in it.
+    pub fn start(
+        program: &str,
+        example: &str,
+        own: &str,
+        behind: &[(&str, &str)],
+        folder: &Path,
+    ) -> Option<Self> {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("deploy")
+            .join(example);
+        let text = std::fs::read_to_string(&path).unwrap();
+        let address = format!("127.0.0.1:{}", free_port());
+        let ports = [behind, &[(own, &*address)]].concat();
+        // In two steps, since one port may be a part of another.
+        let text = ports.iter().fold(text, |text, (port, _)| {
+            assert!(text.contains(port), "{port} in {example}");
+            text.replace(port, &format!("<{port}>"))
+        });
+        let text = ports.iter().fold(text, |text, (port, address)| {
+            text.replace(&format!("<{port}>"), address.rsplit_once(':').unwrap().1)
+        });
+        let envoy = std::env::var("TEST_ENVOY").unwrap_or_else(|_| "envoy".to_owned());
+        let (program, args): (_, &[_]) = match program {
+            "envoy" => (
+                &*envoy,
+                &["--disable-hot-restart", "--log-level", "warning", "-c"],
+            ),
+            // One process, so that none is left when it is killed.
+            "nginx" => (
+                program,
+                &[
+                    "-g",
+                    "daemon off; master_process off; pid nginx.pid;",
+                    "-p",
+                    ".",
+                    "-c",
+                ],
+            ),
+            _ => (program, &["-db", "-f"]),
+        };
+        let file = folder.join(path.file_name().unwrap());
+        std::fs::write(&file, text).unwrap();
+        let log = folder.join("balancer.log");
+        let output = std::fs::File::create(&log).unwrap();
+        let started = Command::new(program)
+            .args(args)
+            .arg(&file)
+            .current_dir(folder)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().unwrap())
+            .stderr(output)
+            .spawn();
+        let Ok(child) = started else {
+            skip("balancers", &format!("{program} is not installed"));
+            return None;
+        };
+        Some(Self {
+            child,
+            address,
+            log,
+        })
+    }
+}
