@@ -9,9 +9,9 @@ use refrain::node::domain::Principal;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     ApproveOverrideRequest, CheckRequest, CheckResponse, Decision, Event, EventKind,
-    ListOverridesRequest, ListOverridesResponse, OverrideScope, ProposeOverrideRequest, Reason,
-    ServiceCount, SetOptOutRequest, WatchRequest, decision_service_client::DecisionServiceClient,
-    override_service_client::OverrideServiceClient,
+    ListOverridesRequest, ListOverridesResponse, OverrideScope, OverrideState,
+    ProposeOverrideRequest, Reason, ServiceCount, SetOptOutRequest, WatchRequest,
+    decision_service_client::DecisionServiceClient, override_service_client::OverrideServiceClient,
     preference_service_client::PreferenceServiceClient, watch_service_client::WatchServiceClient,
 };
 use tokio::time::sleep;
@@ -203,7 +203,9 @@ async fn story(hands: Hands) {
     assert_eq!(event, ended(far).await);
     for place in 0..3 {
         let left = until("a node lists", PATIENCE, || list(place)).await;
-        assert!(left.overrides.is_empty(), "{left:?}");
+        assert_eq!(left.overrides.len(), 1, "{left:?}");
+        assert_eq!(left.overrides[0].state(), OverrideState::Expired);
+        assert_eq!(left.overrides[0].lifted, standing.totals());
         assert_eq!(standing.asked(place).await, Decision::Deny);
     }
 }
