@@ -3,7 +3,10 @@
 use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
-use tokio::{io::AsyncWriteExt as _, time::timeout};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    time::timeout,
+};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
@@ -82,6 +85,8 @@ impl Door {
             Some(_) => {
                 connection.write_all(&refusal(&first)).await?;
                 connection.shutdown().await?;
+                // To close it with bytes unread would reset it, and the client might never read why.
+                tokio::io::copy(&mut connection.take(1 << 16), &mut tokio::io::sink()).await?;
                 return Err(io::Error::other("it doesn't encrypt"));
             }
         };
@@ -111,7 +116,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
     use futures::stream;
-    use tokio::io::{AsyncReadExt as _, duplex};
+    use tokio::io::duplex;
 
     use super::*;
 

@@ -170,7 +170,8 @@ impl From<Error> for Failure {
         }
         match error.reason() {
             reason::CONNECTION_BROKEN => advice.push(format!(
-                "if this persists, something other than a node may be listening at {tried}: use a node's port for clients"
+                "if this persists, something other than a node may be listening at {tried}: use a node's port for clients, \
+                 with https:// if it has TLS"
             )),
             reason::CLIENT_DEADLINE => advice.push(
                 "look at that node's log, ask another with --endpoint, or wait longer with --timeout TIME".to_owned(),
