@@ -2,24 +2,29 @@
 (() => {
   const one = (what, within = document) => within.querySelector(what);
   const parse = text => new DOMParser().parseFromString(text, 'text/html');
-  const format = new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });
+  let format;
   const local = within => {
     for (const it of within.querySelectorAll('time:not([title])')) {
       const at = new Date(it.dateTime);
       if (!at.getTimezoneOffset()) continue;
+      format ??= new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });
       it.title = it.textContent;
       const utc = document.createElement('small');
       utc.textContent = it.dateTime.slice(11, 16) + ' UTC';
       it.replaceChildren(format.format(at), ' ', utc);
     }
   };
-  local(document);
 
   const live = one('#live') || one('#content');
   let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
   // What answers a form isn't what its address shows.
   const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces]');
   let typed = false, shown = live.textContent;
+  // After the first paint: the browser takes longer to load its calendars than to draw the page.
+  requestAnimationFrame(() => setTimeout(() => {
+    local(document);
+    shown = live.textContent;
+  }));
   live.addEventListener('input', () => { typed = true; });
   live.addEventListener('pointermove', () => { pointed = Date.now(); });
   // Nobody loses what they are writing, reading or about to press.
