@@ -314,9 +314,11 @@ pub fn shown<'a>(
 /// The header, if any, by which a proxy says that it has passed a call on. Not every proxy does: nginx adds none by itself.
 fn proxied(headers: &HeaderMap) -> Option<&str> {
     let mut names = headers.keys().map(HeaderName::as_str);
-    names.find(|name| {
-        matches!(*name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
-    })
+    names.find(|name| is_of_proxy(name))
+}
+
+pub fn is_of_proxy(header: &str) -> bool {
+    matches!(header, "forwarded" | "via" | "x-real-ip") || header.starts_with("x-forwarded-")
 }
 
 #[cfg(test)]

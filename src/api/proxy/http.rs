@@ -9,7 +9,10 @@ use axum::{
 };
 
 use super::{DECISION_ID, Visit, authorize};
-use crate::api::{Api, Call, middleware::gate::Row};
+use crate::api::{
+    Api, Call,
+    middleware::gate::{Row, is_of_proxy},
+};
 
 /// The headers of the request that is asked about.
 #[derive(Clone)]
@@ -28,12 +31,17 @@ pub fn set_visitor_apart<T>(request: &mut Request<T>) {
             .remove("refrain-authorization")
             .map(|it| (header::AUTHORIZATION, it)),
     );
-    // With one of these the call is never `local`, as on every route.
-    for name in ["forwarded", "via", "x-real-ip", "x-forwarded-for"] {
-        if let Some(value) = visitor.get(name) {
-            own.insert(name, value.clone());
-        }
-    }
+    // A call that has come through another proxy is never `local`, as on every route. Traefik and Caddy describe the visit by these three.
+    let describes = |name: &str| {
+        matches!(
+            name,
+            "x-forwarded-uri" | "x-forwarded-method" | "x-forwarded-host"
+        )
+    };
+    let passed_on = visitor
+        .iter()
+        .filter(|(name, _)| is_of_proxy(name.as_str()) && !describes(name.as_str()));
+    own.extend(passed_on.map(|(name, value)| (name.clone(), value.clone())));
     request.extensions_mut().insert(OfVisitor(visitor));
 }
 
