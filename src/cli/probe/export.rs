@@ -1,17 +1,11 @@
 //! Metrics of the passes.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use axum::{Router, extract::State, http::header, response::IntoResponse, routing::get};
 use refrain::node::metrics::Page;
-use tokio::{net::TcpListener, time::Instant};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::Instant;
 
 use super::record::{Pass, Trial};
-use crate::cli::program::Failure;
 
 const PREFIX: &str = "refrain_probe";
 
@@ -22,35 +16,14 @@ struct Passes {
     last: Option<(Pass, Instant)>,
 }
 
-/// Serves the page until it is dropped.
+#[derive(Clone, Default)]
 pub struct Export {
-    pub address: SocketAddr,
     passes: Arc<Mutex<Passes>>,
-    _serving: AbortOnDropHandle<()>,
 }
 
 impl Export {
-    pub async fn start(address: SocketAddr) -> Result<Self, Failure> {
-        let unusable = |error: std::io::Error| {
-            Failure::usage(format!("cannot listen on {address}: {error}"))
-                .advise("give another with --metrics-listen")
-        };
-        let listener = TcpListener::bind(address).await.map_err(unusable)?;
-        let address = listener.local_addr().map_err(unusable)?;
-        let passes = Arc::<Mutex<Passes>>::default();
-        let routes = Router::new()
-            .route("/metrics", get(page))
-            .with_state(Arc::clone(&passes));
-        let serving = tokio::spawn(async move {
-            if let Err(error) = axum::serve(listener, routes).await {
-                tracing::warn!(%error, "the metrics are not served any more");
-            }
-        });
-        Ok(Self {
-            address,
-            passes,
-            _serving: AbortOnDropHandle::new(serving),
-        })
+    pub fn page(&self) -> Page {
+        written(&self.passes.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub fn note(&self, pass: Pass) {
@@ -62,12 +35,6 @@ impl Export {
         }
         passes.last = Some((pass, Instant::now()));
     }
-}
-
-async fn page(State(passes): State<Arc<Mutex<Passes>>>) -> impl IntoResponse {
-    let passes = passes.lock().unwrap_or_else(PoisonError::into_inner);
-    let text = written(&passes).text().unwrap_or_default();
-    ([(header::CONTENT_TYPE, Page::MEDIA_TYPE)], text)
 }
 
 #[allow(

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use self::{export::Export, record::Pass};
-use super::program::{Ended, Failure, Session, exit, time};
+use super::program::{Ended, Failure, Session, exit, serve_metrics, time};
 
 /// Tests from outside, on every node, that the cluster keeps its promises
 ///
@@ -64,12 +64,9 @@ impl ProbeArgs {
             output.show(pass.text(output.paint), pass.json())?;
             return Ok(status(&pass));
         };
-        let mut export = None;
-        if let Some(address) = self.metrics_listen {
-            let started = export.insert(Export::start(address).await?);
-            let address = started.address;
-            output.note(format_args!("metrics at http://{address}/metrics"));
-        }
+        let export = Export::default();
+        let shown = export.clone();
+        let _serving = serve_metrics(self.metrics_listen, output, move || shown.page()).await?;
         let mut tick = interval(every);
         // A pass that takes longer delays the next one: two never overlap.
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -92,9 +89,7 @@ impl ProbeArgs {
             };
             output.show(pass.text(output.paint), pass.json())?;
             worst = worst.max(status(&pass));
-            if let Some(export) = &export {
-                export.note(pass);
-            }
+            export.note(pass);
             if output.closed() {
                 break;
             }

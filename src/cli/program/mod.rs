@@ -10,6 +10,7 @@ pub mod http;
 mod output;
 mod paint;
 mod saved;
+mod scraped;
 mod session;
 pub mod shell;
 mod stopped;
@@ -32,6 +33,7 @@ pub use self::{
         Tone::{Bad, Bold, Dim, Good, Plain},
         foreign, or, span,
     },
+    scraped::serve_metrics,
     session::Session,
     stopped::stopped,
 };
