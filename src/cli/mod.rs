@@ -2,7 +2,7 @@
 //!
 //! A command is in the folder of its subject: `preferences` for one person, `registry` for the cluster's rules, `monitor` for
 //! events and violations, `proof` for receipts and the journal, `cluster` for nodes. `import`, `scrub`, `drop`, `backup`, `probe`,
-//! `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
+//! `relay`, `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
 
 mod backup;
 mod bench;
@@ -16,6 +16,11 @@ mod probe;
 mod program;
 mod proof;
 mod registry;
+#[cfg_attr(
+    not(any(feature = "nats", feature = "rabbitmq", feature = "kafka")),
+    allow(unused, reason = "it has no broker")
+)]
+mod relay;
 mod scrub;
 
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
@@ -92,6 +97,7 @@ enum Talk {
     Imports,
     Scrub(scrub::ScrubArgs),
     Drop(drop::DropArgs),
+    Relay(relay::RelayArgs),
     /// Verifies stamps: signed decisions that travel with messages
     #[command(subcommand)]
     Stamp(stamp::StampCommand),
@@ -209,7 +215,7 @@ impl Cli {
                 let asks = matches!(*command, Talk::Check(_) | Talk::Stamp(_));
                 let runtime = match *command {
                     // Its calls take more threads, and none of them is this one.
-                    Talk::Bench(_) => Builder::new_multi_thread(),
+                    Talk::Bench(_) | Talk::Relay(_) => Builder::new_multi_thread(),
                     _ => Builder::new_current_thread(),
                 };
                 let settled = client.settle(typed);
@@ -258,6 +264,7 @@ impl Talk {
             Self::Import(args) => args.run(session).await,
             Self::Scrub(args) => args.run(session).await,
             Self::Drop(args) => Box::pin(args.run(session)).await,
+            Self::Relay(args) => Box::pin(args.run(session)).await,
             Self::Stamp(command) => command.run(session).await,
             Self::Evidence(command) => command.run(session).await,
             Self::Link(args) => args.run(session).await,

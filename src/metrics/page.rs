@@ -4,7 +4,7 @@ use std::fmt;
 
 use prometheus_client::{
     encoding::text,
-    metrics::{family::Family, gauge::Gauge, info::Info},
+    metrics::{counter::Counter, family::Family, gauge::Gauge, info::Info},
     registry::Registry,
 };
 
@@ -36,6 +36,21 @@ impl Page {
         let gauge = Number::default();
         gauge.set(value);
         self.0.register(name, help, gauge);
+    }
+
+    /// Adds a counter with a number for each value of a label.
+    pub fn counters(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &'static str,
+        values: &[(&'static str, u64)],
+    ) {
+        let counters = Family::<[(&'static str, &'static str); 1], Counter>::default();
+        for (value, count) in values {
+            counters.get_or_create(&[(label, value)]).inc_by(*count);
+        }
+        self.0.register(name, help, counters);
     }
 
     /// Adds a gauge with a number for each value of a label.

@@ -15,7 +15,7 @@ use refrain::{
 
 use super::{
     PATIENCE, client_of,
-    load::{self, Load, PURPOSE, Shown, question, stop_mailing},
+    load::{self, Load, PURPOSE, Shown, VISITOR, question, stop_mailing},
     node::Node,
     services,
     story::Story,
@@ -31,18 +31,12 @@ const LIST: &[u8] = include_bytes!("../../../examples/suppression-list.csv");
 
 const LISTED: &str = "grace@example.com";
 
-pub const VISITOR: &str = "ada@example.com";
-
 const BEFORE_THE_KILL: Duration = Duration::from_secs(1);
 
 const AFTER_THE_GAP: Duration = Duration::from_secs(1);
 
 /// Returns how many rows were imported, and what was seen while the leader was killed.
 pub async fn play(nodes: &mut [Node], story: &Story<'_>) -> Result<(u64, Shown), Failure> {
-    story.chapter("A cluster")?;
-    start(nodes, story).await?;
-    form(nodes, story).await?;
-
     story.chapter("Opting out")?;
     let imported = import(nodes, story).await?;
     let permitted = preferences(nodes, story).await?;
@@ -66,7 +60,7 @@ pub async fn play(nodes: &mut [Node], story: &Story<'_>) -> Result<(u64, Shown),
     Ok((imported, shown))
 }
 
-async fn start(nodes: &mut [Node], story: &Story<'_>) -> Result<(), Failure> {
+pub async fn start(nodes: &mut [Node], story: &Story<'_>) -> Result<(), Failure> {
     let task = story.task("starting three nodes");
     for node in nodes.iter_mut() {
         node.start()?;
@@ -78,7 +72,7 @@ async fn start(nodes: &mut [Node], story: &Story<'_>) -> Result<(), Failure> {
     task.done("three nodes started", addresses.join("  "))
 }
 
-async fn form(nodes: &[Node], story: &Story<'_>) -> Result<(), Failure> {
+pub async fn form(nodes: &[Node], story: &Story<'_>) -> Result<(), Failure> {
     let task = story.task("forming a cluster");
     let client = client_of(&nodes[..1]).build()?;
     let ends = Instant::now() + PATIENCE;

@@ -17,6 +17,8 @@ const WRITERS: u64 = 4;
 
 const CHECK_PAUSE: Duration = Duration::from_millis(5);
 
+pub const VISITOR: &str = "ada@example.com";
+
 pub const PURPOSE: &str = "marketing.email";
 
 #[derive(Default)]

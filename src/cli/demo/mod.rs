@@ -5,6 +5,8 @@ mod folder;
 mod load;
 mod node;
 mod services;
+#[cfg(feature = "nats")]
+mod shop;
 mod story;
 
 use std::{io, time::Duration};
@@ -33,6 +35,10 @@ pub struct DemoArgs {
     #[arg(long)]
     once: bool,
 
+    /// Show a shop instead: one opt-out stops a proxy, a broker and a worker. Needs nginx, nats-server and the feature `nats`
+    #[arg(long)]
+    shop: bool,
+
     /// Keep the folder with the nodes' data and logs
     #[arg(long)]
     keep: bool,
@@ -41,6 +47,9 @@ pub struct DemoArgs {
 impl DemoArgs {
     /// Runs the demonstration. However it ends, the nodes end with it.
     pub async fn run(self, output: &Output) -> Ended {
+        if self.shop && !cfg!(feature = "nats") {
+            return Err(super::relay::built_without("nats"));
+        }
         let mut interrupts = [
             signal(SignalKind::interrupt())?,
             signal(SignalKind::terminate())?,
@@ -73,6 +82,23 @@ impl DemoArgs {
             .map(|number| Node::new(number, folder.path(), &token_key))
             .collect();
 
+        std::fs::write(
+            folder.path().join(node::RULES),
+            include_str!("../../../deploy/proxies/rules.toml"),
+        )?;
+        story.chapter("A cluster")?;
+        act::start(&mut nodes, &story).await?;
+        act::form(&nodes, &story).await?;
+        #[cfg(feature = "nats")]
+        if self.shop {
+            let stopped = Box::pin(shop::play(&nodes, folder.path(), &story)).await?;
+            *held = true;
+            return if output.format == Format::Json {
+                output.line(stopped)
+            } else {
+                Ok(())
+            };
+        }
         let (imported, shown) = act::play(&mut nodes, &story).await?;
         *held = true;
         story.say(summary(&shown, output.paint))?;

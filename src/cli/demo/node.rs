@@ -19,6 +19,9 @@ use crate::cli::program::Failure;
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// The file with the rules for proxies, beside the data folders.
+pub const RULES: &str = "rules.toml";
+
 const LOG_TAIL_BYTES: u64 = 2_048;
 
 pub struct Node {
@@ -63,8 +66,7 @@ impl Node {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let log = File::options().create(true).append(true).open(&self.log)?;
-        let mut command = Command::new(std::env::current_exe()?);
+        let mut command = command(std::env::current_exe()?, &self.log)?;
         command
             .args(["serve", "--end-with-parent", "--join"])
             .args(["--listen", &self.client, "--peer-listen", &self.peer])
@@ -74,17 +76,8 @@ impl Node {
             .arg(&self.token_key)
             .arg("--ready-file")
             .arg(&self.ready_file)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            // Ctrl-C is for the demonstration, which then ends its nodes.
-            .process_group(0)
-            .kill_on_drop(true);
-        for (name, _) in std::env::vars_os() {
-            if is_ours(&name) {
-                command.env_remove(name);
-            }
-        }
+            .arg("--proxies")
+            .arg(self.data.with_file_name(RULES));
         self.process = Some(command.spawn()?);
         Ok(())
     }
@@ -134,6 +127,23 @@ impl Node {
             _ => failure,
         }
     }
+}
+
+/// A program that writes to a log, knows none of the user's settings, and ends when it is dropped.
+pub fn command(program: impl AsRef<OsStr>, log: &Path) -> io::Result<Command> {
+    let log = File::options().create(true).append(true).open(log)?;
+    let mut command = Command::new(program);
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        // Ctrl-C is for the demonstration, which then ends what it has started.
+        .process_group(0)
+        .kill_on_drop(true);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_ours(name)) {
+        command.env_remove(name);
+    }
+    Ok(command)
 }
 
 fn is_ours(name: &OsStr) -> bool {

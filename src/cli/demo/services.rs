@@ -10,10 +10,7 @@ use refrain::{
 };
 use tokio::time::{Duration, Instant, sleep_until};
 
-use super::{
-    act::VISITOR,
-    load::{PURPOSE, question},
-};
+use super::load::{PURPOSE, VISITOR, question};
 use crate::cli::{preferences::check::decided, program::Failure};
 
 const NEWSLETTER: &str = "newsletter";

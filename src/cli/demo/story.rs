@@ -37,6 +37,14 @@ impl<'a> Story<'a> {
         self.say(format_args!("\n{}", self.output.paint.text(Bold, text)))
     }
 
+    /// Something that held, and a detail.
+    pub fn seen(&self, words: &str, detail: impl Display) -> Result<(), Failure> {
+        self.say(format_args!(
+            "  {} {words:<WIDTH$}  {detail}",
+            self.output.paint.text(Good, "✔")
+        ))
+    }
+
     /// Begins something that may take a while.
     pub fn task(&'a self, doing: impl Into<String>) -> Task<'a> {
         let spinner = match self.output.format {
@@ -67,12 +75,10 @@ impl Task<'_> {
         self.spinner.finish_and_clear();
         let paint = self.story.output.paint;
         let took = paint.text(Dim, span(self.began.elapsed()));
-        let tick = paint.text(Good, "✔");
+
         let (words, detail) = (words.to_string(), detail.to_string());
         let gap = if detail.is_empty() { "" } else { "  " };
-        self.story.say(format_args!(
-            "  {tick} {words:<WIDTH$}  {detail}{gap}{took}"
-        ))
+        self.story.seen(&words, format_args!("{detail}{gap}{took}"))
     }
 }
 

@@ -1,0 +1,99 @@
+//! What becomes of each message of a batch, by the cluster's answers.
+
+use anyhow::{Result, bail, ensure};
+use futures::future::join_all;
+use refrain::{
+    client::{Allowed, Cause, Client, Denied, identifier},
+    proto::v1::{CheckRequest, Identifier},
+};
+
+use super::people::Found;
+use crate::cli::program::Failure;
+
+/// Questions in one call: several calls keep several of a node's threads signing.
+const AT_ONCE: usize = 250;
+
+/// The refusals that are a message's fault. Every other one holds it.
+const OF_THE_MESSAGE: [&str; 3] = [
+    "IDENTIFIER_INVALID",
+    "DUPLICATE_IDENTIFIER",
+    "TOO_MANY_IDENTIFIERS",
+];
+
+pub enum Fate {
+    Allowed(Allowed),
+    Denied(&'static str),
+    Unreadable(&'static str),
+}
+
+pub struct Asker {
+    client: Client,
+    /// Without the people.
+    question: CheckRequest,
+}
+
+impl Asker {
+    /// Refuses a question that the cluster refuses whoever it is about. For a cluster that is away, messages wait.
+    pub async fn new(client: Client, question: CheckRequest) -> Result<Self, Failure> {
+        let asker = Self { client, question };
+        let nobody = asker.about(&[identifier::sha256("account", [0; 32])]);
+        match asker.client.check(nobody).await {
+            Err(Denied {
+                cause: Cause::Unanswered(error),
+            }) if !error.is_temporary() => Err(error.into()),
+            _ => Ok(asker),
+        }
+    }
+
+    fn about(&self, identifiers: &[Identifier]) -> CheckRequest {
+        CheckRequest {
+            identifiers: identifiers.to_vec(),
+            ..self.question.clone()
+        }
+    }
+
+    /// One for each, or why they have to wait.
+    pub async fn fates(&self, found: &[Result<Found, &'static str>]) -> Result<Vec<Fate>> {
+        let named: Vec<&Found> = found.iter().flatten().collect();
+        let calls = named.chunks(AT_ONCE).map(|some| {
+            self.client
+                .batch_check(some.iter().map(|it| self.about(&it.identifiers)).collect())
+        });
+        let mut answers = join_all(calls).await.into_iter().flatten();
+        let fate =
+            |found: &Result<Found, &'static str>| match found.as_ref().map(|_| answers.next()) {
+                Err(reason) => Ok(Fate::Unreadable(reason)),
+                Ok(Some(answer)) => self.fate(answer),
+                Ok(None) => bail!("an answer is missing"),
+            };
+        found.iter().map(fate).collect()
+    }
+
+    fn fate(&self, answer: Result<Allowed, Denied>) -> Result<Fate> {
+        match answer.map_err(|it| it.cause) {
+            Ok(allowed) => {
+                // An ALLOW by an override never has one.
+                let needs_stamp =
+                    self.question.want_stamp && allowed.answer().override_id.is_empty();
+                ensure!(
+                    !needs_stamp || !allowed.answer().stamp.is_empty(),
+                    "the node has no key for stamps yet"
+                );
+                Ok(Fate::Allowed(allowed))
+            }
+            Err(Cause::Decided(answer)) => Ok(Fate::Denied(
+                answer.reason().as_str_name().trim_start_matches("REASON_"),
+            )),
+            Err(Cause::Unanswered(error)) => {
+                match OF_THE_MESSAGE.into_iter().find(|it| *it == error.reason()) {
+                    Some(reason) => Ok(Fate::Unreadable(reason)),
+                    None => bail!(
+                        "the cluster doesn't decide: {} ({})",
+                        error.message(),
+                        error.reason()
+                    ),
+                }
+            }
+        }
+    }
+}

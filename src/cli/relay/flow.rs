@@ -1,0 +1,186 @@
+//! The way of a batch: taken, decided, sent, and only then acknowledged; whatever fails is decided anew.
+
+use std::{collections::HashSet, time::Duration};
+
+use anyhow::{Context as _, Result};
+use futures::FutureExt as _;
+use tokio::{
+    task::unconstrained,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    asking::{Asker, Fate},
+    broker::{BATCH, Broker, DECISION_ID, Message, Outgoing, REASON, Route, STAMP},
+    people::{Found, People, binding},
+    tally::Tally,
+};
+use crate::cli::program::say;
+
+const BATCH_BYTES: usize = 16 << 20;
+/// For how long after a decision sending may begin.
+const FRESH: Duration = Duration::from_millis(100);
+/// How long a broker may take for anything but the next message.
+const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_millis(500);
+
+pub struct Flow<'a> {
+    pub route: &'a Route,
+    pub people: &'a People,
+    pub asker: Asker,
+    pub tally: &'a Tally,
+    pub stop: CancellationToken,
+}
+
+impl Flow<'_> {
+    /// Runs until it is stopped, with one connection after the other.
+    pub async fn run<B: Broker>(&self, settings: &B::Settings) {
+        while let Some(opened) = self
+            .stop
+            .run_until_cancelled(in_time(B::open(self.route, settings)))
+            .await
+        {
+            let ended = match opened {
+                Ok(mut broker) => {
+                    say(&format!("reading `{}`", self.route.from));
+                    let ended = self.read(&mut broker).await;
+                    ended.and(in_time(broker.close()).await)
+                }
+                Err(why) => Err(why),
+            };
+            if let Err(why) = ended {
+                self.hold(&why).await;
+            }
+        }
+    }
+
+    async fn read<B: Broker>(&self, broker: &mut B) -> Result<()> {
+        // The reason for the last connection's end may be this one's too.
+        let mut most = 1;
+        self.tally.goes_on();
+        while let Some(batch) = self.stop.run_until_cancelled(take(broker)).await {
+            let batch = batch?;
+            let found: Vec<_> = batch.iter().map(|it| self.people.find(it)).collect();
+            let mut done = 0;
+            while done < batch.len() && !self.stop.is_cancelled() {
+                let (some, mut sent) = (done..batch.len().min(done + most), 0);
+                let tried = self
+                    .pass(
+                        broker,
+                        &batch[some.clone()],
+                        &found[some.clone()],
+                        &mut sent,
+                    )
+                    .await;
+                in_time(broker.acknowledge(&batch[done..done + sent])).await?;
+                done += sent;
+                match tried {
+                    Ok(()) => {
+                        self.tally.goes_on();
+                        // About no more than will be sent while the answers are fresh.
+                        most = if done < some.end {
+                            sent
+                        } else {
+                            (most * 2).min(BATCH.into())
+                        };
+                    }
+                    Err(why) if broker.is_open() => {
+                        // One message that is refused again and again doubles no others.
+                        most = 1;
+                        self.hold(&why).await;
+                    }
+                    Err(why) => return Err(why),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides about messages, and sends them while that is fresh. `sent` counts the first ones, which the broker has stored.
+    async fn pass<B: Broker>(
+        &self,
+        broker: &mut B,
+        messages: &[B::Message],
+        found: &[Result<Found, &'static str>],
+        sent: &mut usize,
+    ) -> Result<()> {
+        let fates = self.asker.fates(found).await?;
+        let decided = Instant::now();
+        while *sent < messages.len() && (*sent == 0 || decided.elapsed() < FRESH) {
+            let run = *sent..*sent + without_a_key_twice(&found[*sent..]);
+            let outgoing = run
+                .clone()
+                .filter_map(|at| self.outgoing(&messages[at], &fates[at]));
+            in_time(broker.send(outgoing.collect())).await?;
+            *sent = run.end;
+            self.tally.count(&fates[run]);
+        }
+        Ok(())
+    }
+
+    fn outgoing<'a, M: Message>(
+        &'a self,
+        message: &'a M,
+        fate: &'a Fate,
+    ) -> Option<Outgoing<'a, M>> {
+        let (topic, mut headers) = match fate {
+            Fate::Allowed(allowed) => {
+                let answer = allowed.answer();
+                let stamp = binding(message).map_or(STAMP, |(_, stamp)| stamp);
+                (
+                    &self.route.to,
+                    vec![(DECISION_ID, &*answer.decision_id), (stamp, &*answer.stamp)],
+                )
+            }
+            Fate::Denied(_) if self.route.drop => return None,
+            Fate::Denied(reason) | Fate::Unreadable(reason) => {
+                (self.route.aside.as_ref()?, vec![(REASON, *reason)])
+            }
+        };
+        headers.retain(|(_, value)| !value.is_empty());
+        Some(Outgoing {
+            message,
+            topic,
+            headers,
+        })
+    }
+
+    async fn hold(&self, why: &anyhow::Error) {
+        self.tally.holds(why);
+        self.stop.run_until_cancelled(sleep(PAUSE)).await;
+    }
+}
+
+/// Waits for one message, and for no other.
+async fn take<B: Broker>(broker: &mut B) -> Result<Vec<B::Message>> {
+    let (mut batch, mut bytes) = (vec![broker.next().await?], 0);
+    while batch.len() < BATCH.into()
+        && bytes < BATCH_BYTES
+        && let Some(message) = unconstrained(broker.next()).now_or_never()
+    {
+        let message = message?;
+        bytes += message.body().len();
+        batch.push(message);
+    }
+    Ok(batch)
+}
+
+/// How many messages can be under way together: a broker may refuse one and store the next.
+fn without_a_key_twice(found: &[Result<Found, &'static str>]) -> usize {
+    let mut keys = HashSet::<u64>::new();
+    let first = found.iter().take_while(|found| {
+        let own = found.as_ref().map_or(&[][..], |it| &it.keys);
+        let new = !own.iter().any(|it| keys.contains(it));
+        keys.extend(own);
+        new
+    });
+    first.count()
+}
+
+async fn in_time<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    timeout(PATIENCE, work)
+        .await
+        .ok()
+        .context("the broker doesn't answer")?
+}

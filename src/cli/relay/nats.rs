@@ -1,0 +1,269 @@
+//! NATS `JetStream`, through a durable pull consumer whose acknowledgements cover all earlier messages.
+//!
+//! The server repeats what an earlier relay left unacknowledged only after a while, behind newer messages. So nothing is handed out until all of
+//! that is here again, and a gap in the deliveries ends the connection.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::{Context as _, Error, Result, ensure};
+use async_nats::{
+    ConnectOptions, HeaderMap, ServerAddr,
+    connection::State,
+    jetstream::{
+        self,
+        consumer::{AckPolicy, pull},
+    },
+};
+use futures::StreamExt as _;
+use percent_encoding::percent_decode_str;
+
+use super::broker::{BATCH, Broker, Message, Outgoing, Route, is_ours};
+
+/// When the server sends a message again, and forgets a relay that waited for one.
+const AGAIN: Duration = Duration::from_secs(3);
+
+pub struct Nats {
+    context: jetstream::Context,
+    deliveries: pull::Stream,
+    from: String,
+    /// The number of the last delivery.
+    delivered: u64,
+    /// What has come and isn't handed out yet, by its place in the stream.
+    waiting: BTreeMap<u64, jetstream::Message>,
+    /// Places in the stream.
+    handed_out: u64,
+    acknowledged: u64,
+}
+
+impl Broker for Nats {
+    type Settings = (ConnectOptions, Vec<ServerAddr>);
+    type Message = jetstream::Message;
+
+    async fn settings(route: &Route) -> Result<Self::Settings> {
+        for topic in route.aside.iter().chain([&route.to]) {
+            ensure!(
+                !topic.contains('*') && (!topic.ends_with('>') || route.from.ends_with('>')),
+                "`{topic}` may have no `*`, and end with `>` only if --from does"
+            );
+            ensure!(
+                !overlap(topic, &route.from),
+                "the relay would read again what it sends to `{topic}`: choose a subject outside of --from"
+            );
+        }
+        ensure!(
+            !route
+                .aside
+                .as_ref()
+                .is_some_and(|it| overlap(it, &route.to)),
+            "--aside lies within --to: choose another subject"
+        );
+        let servers: Result<Vec<ServerAddr>, _> = route.broker.split(',').map(str::parse).collect();
+        let servers = servers
+            .ok()
+            .context("--broker wants nats://HOST:PORT, or several of them with commas")?;
+        // Two providers are built in, so that none is the default. An error says that one was chosen before.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        // While the library reconnects it keeps messages, which would be sent under old decisions. 0 would mean for ever.
+        let mut options = ConnectOptions::new()
+            .name(route.name())
+            .max_reconnects(1)
+            .ping_interval(AGAIN);
+        let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        match (servers[0].username(), servers[0].password()) {
+            (Some(user), Some(password)) => {
+                options = options.user_and_password(plain(user), plain(password))
+            }
+            (Some(token), None) => options = options.token(plain(token)),
+            _ => {}
+        }
+        if let Some(file) = &route.broker_config {
+            options = options
+                .credentials_file(file)
+                .await
+                .with_context(|| format!("cannot read {}", file.display()))?;
+        }
+        Ok((options, servers))
+    }
+
+    async fn open(route: &Route, (options, servers): &Self::Settings) -> Result<Self> {
+        let context = jetstream::new(
+            options
+                .clone()
+                .connect(servers)
+                .await
+                .context("cannot connect to NATS")?,
+        );
+        let from = route.from.clone();
+        let stream = context
+            .stream_by_subject(&from)
+            .await
+            .with_context(|| format!("no stream is found for `{from}`"))?;
+        let config = pull::Config {
+            durable_name: Some(route.name()),
+            filter_subject: from.clone(),
+            ack_policy: AckPolicy::All,
+            ack_wait: AGAIN,
+            max_ack_pending: (3 * BATCH).into(),
+            ..Default::default()
+        };
+        let mut consumer = context
+            .create_consumer_on_stream(config, stream)
+            .await
+            .context("cannot create the consumer")?;
+        let before = consumer.info().await?.clone();
+        ensure!(
+            before.num_waiting == 0,
+            "another relay reads under this name; this one takes over when that ends"
+        );
+        let deliveries = consumer
+            .stream()
+            .max_messages_per_batch((2 * BATCH).into())
+            .expires(AGAIN)
+            .heartbeat(AGAIN / 3);
+        let mut nats = Self {
+            context,
+            deliveries: deliveries.messages().await?,
+            from,
+            delivered: before.delivered.consumer_sequence,
+            waiting: BTreeMap::new(),
+            handed_out: 0,
+            acknowledged: 0,
+        };
+        while nats
+            .waiting
+            .range(..=before.delivered.stream_sequence)
+            .count()
+            < before.num_ack_pending
+        {
+            nats.receive().await?;
+        }
+        Ok(nats)
+    }
+
+    async fn next(&mut self) -> Result<jetstream::Message> {
+        loop {
+            if let Some((place, message)) = self.waiting.pop_first() {
+                self.handed_out = place;
+                return Ok(message);
+            }
+            self.receive().await?;
+        }
+    }
+
+    async fn send(&mut self, messages: Vec<Outgoing<'_, jetstream::Message>>) -> Result<()> {
+        ensure!(self.is_open(), "the connection to NATS is lost");
+        let refused = |topic| format!("NATS doesn't store a message for `{topic}`");
+        let mut stored = Vec::with_capacity(messages.len());
+        for Outgoing {
+            message,
+            topic,
+            headers,
+        } in messages
+        {
+            let mut all = HeaderMap::new();
+            message.headers(|name, value| match name {
+                // The stream that has the original would drop this as its copy.
+                "Nats-Msg-Id" => all.append("Refrain-Msg-Id", value.unwrap_or_default()),
+                // They were orders for the first stream.
+                _ if is_ours(name) || name.starts_with("Nats-") => {}
+                _ => all.append(name, value.unwrap_or_default()),
+            });
+            for (name, value) in headers {
+                all.insert(name, value);
+            }
+            let subject = match topic.strip_suffix('>') {
+                Some(head) => [
+                    head,
+                    message
+                        .subject
+                        .splitn(self.from.split('.').count(), '.')
+                        .last()
+                        .unwrap_or_default(),
+                ]
+                .concat(),
+                None => topic.to_owned(),
+            };
+            let sent = self
+                .context
+                .publish_with_headers(subject, all, message.payload.clone());
+            stored.push((topic, sent.await.with_context(|| refused(topic))?));
+        }
+        for (topic, stored) in stored {
+            stored.await.with_context(|| refused(topic))?;
+        }
+        Ok(())
+    }
+
+    fn is_open(&self) -> bool {
+        self.context.client().connection_state() == State::Connected
+    }
+
+    async fn acknowledge(&mut self, messages: &[jetstream::Message]) -> Result<()> {
+        if let Some(last) = messages.last() {
+            self.acknowledged = last.info().map_err(Error::from_boxed)?.stream_sequence;
+            last.ack().await.map_err(Error::from_boxed)?;
+        }
+        Ok(())
+    }
+
+    async fn close(self) -> Result<()> {
+        Ok(self.context.client().flush().await?)
+    }
+}
+
+impl Nats {
+    async fn receive(&mut self) -> Result<()> {
+        let message = self
+            .deliveries
+            .next()
+            .await
+            .context("the connection to NATS is lost")?
+            .context("cannot read from NATS")?;
+        let info = message.info().map_err(Error::from_boxed)?;
+        self.delivered += 1;
+        ensure!(
+            info.consumer_sequence == self.delivered,
+            "a delivery was lost, or went to another relay with this name"
+        );
+        if info.stream_sequence > self.handed_out {
+            self.waiting.insert(info.stream_sequence, message);
+        } else if info.stream_sequence == self.acknowledged {
+            message.ack().await.map_err(Error::from_boxed)?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether there is a subject that fits both patterns.
+fn overlap(one: &str, other: &str) -> bool {
+    let (mut one, mut other) = (one.split('.'), other.split('.'));
+    loop {
+        match (one.next(), other.next()) {
+            (None, None) | (Some(">"), Some(_)) | (Some(_), Some(">")) => return true,
+            (Some(one), Some(other)) if one == other || one == "*" || other == "*" => {}
+            _ => return false,
+        }
+    }
+}
+
+impl Message for jetstream::Message {
+    fn body(&self) -> &[u8] {
+        &self.payload
+    }
+
+    fn key(&self) -> &[u8] {
+        self.subject
+            .rsplit('.')
+            .next()
+            .unwrap_or_default()
+            .as_bytes()
+    }
+
+    fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
+        for (name, values) in self.headers.iter().flat_map(HeaderMap::iter) {
+            for value in values {
+                visit(name.as_ref(), Some(value.as_str()));
+            }
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Who is in a message, and which other messages it must not overtake.
+
+use std::hash::{DefaultHasher, Hash, Hasher as _};
+
+use clap::Args;
+use refrain::{
+    client::identifier,
+    node::{
+        domain::{IdentifierType, normalise},
+        limits,
+    },
+    proto::v1::Identifier,
+};
+
+use super::{broker::Message, within};
+
+const UNREADABLE: &str = "MESSAGE_UNREADABLE";
+
+/// What the attributes of a binary `CloudEvent` begin with in NATS, Kafka and AMQP, and what its stamp is called there.
+const BINDINGS: [(&str, &str); 4] = [
+    ("ce-", "ce-refrainstamp"),
+    ("ce_", "ce_refrainstamp"),
+    ("cloudEvents_", "cloudEvents_refrainstamp"),
+    ("cloudEvents:", "cloudEvents:refrainstamp"),
+];
+
+#[derive(Debug, Args)]
+pub struct People {
+    /// Where an identifier stands, such as email=json:customer.email; everybody who is found has to be allowed
+    #[arg(long, required = true, value_parser = person, value_name = "TYPE=PLACE")]
+    person: Vec<(IdentifierType, Place)>,
+
+    /// Keep messages with the same value here in order too, besides those of one person or with one key of Kafka
+    #[arg(long, value_parser = place, value_name = "PLACE")]
+    order_by: Option<Place>,
+}
+
+#[derive(Debug, Clone)]
+enum Place {
+    Json(Vec<String>),
+    Header(String),
+    CloudEvent(Vec<String>),
+    Key,
+}
+
+/// What was found in a message.
+#[derive(Debug)]
+pub struct Found {
+    pub identifiers: Vec<Identifier>,
+    /// Hashes: two that are alike by chance only cost time.
+    pub keys: Vec<u64>,
+}
+
+fn person(text: &str) -> Result<(IdentifierType, Place), String> {
+    let (kind, at) = text
+        .split_once('=')
+        .ok_or("expected TYPE=PLACE, such as email=json:customer.email")?;
+    Ok((
+        IdentifierType::parse(kind).map_err(|why| why.to_string())?,
+        place(at)?,
+    ))
+}
+
+fn place(text: &str) -> Result<Place, String> {
+    let (kind, name) = text.split_once(':').unwrap_or((text, ""));
+    let path: Vec<String> = name
+        .strip_prefix("$.")
+        .unwrap_or(name)
+        .split('.')
+        .map(str::to_owned)
+        .collect();
+    match kind {
+        "json" | "ce" if path.iter().any(|it| it.is_empty() || it.starts_with('/') || it.contains(['[', '*'])) => {
+            Err("a path is names with dots between them, such as json:to.email; lists on the way need no sign".into())
+        }
+        "json" => Ok(Place::Json(path)),
+        "ce" => Ok(Place::CloudEvent(path)),
+        "header" if !name.is_empty() => Ok(Place::Header(name.to_owned())),
+        "key" if name.is_empty() => Ok(Place::Key),
+        _ => Err("a place is json:PATH, header:NAME, ce:ATTRIBUTE, ce:data.PATH or key".into()),
+    }
+}
+
+impl People {
+    /// The error is the reason for which it is put aside.
+    pub fn find<M: Message>(&self, message: &M) -> Result<Found, &'static str> {
+        let (mut identifiers, mut each) = (Vec::new(), Vec::new());
+        for (kind, place) in &self.person {
+            for value in place.values(message).ok_or(UNREADABLE)? {
+                if value.len() > limits::IDENTIFIER_BYTES {
+                    return Err("IDENTIFIER_INVALID");
+                }
+                // A node refuses two spellings of one identifier. What is invalid is left to it: it may know a number's country.
+                let same = (
+                    kind,
+                    normalise(kind, &value, None)
+                        .map_or_else(|_| value.clone(), |it| it.to_string()),
+                );
+                if !value.trim().is_empty() && !each.contains(&same) {
+                    each.push(same);
+                    identifiers.push(identifier::value(kind.as_str(), value));
+                }
+                if each.len() > limits::IDENTIFIERS {
+                    return Err("TOO_MANY_IDENTIFIERS");
+                }
+            }
+        }
+        if identifiers.is_empty() {
+            return Err("PERSON_MISSING");
+        }
+        let mut keys: Vec<u64> = each.iter().map(hash).collect();
+        keys.extend((M::ORDERED_BY_KEY && !message.key().is_empty()).then(|| hash(message.key())));
+        keys.extend(self.order_by.as_ref().map(|it| hash(it.values(message))));
+        Ok(Found { identifiers, keys })
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The row of [`BINDINGS`] of a binary `CloudEvent`.
+pub fn binding(message: &impl Message) -> Option<(&'static str, &'static str)> {
+    let mut found = None;
+    message.headers(|name, _| {
+        let fits = |(prefix, _): &(&str, &str)| {
+            name.split_at_checked(prefix.len())
+                .is_some_and(|(first, rest)| {
+                    first.eq_ignore_ascii_case(prefix) && rest.eq_ignore_ascii_case("specversion")
+                })
+        };
+        found = found.or(BINDINGS.into_iter().find(fits));
+    });
+    found
+}
+
+impl Place {
+    /// None if what stands there can't be read.
+    fn values(&self, message: &impl Message) -> Option<Vec<String>> {
+        let mut found = Vec::new();
+        match self {
+            Self::Json(path) => within::find(message.body(), path, &mut found)?,
+            Self::Header(name) => found = header(message, name)?,
+            Self::Key => found.push(str::from_utf8(message.key()).ok()?.to_owned()),
+            Self::CloudEvent(path) => match (binding(message), &path[..]) {
+                (None, _) => within::find(message.body(), path, &mut found)?,
+                (Some(_), [data, path @ ..]) if data == "data" => {
+                    within::find(message.body(), path, &mut found)?
+                }
+                (Some((prefix, _)), _) => {
+                    for value in header(message, &format!("{prefix}{}", path.join(".")))? {
+                        // This binding has them percent-encoded, though not every sender knows.
+                        if prefix == "ce-" {
+                            found.push(
+                                percent_encoding::percent_decode_str(&value)
+                                    .decode_utf8()
+                                    .ok()?
+                                    .into_owned(),
+                            );
+                        }
+                        found.push(value);
+                    }
+                }
+            },
+        }
+        Some(found)
+    }
+}
+
+fn header(message: &impl Message, wanted: &str) -> Option<Vec<String>> {
+    let mut found = Vec::new();
+    message.headers(|name, value| {
+        if name.eq_ignore_ascii_case(wanted) {
+            found.push(value.map(str::to_owned));
+        }
+    });
+    found.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    impl Message for (&str, &[(&str, &str)]) {
+        fn body(&self) -> &[u8] {
+            self.0.as_bytes()
+        }
+
+        fn key(&self) -> &[u8] {
+            b"7"
+        }
+
+        fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
+            for (name, value) in self.1 {
+                visit(name, Some(value));
+            }
+        }
+    }
+
+    fn found(
+        at: &str,
+        body: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Vec<Identifier>, &'static str> {
+        let people = People {
+            person: vec![person(&format!("account={at}")).unwrap()],
+            order_by: None,
+        };
+        people.find(&(body, headers)).map(|it| it.identifiers)
+    }
+
+    #[test]
+    fn everybody_is_found_whom_a_reader_might_find() {
+        let binary = [
+            ("Ce-Specversion", "1.0"),
+            ("ce-subject", "a%20b"),
+            ("X-Id", "1"),
+            ("x-id", "2"),
+        ];
+        for (at, body, headers, wanted) in [
+            (
+                "json:to.id",
+                r#"{"to":[{"id":1},{"id":["2"," 1"]},{"id":null}],"id":3}"#,
+                &[][..],
+                &["1", "2"][..],
+            ),
+            (
+                "json:$.id",
+                "\u{feff}{\"id\":1,\"ID\":2,\"\\u0069d\":3}",
+                &[],
+                &["1", "2", "3"],
+            ),
+            ("header:x-id", "no JSON", &binary, &["1", "2"]),
+            ("key", "", &[], &["7"]),
+            (
+                "ce:subject",
+                r#"{"subject":"other"}"#,
+                &binary,
+                &["a b", "a%20b"],
+            ),
+            ("ce:subject", r#"{"subject":"a"}"#, &[], &["a"]),
+            ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &binary, &["1"]),
+            ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &[], &["2"]),
+        ] {
+            let wanted = wanted.iter().map(|it| identifier::value("account", *it));
+            assert_eq!(
+                found(at, body, headers),
+                Ok(wanted.collect()),
+                "{at} in {body}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_unclear_names_nobody() {
+        let (deep, many) = (
+            "[".repeat(100_000),
+            format!(r#"{{"id":{:?}}}"#, Vec::from_iter(0..17)),
+        );
+        for (body, reason) in [
+            (r#"{"id":1}{"id":2}"#, UNREADABLE),
+            (r#"{"id":7.0}"#, UNREADABLE),
+            (r#"{"id":[1,{"n":2}]}"#, UNREADABLE),
+            (r#"[{"id":1},"2"]"#, UNREADABLE),
+            (&deep, UNREADABLE),
+            ("", UNREADABLE),
+            (r#"{"id":" "}"#, "PERSON_MISSING"),
+            (&many, "TOO_MANY_IDENTIFIERS"),
+        ] {
+            assert_eq!(found("json:id", body, &[]), Err(reason));
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! `RabbitMQ`, as the only consumer of a queue, and with confirms for what is sent.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::StreamExt as _;
+use lapin::{
+    BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer,
+    message::Delivery,
+    options::{
+        BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, BasicQosOptions,
+        ConfirmSelectOptions, QueueDeclareOptions,
+    },
+    types::{AMQPValue, FieldTable},
+    uri::AMQPUri,
+};
+
+use super::broker::{BATCH, Broker, Message, Outgoing, Route, is_ours};
+
+pub struct Rabbit {
+    uri: AMQPUri,
+    reading: Connection,
+    deliveries: Consumer,
+    /// Apart: a broker that is short of space reads nothing from who sends, not even acknowledgements. And to begin reading anew counts
+    /// against a quorum queue's limit of deliveries.
+    sending: Option<(Connection, Channel)>,
+}
+
+async fn connect(uri: &AMQPUri) -> Result<(Connection, Channel)> {
+    let connection = Connection::connect_uri(uri.clone(), ConnectionProperties::default())
+        .await
+        .context("cannot connect to RabbitMQ")?;
+    let channel = connection.create_channel().await?;
+    Ok((connection, channel))
+}
+
+impl Broker for Rabbit {
+    type Settings = AMQPUri;
+    type Message = Delivery;
+
+    async fn settings(route: &Route) -> Result<AMQPUri> {
+        ensure!(
+            route.broker_config.is_none(),
+            "RabbitMQ takes no --broker-config: its settings are in the URL"
+        );
+        ensure!(
+            route
+                .aside
+                .iter()
+                .chain([&route.from, &route.to, &route.name()])
+                .all(|it| it.len() < 256),
+            "names have at most 255 bytes: give a shorter --name"
+        );
+        // Two providers are built in, so that none is the default. An error says that one was chosen before.
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+        // Its own message may quote the password.
+        let mut uri: AMQPUri = route
+            .broker
+            .parse()
+            .ok()
+            .context("--broker wants amqp://USER:PASSWORD@HOST:PORT/VHOST")?;
+        uri.query.heartbeat.get_or_insert(10);
+        Ok(uri)
+    }
+
+    async fn open(route: &Route, uri: &AMQPUri) -> Result<Self> {
+        let ((reading, channel), from) = (connect(uri).await?, route.from.as_str());
+        let look = QueueDeclareOptions {
+            passive: true,
+            ..Default::default()
+        };
+        let queue = channel
+            .queue_declare(from.into(), look, FieldTable::default())
+            .await
+            .with_context(|| format!("cannot read `{from}`"))?;
+        ensure!(
+            queue.consumer_count() == 0,
+            "`{from}` has another consumer; this relay takes over when that ends"
+        );
+        channel
+            .basic_qos(2 * BATCH, BasicQosOptions::default())
+            .await?;
+        let alone = BasicConsumeOptions {
+            exclusive: true,
+            ..Default::default()
+        };
+        let deliveries = channel
+            .basic_consume(
+                from.into(),
+                route.name().into(),
+                alone,
+                FieldTable::default(),
+            )
+            .await?;
+        Ok(Self {
+            uri: uri.clone(),
+            reading,
+            deliveries,
+            sending: Some(confirming(uri).await?),
+        })
+    }
+
+    async fn next(&mut self) -> Result<Delivery> {
+        self.deliveries
+            .next()
+            .await
+            .context("RabbitMQ has ended the consumer")?
+            .context("cannot read from RabbitMQ")
+    }
+
+    async fn send(&mut self, messages: Vec<Outgoing<'_, Delivery>>) -> Result<()> {
+        let Some((connection, channel)) = self
+            .sending
+            .as_ref()
+            .filter(|(_, it)| it.status().connected())
+        else {
+            self.sending = None;
+            self.sending = Some(confirming(&self.uri).await?);
+            // The decisions are no longer fresh.
+            bail!("RabbitMQ had closed the channel");
+        };
+        ensure!(
+            !connection.status().blocked(),
+            "RabbitMQ takes no messages: it is short of disk or memory"
+        );
+        let routed = BasicPublishOptions {
+            mandatory: true,
+            immediate: false,
+        };
+        let sent = messages.iter().map(async |outgoing| {
+            let Outgoing { message, topic, .. } = outgoing;
+            let (exchange, key) = match topic.split_once('/') {
+                Some((exchange, "")) => (exchange, message.routing_key.as_str()),
+                named => named.unwrap_or(("", topic)),
+            };
+            match channel
+                .basic_publish(
+                    exchange.into(),
+                    key.into(),
+                    routed,
+                    &message.data,
+                    properties(outgoing),
+                )
+                .await?
+                .await?
+            {
+                Confirmation::Ack(None) => Ok(()),
+                Confirmation::Ack(Some(_)) => {
+                    bail!("no queue takes a message: declare or bind one for --to and for --aside")
+                }
+                _ => bail!("RabbitMQ doesn't store a message for `{topic}`: its queue may be full"),
+            }
+        });
+        // They are first polled in their order, in which the library queues them. All are waited for: a returned message shows in any one's confirm.
+        futures::future::join_all(sent).await.into_iter().collect()
+    }
+
+    fn is_open(&self) -> bool {
+        self.reading.status().connected()
+    }
+
+    async fn acknowledge(&mut self, messages: &[Delivery]) -> Result<()> {
+        if let Some(last) = messages.last() {
+            ensure!(
+                last.ack(BasicAckOptions { multiple: true }).await?,
+                "the connection to RabbitMQ is lost"
+            );
+        }
+        Ok(())
+    }
+
+    async fn close(self) -> Result<()> {
+        Ok(self.reading.close(200, "done".into()).await?)
+    }
+}
+
+async fn confirming(uri: &AMQPUri) -> Result<(Connection, Channel)> {
+    let (connection, channel) = connect(uri).await?;
+    channel
+        .confirm_select(ConfirmSelectOptions::default())
+        .await?;
+    Ok((connection, channel))
+}
+
+/// Those of the message, but persistent and without `user_id`, which only that user may send.
+fn properties(outgoing: &Outgoing<'_, Delivery>) -> BasicProperties {
+    let given = &outgoing.message.properties;
+    let mut headers: BTreeMap<_, _> = given
+        .headers()
+        .as_ref()
+        .map(|it| it.inner().clone())
+        .unwrap_or_default();
+    // The broker sends copies to the queues that `CC` names, also of what is put aside.
+    headers.retain(|name, _| !is_ours(name.as_str()) && !matches!(name.as_str(), "CC" | "BCC"));
+    headers.extend(
+        outgoing
+            .headers
+            .iter()
+            .map(|(name, value)| ((*name).into(), AMQPValue::LongString((*value).into()))),
+    );
+    let mut all = BasicProperties::default()
+        .with_headers(headers.into())
+        .with_delivery_mode(2);
+    macro_rules! keep {
+        ($($get:ident $set:ident),*) => {
+            $(if let Some(value) = given.$get().to_owned() {
+                all = all.$set(value);
+            })*
+        };
+    }
+    keep!(
+        content_type with_content_type, content_encoding with_content_encoding, priority with_priority, correlation_id with_correlation_id,
+        reply_to with_reply_to, expiration with_expiration, message_id with_message_id, timestamp with_timestamp, kind with_type, app_id with_app_id
+    );
+    all
+}
+
+impl Message for Delivery {
+    fn body(&self) -> &[u8] {
+        &self.data
+    }
+
+    fn key(&self) -> &[u8] {
+        self.routing_key.as_str().as_bytes()
+    }
+
+    fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
+        for (name, value) in self.properties.headers().iter().flatten() {
+            let name = name.as_str();
+            match value {
+                AMQPValue::LongString(text) => visit(name, str::from_utf8(text.as_bytes()).ok()),
+                AMQPValue::ByteArray(text) => visit(name, str::from_utf8(text.as_slice()).ok()),
+                AMQPValue::ShortShortInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::ShortInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::LongInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::LongLongInt(number) => visit(name, Some(&number.to_string())),
+                _ => visit(name, None),
+            }
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The mock cluster of librdkafka, which speaks Kafka's protocol on loopback and keeps 5 MiB of each partition.
+
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+use rdkafka::{
+    ClientConfig, Message as _, Offset, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer as _},
+    message::{Header, Headers as _, OwnedHeaders},
+    mocking::MockCluster,
+    producer::{DefaultProducerContext, FutureProducer, FutureRecord},
+    types::{
+        RDKafkaApiKey::Produce,
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_KAFKA_STORAGE_ERROR as STORAGE_ERROR,
+    },
+};
+
+use crate::story::{self, Arrived, HEADERS, Server, TOPICS, Trouble};
+
+const PARTITIONS: i32 = 24;
+
+struct Kafka {
+    readers: BTreeMap<String, BaseConsumer>,
+    cluster: MockCluster<'static, DefaultProducerContext>,
+}
+
+impl Kafka {
+    fn config(&self) -> ClientConfig {
+        let mut config = ClientConfig::new();
+        config
+            .set("bootstrap.servers", self.cluster.bootstrap_servers())
+            .set("enable.idempotence", "true");
+        config
+            .set("group.id", "test")
+            .set("enable.auto.commit", "false")
+            .set("queue.buffering.max.messages", "0");
+        config
+    }
+}
+
+impl Server for Kafka {
+    async fn start(_: &Path) -> Option<Self> {
+        let cluster = MockCluster::new(1).unwrap();
+        for topic in TOPICS {
+            cluster.create_topic(topic, PARTITIONS, 1).unwrap();
+        }
+        Some(Self {
+            readers: BTreeMap::new(),
+            cluster,
+        })
+    }
+
+    fn url(&self) -> String {
+        format!("kafka://{}", self.cluster.bootstrap_servers())
+    }
+
+    async fn publish(&self, messages: Vec<(String, String)>) {
+        let producer: FutureProducer = self.config().create().unwrap();
+        let headers = HEADERS
+            .iter()
+            .fold(OwnedHeaders::new(), |all, (key, value)| {
+                all.insert(Header {
+                    key,
+                    value: Some(*value),
+                })
+            });
+        let stored = messages.iter().map(|(key, body)| {
+            producer
+                .send_result(
+                    FutureRecord::to("in")
+                        .key(key)
+                        .payload(body)
+                        .headers(headers.clone()),
+                )
+                .unwrap()
+        });
+        for stored in stored.collect::<Vec<_>>() {
+            stored.await.unwrap().unwrap();
+        }
+    }
+
+    async fn take(&mut self, topic: &str) -> Vec<Arrived> {
+        let config = self.config();
+        let reader = self.readers.entry(topic.into()).or_insert_with(|| {
+            let (reader, mut all) = (
+                config.create::<BaseConsumer>().unwrap(),
+                TopicPartitionList::new(),
+            );
+            all.add_partition_range(topic, 0, PARTITIONS - 1);
+            all.set_all_offsets(Offset::Beginning).unwrap();
+            reader.assign(&all).unwrap();
+            reader
+        });
+        // Its errors tell of the troubles.
+        let read = std::iter::from_fn(|| reader.poll(Duration::from_millis(10))).flatten();
+        read.map(|message| {
+            let headers = message.headers().unwrap().iter().map(|it| {
+                (
+                    it.key.into(),
+                    String::from_utf8_lossy(it.value.unwrap()).into(),
+                )
+            });
+            Arrived {
+                headers: headers.collect(),
+                body: message.payload().unwrap_or_default().into(),
+            }
+        })
+        .collect()
+    }
+
+    async fn begin(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.cluster.broker_down(1).unwrap(),
+            Trouble::CutOff => self
+                .cluster
+                .broker_round_trip_time(1, Duration::from_secs(8))
+                .unwrap(),
+            Trouble::Full => self
+                .cluster
+                .request_errors(Produce, &[STORAGE_ERROR; 1_000]),
+        }
+    }
+
+    async fn end(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.cluster.broker_up(1).unwrap(),
+            Trouble::CutOff => self
+                .cluster
+                .broker_round_trip_time(1, Duration::ZERO)
+                .unwrap(),
+            Trouble::Full => self.cluster.clear_request_errors(Produce),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_reordered_or_let_through() {
+    story::nothing_is_lost_reordered_or_let_through::<Kafka>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "means something in a release build on a quiet machine alone"]
+async fn speed() {
+    story::speed::<Kafka>(300_000).await;
+}

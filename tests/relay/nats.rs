@@ -1,0 +1,199 @@
+//! A real `nats-server`, with a stream in files for each topic.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use async_nats::{
+    HeaderMap,
+    jetstream::{
+        self,
+        stream::{Config, DiscardPolicy},
+    },
+};
+use rustix::process::Signal;
+
+use crate::{
+    process::{Process, free_port},
+    skip::skip,
+    story::{self, Arrived, HEADERS, Server, TOPICS, Trouble},
+    support::{REFRAIN, expect},
+};
+
+struct Nats {
+    process: Option<Process>,
+    folder: PathBuf,
+    port: String,
+    taken: BTreeMap<String, u64>,
+}
+
+impl Nats {
+    async fn run(&mut self) -> Option<()> {
+        let mut command = Command::new("nats-server");
+        command
+            .args([
+                "-js",
+                "-a",
+                "127.0.0.1",
+                "--user",
+                "me",
+                "--pass",
+                "a/b",
+                "-p",
+                &self.port,
+                "-sd",
+            ])
+            .arg(&self.folder);
+        let started = Process::start(&mut command, self.folder.join("nats.log"));
+        let process = started
+            .inspect_err(|_| skip("brokers", "nats-server is not installed"))
+            .ok()?;
+        self.process
+            .insert(process)
+            .says(0, "Server is ready")
+            .await;
+        Some(())
+    }
+
+    async fn connect(&self) -> jetstream::Context {
+        let options = async_nats::ConnectOptions::with_user_and_password("me".into(), "a/b".into());
+        jetstream::new(
+            options
+                .connect(format!("127.0.0.1:{}", self.port))
+                .await
+                .unwrap(),
+        )
+    }
+
+    async fn limit(&self, topic: &str, max_bytes: i64) {
+        let config = Config {
+            name: topic.into(),
+            max_bytes,
+            discard: DiscardPolicy::New,
+            ..Default::default()
+        };
+        self.connect()
+            .await
+            .create_or_update_stream(config)
+            .await
+            .unwrap();
+    }
+}
+
+impl Server for Nats {
+    async fn start(folder: &Path) -> Option<Self> {
+        let mut nats = Self {
+            process: None,
+            folder: folder.into(),
+            port: free_port(),
+            taken: BTreeMap::new(),
+        };
+        nats.run().await?;
+        for topic in TOPICS {
+            nats.limit(topic, -1).await;
+        }
+        Some(nats)
+    }
+
+    fn url(&self) -> String {
+        format!("nats://me:a%2Fb@127.0.0.1:{}", self.port)
+    }
+
+    async fn publish(&self, messages: Vec<(String, String)>) {
+        let (context, mut headers) = (self.connect().await, HeaderMap::new());
+        for (name, value) in HEADERS.into_iter().chain([("Nats-Expected-Stream", "in")]) {
+            headers.insert(name, value);
+        }
+        for some in messages.chunks(1_000) {
+            let mut stored = Vec::new();
+            for (_, body) in some {
+                stored.push(
+                    context
+                        .publish_with_headers("in", headers.clone(), body.clone().into())
+                        .await
+                        .unwrap(),
+                );
+            }
+            for stored in stored {
+                stored.await.unwrap();
+            }
+        }
+    }
+
+    async fn take(&mut self, topic: &str) -> Vec<Arrived> {
+        let stream = self.connect().await.get_stream(topic).await.unwrap();
+        let (last, mut all) = (stream.cached_info().state.last_sequence, Vec::new());
+        for place in self.taken.insert(topic.into(), last).unwrap_or(0) + 1..=last {
+            let message = stream.get_raw_message(place).await.unwrap();
+            let headers = message
+                .headers
+                .iter()
+                .map(|(name, values)| (name.to_string(), values[0].to_string()));
+            all.push(Arrived {
+                headers: headers.collect(),
+                body: message.payload.into(),
+            });
+        }
+        all
+    }
+
+    async fn begin(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.process = None,
+            Trouble::CutOff => self.process.as_ref().unwrap().signal(Signal::STOP),
+            Trouble::Full => {
+                let used = self
+                    .connect()
+                    .await
+                    .get_stream("allowed")
+                    .await
+                    .unwrap()
+                    .cached_info()
+                    .state
+                    .bytes;
+                self.limit("allowed", i64::try_from(used).unwrap() + 10_000)
+                    .await;
+            }
+        }
+    }
+
+    async fn end(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.run().await.unwrap(),
+            Trouble::CutOff => self.process.as_ref().unwrap().signal(Signal::CONT),
+            Trouble::Full => self.limit("allowed", -1).await,
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_opt_out_stops_the_proxy_the_queue_and_the_job_of_the_shop() {
+    let _one = story::ONE.lock().await;
+    if ["nginx", "nats-server"]
+        .iter()
+        .any(|it| Command::new(it).arg("-v").output().is_err())
+    {
+        return skip("brokers", "nginx or nats-server is not installed");
+    }
+    let said = expect(
+        &Command::new(REFRAIN)
+            .args(["demo", "--shop"])
+            .output()
+            .unwrap(),
+        0,
+    );
+    assert!(said.contains("her running job stops"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_reordered_or_let_through() {
+    story::nothing_is_lost_reordered_or_let_through::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "means something in a release build on a quiet machine alone"]
+async fn speed() {
+    story::speed::<Nats>(300_000).await;
+}

@@ -1,0 +1,248 @@
+//! A real `RabbitMQ` as Debian has it, with ports and folders of its own, and a durable queue for each topic.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use futures::StreamExt as _;
+use lapin::{
+    BasicProperties, Channel, Connection, ConnectionProperties,
+    options::{
+        BasicAckOptions, BasicConsumeOptions, BasicPublishOptions, ConfirmSelectOptions,
+        QueueDeclareOptions,
+    },
+    types::{AMQPValue, FieldTable},
+};
+use rustix::process::Signal;
+
+use crate::{
+    process::{Process, free_port},
+    skip::skip,
+    story::{self, Arrived, HEADERS, Server, TOPICS, Trouble},
+    support::{eventually, expect},
+};
+
+/// Those on the `PATH` become another user, and use the machine's own folders.
+const PROGRAMS: &str = "/usr/lib/rabbitmq/bin";
+
+struct Rabbit {
+    process: Option<Process>,
+    _names: Process,
+    folder: PathBuf,
+    /// For clients, for `rabbitmqctl`, and of Erlang's name server.
+    ports: [String; 3],
+}
+
+impl Rabbit {
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(Path::new(PROGRAMS).join(program));
+        command
+            .env("HOME", &self.folder)
+            .current_dir(&self.folder)
+            .envs([
+                ("RABBITMQ_NODENAME", "test@localhost"),
+                ("RABBITMQ_NODE_IP_ADDRESS", "127.0.0.1"),
+                ("RABBITMQ_NODE_PORT", &self.ports[0]),
+                ("RABBITMQ_DIST_PORT", &self.ports[1]),
+                ("ERL_EPMD_PORT", &self.ports[2]),
+                (
+                    "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
+                    "-kernel inet_dist_use_interface {127,0,0,1}",
+                ),
+            ]);
+        for name in [
+            "MNESIA_BASE",
+            "LOG_BASE",
+            "ENABLED_PLUGINS_FILE",
+            "CONFIG_FILE",
+        ] {
+            command.env(format!("RABBITMQ_{name}"), self.folder.join(name));
+        }
+        command
+    }
+
+    async fn run(&mut self) {
+        let process = Process::start(
+            &mut self.command("rabbitmq-server"),
+            self.folder.join("rabbitmq.log"),
+        );
+        self.process
+            .insert(process.unwrap())
+            .says(0, "completed with")
+            .await;
+    }
+
+    async fn connect(&self) -> (Connection, Channel) {
+        let url = format!("amqp://127.0.0.1:{}", self.ports[0]);
+        let connection = eventually("RabbitMQ listens", || async {
+            Connection::connect(&url, ConnectionProperties::default())
+                .await
+                .ok()
+        })
+        .await;
+        let channel = connection.create_channel().await.unwrap();
+        (connection, channel)
+    }
+
+    fn keep_free(&self, bytes: &str) {
+        expect(
+            &self
+                .command("rabbitmqctl")
+                .args(["set_disk_free_limit", bytes])
+                .output()
+                .unwrap(),
+            0,
+        );
+    }
+}
+
+impl Server for Rabbit {
+    async fn start(folder: &Path) -> Option<Self> {
+        fs::metadata(PROGRAMS)
+            .inspect_err(|_| skip("brokers", "rabbitmq-server is not installed"))
+            .ok()?;
+        let ports = [(); 3].map(|()| free_port());
+        let names = Process::start(
+            Command::new("epmd").args(["-address", "127.0.0.1", "-port", &ports[2]]),
+            folder.join("epmd.log"),
+        );
+        let mut rabbit = Self {
+            process: None,
+            _names: names.unwrap(),
+            folder: folder.into(),
+            ports,
+        };
+        rabbit.run().await;
+        for topic in TOPICS {
+            rabbit.take(topic).await;
+        }
+        // It writes its list of queues to the disk only after a while.
+        expect(
+            &rabbit
+                .command("rabbitmqctl")
+                .args(["eval", "mnesia:sync_log()."])
+                .output()
+                .unwrap(),
+            0,
+        );
+        Some(rabbit)
+    }
+
+    fn url(&self) -> String {
+        format!("amqp://127.0.0.1:{}/%2f?heartbeat=3", self.ports[0])
+    }
+
+    async fn publish(&self, messages: Vec<(String, String)>) {
+        let ((_connection, channel), mut headers) = (self.connect().await, FieldTable::default());
+        for (name, value) in HEADERS {
+            headers.insert(name.into(), AMQPValue::LongString(value.into()));
+        }
+        // Through the default exchange, this would send a copy.
+        headers.insert(
+            "CC".into(),
+            AMQPValue::FieldArray(vec![AMQPValue::LongString("allowed".into())].into()),
+        );
+        channel
+            .queue_bind(
+                "in".into(),
+                "amq.direct".into(),
+                "in".into(),
+                lapin::options::QueueBindOptions::default(),
+                FieldTable::default(),
+            )
+            .await
+            .unwrap();
+        let properties = BasicProperties::default()
+            .with_headers(headers)
+            .with_delivery_mode(2);
+        channel
+            .confirm_select(ConfirmSelectOptions::default())
+            .await
+            .unwrap();
+        let mut stored = Vec::new();
+        for (_, body) in messages {
+            stored.push(
+                channel
+                    .basic_publish(
+                        "amq.direct".into(),
+                        "in".into(),
+                        BasicPublishOptions::default(),
+                        body.as_bytes(),
+                        properties.clone(),
+                    )
+                    .await
+                    .unwrap(),
+            );
+        }
+        for stored in stored {
+            assert!(stored.await.unwrap().is_ack());
+        }
+    }
+
+    async fn take(&mut self, topic: &str) -> Vec<Arrived> {
+        let ((connection, channel), mut all) = (self.connect().await, Vec::new());
+        let durable = QueueDeclareOptions {
+            durable: true,
+            ..Default::default()
+        };
+        let queue = channel
+            .queue_declare(topic.into(), durable, FieldTable::default())
+            .await
+            .unwrap();
+        let mut deliveries = channel
+            .basic_consume(
+                topic.into(),
+                "".into(),
+                BasicConsumeOptions::default(),
+                FieldTable::default(),
+            )
+            .await
+            .unwrap();
+        for _ in 0..queue.message_count() {
+            let message = deliveries.next().await.unwrap().unwrap();
+            message.ack(BasicAckOptions::default()).await.unwrap();
+            let headers = message.properties.headers().iter().flatten();
+            let headers = headers.map(|(name, value)| {
+                (
+                    name.to_string(),
+                    value.as_long_string().unwrap().to_string(),
+                )
+            });
+            all.push(Arrived {
+                headers: headers.collect(),
+                body: message.data,
+            });
+        }
+        connection.close(200, "done".into()).await.unwrap();
+        all
+    }
+
+    async fn begin(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.process = None,
+            Trouble::CutOff => self.process.as_ref().unwrap().signal(Signal::STOP),
+            Trouble::Full => self.keep_free("100000GB"),
+        }
+    }
+
+    async fn end(&mut self, trouble: Trouble) {
+        match trouble {
+            Trouble::Killed => self.run().await,
+            Trouble::CutOff => self.process.as_ref().unwrap().signal(Signal::CONT),
+            Trouble::Full => self.keep_free("1MB"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_lost_reordered_or_let_through() {
+    story::nothing_is_lost_reordered_or_let_through::<Rabbit>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "means something in a release build on a quiet machine alone"]
+async fn speed() {
+    story::speed::<Rabbit>(50_000).await;
+}

@@ -1,0 +1,306 @@
+//! What a relay goes through with every broker, and what has to have arrived after each trouble.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+
+use crate::{
+    process::Process,
+    support::{Cluster, Node, PATIENCE, REFRAIN, expect},
+};
+
+pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
+/// Every message is sent with these.
+pub const HEADERS: [(&str, &str); 2] = [("Trace", "kept"), ("refrain-stamp", "forged")];
+const PEOPLE: u64 = 50;
+
+/// Brokers notice by their clocks who is gone.
+pub static ONE: Mutex<()> = Mutex::const_new(());
+
+pub struct Arrived {
+    pub body: Vec<u8>,
+    pub headers: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Trouble {
+    Killed,
+    /// It answers nothing, and closes nothing.
+    CutOff,
+    Full,
+}
+
+/// A broker with [`TOPICS`].
+pub trait Server: Sized {
+    /// None if it isn't installed.
+    async fn start(folder: &Path) -> Option<Self>;
+    fn url(&self) -> String;
+    /// Keys and bodies, into `in`.
+    async fn publish(&self, messages: Vec<(String, String)>);
+    /// Some of what has arrived since the last call.
+    async fn take(&mut self, topic: &str) -> Vec<Arrived>;
+    async fn begin(&mut self, trouble: Trouble);
+    async fn end(&mut self, trouble: Trouble);
+}
+
+fn relay(server: &impl Server, node: &Node, more: &str) -> Process {
+    let line = format!(
+        "relay --from in --to allowed --aside aside --purpose analytics --person email=json:to.email {more}"
+    );
+    let mut command = Command::new(REFRAIN);
+    command.args(line.split_whitespace()).args([
+        "--broker",
+        &server.url(),
+        "--endpoint",
+        &node.client,
+    ]);
+    Process::start(&mut command, node.data.with_file_name("relay.log")).unwrap()
+}
+
+fn address(person: u64) -> String {
+    format!("p{person}@example.com")
+}
+
+/// Every seventh is large, so that a broker which is nearly full refuses it and takes the next.
+fn message(number: u64, people: u64) -> (String, String) {
+    let text = "x".repeat(if number.is_multiple_of(7) { 1_000 } else { 10 });
+    (
+        (number % people).to_string(),
+        json!({ "to": { "email": address(number % people) }, "number": number, "text": text })
+            .to_string(),
+    )
+}
+
+struct Story<S> {
+    server: S,
+    node: Node,
+    sent: u64,
+    /// Who is out, from which message on.
+    out: BTreeMap<u64, u64>,
+    arrived: BTreeSet<u64>,
+    /// The reasons of those without a number.
+    unreadable: BTreeSet<String>,
+    stamp: String,
+}
+
+impl<S: Server> Story<S> {
+    async fn send(&mut self, count: u64) {
+        self.server
+            .publish(
+                (self.sent..self.sent + count)
+                    .map(|it| message(it, PEOPLE))
+                    .collect(),
+            )
+            .await;
+        self.sent += count;
+    }
+
+    fn opt_out(&mut self, person: u64, from: u64) {
+        expect(
+            &self
+                .node
+                .run(&["opt-out", "--email", &address(person), "--all"]),
+            0,
+        );
+        self.out.insert(person, from);
+    }
+
+    /// Waits for so many messages: each where it belongs, and for the first time behind the person's last.
+    async fn arrive(&mut self, count: u64) {
+        let began = Instant::now();
+        loop {
+            for topic in &TOPICS[1..] {
+                for Arrived { body, headers } in self.server.take(topic).await {
+                    assert!(
+                        headers["Trace"] == "kept" && !headers.values().any(|it| it == "forged"),
+                        "{headers:?}"
+                    );
+                    let Some(number) = serde_json::from_slice::<Value>(&body)
+                        .ok()
+                        .and_then(|it| it["number"].as_u64())
+                    else {
+                        assert_eq!(*topic, "aside");
+                        self.unreadable.insert(headers["Refrain-Reason"].clone());
+                        continue;
+                    };
+                    assert_eq!(body, message(number, PEOPLE).1.as_bytes());
+                    let out_from = self.out.get(&(number % PEOPLE));
+                    if *topic == "allowed" {
+                        assert!(
+                            out_from.is_none_or(|from| number < *from),
+                            "{number} was passed on"
+                        );
+                        assert!(
+                            number < PEOPLE || self.arrived.contains(&(number - PEOPLE)),
+                            "{number} has overtaken another"
+                        );
+                    } else {
+                        assert!(
+                            out_from.is_some() && headers["Refrain-Reason"] == "OPTED_OUT",
+                            "{number} was put aside: {headers:?}"
+                        );
+                    }
+                    if number == 0 {
+                        self.stamp.clone_from(&headers["Refrain-Stamp"]);
+                    }
+                    self.arrived.insert(number);
+                }
+            }
+            if self.arrived.len() as u64 >= count {
+                return;
+            }
+            assert!(
+                began.elapsed() < PATIENCE * 2,
+                "{} of {count} have arrived",
+                self.arrived.len()
+            );
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let node = Node::start_single(&folder).await;
+    let mut it = Story {
+        server,
+        node,
+        sent: 0,
+        out: BTreeMap::new(),
+        arrived: BTreeSet::new(),
+        unreadable: BTreeSet::new(),
+        stamp: String::new(),
+    };
+    let start = |it: &Story<S>| relay(&it.server, &it.node, "--timeout 2s");
+    it.opt_out(3, 0);
+
+    println!("bad messages, and a lone one");
+    let both = json!({ "to": [{ "email": address(1) }, { "email": address(3) }] }).to_string();
+    let bad = ["", "<xml/>", "{}", r#"{"to":{"email":"nobody"}}"#, &both];
+    it.server
+        .publish(bad.map(|it| ("0".to_owned(), it.to_owned())).into())
+        .await;
+    let mut relay = start(&it);
+    it.send(1).await;
+    it.arrive(1).await;
+    expect(
+        &it.node.run(&[
+            "stamp",
+            "verify",
+            &it.stamp,
+            "--email",
+            &address(0),
+            "--purpose",
+            "analytics",
+        ]),
+        0,
+    );
+
+    println!("a dead cluster, and a relay that is killed with what it holds");
+    it.node.kill();
+    it.send(2_500).await;
+    relay.says(0, "the cluster doesn't decide").await;
+    it.arrive(1).await;
+    assert_eq!(it.arrived.len(), 1);
+    drop(relay);
+    it.node.restart().await;
+    relay = start(&it);
+    it.arrive(100).await;
+    println!("a relay that is killed at work");
+    drop(relay);
+    relay = start(&it);
+    it.arrive(it.sent).await;
+
+    for trouble in [Trouble::Killed, Trouble::CutOff] {
+        println!("a broker that is {trouble:?}");
+        it.send(1_500).await;
+        // So that some are left, however fast it is.
+        relay.signal(Signal::STOP);
+        it.send(100).await;
+        let told = relay.log().len();
+        it.server.begin(trouble).await;
+        relay.signal(Signal::CONT);
+        relay.says(told, "messages wait").await;
+        it.server.end(trouble).await;
+        it.arrive(it.sent).await;
+    }
+
+    println!("a full disk, during which somebody opts out");
+    relay.signal(Signal::TERM);
+    relay.says(0, "passed on,").await;
+    assert!(!relay.log().contains("example.com"));
+    drop(relay);
+    let before = it.sent;
+    it.send(500).await;
+    it.server.begin(Trouble::Full).await;
+    relay = start(&it);
+    relay.says(0, "reading").await;
+    relay
+        .says(relay.log().find("reading").unwrap(), "messages wait")
+        .await;
+    it.opt_out((before + PEOPLE - 1) % PEOPLE, before);
+    it.server.end(Trouble::Full).await;
+    it.arrive(it.sent).await;
+    assert_eq!(
+        Vec::from_iter(it.unreadable),
+        [
+            "IDENTIFIER_INVALID",
+            "MESSAGE_UNREADABLE",
+            "OPTED_OUT",
+            "PERSON_MISSING"
+        ]
+    );
+}
+
+/// Prints how many messages a second go through one relay against three nodes. `RELAY_FLAGS` are further flags.
+pub async fn speed<S: Server>(count: u32) {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let cluster = Cluster::start(3, &[]).await;
+    server
+        .publish((0..count.into()).map(|it| message(it, u64::MAX)).collect())
+        .await;
+    let flags = format!(
+        "--metrics-listen 127.0.0.1:0 {}",
+        std::env::var("RELAY_FLAGS").unwrap_or_default()
+    );
+    let relay = relay(&server, &cluster.nodes[cluster.leader().await], &flags);
+    let metrics = relay.says(0, "metrics at ").await;
+    let reached = |count: u32| {
+        let metrics = &metrics;
+        crate::support::eventually("messages are passed on", move || async move {
+            let page = ureq::get(metrics)
+                .call()
+                .ok()?
+                .body_mut()
+                .read_to_string()
+                .ok()?;
+            let passed: u32 = page
+                .split_once("\"passed\"} ")?
+                .1
+                .lines()
+                .next()?
+                .parse()
+                .ok()?;
+            (passed >= count).then(|| (passed, Instant::now()))
+        })
+    };
+    let ((first, began), (last, ended)) = (reached(1).await, reached(count).await);
+    assert_eq!(last, count);
+    println!(
+        "{:.0} messages a second",
+        f64::from(last - first) / (ended - began).as_secs_f64()
+    );
+}
