@@ -21,7 +21,7 @@ use super::{
     console,
     grpc::{self, Served},
     health::{self, Readiness, Reporting},
-    middleware::{Middleware, gate::Gate, respond, speaks_grpc},
+    middleware::{Middleware, access::Access, respond, speaks_grpc},
     people, proxy, rest,
     status::Transport,
 };
@@ -50,8 +50,8 @@ impl Edge {
             drain: parts.drain.clone(),
         };
         let reporter = HealthReporter::new();
-        let gate = Gate::new(Arc::clone(&parts.principals), parts.insecure);
-        let middleware = Middleware::new(gate, max_calls, parts.deadlines, parts.meters.clone());
+        let access = Access::new(Arc::clone(&parts.principals), parts.insecure);
+        let middleware = Middleware::new(access, max_calls, parts.deadlines, parts.meters.clone());
         let api = Api::new(parts);
         let mut routes = Routes::builder();
         grpc::add_services(&api, &mut routes);

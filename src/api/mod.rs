@@ -39,8 +39,8 @@ use tokio_util::sync::CancellationToken;
 use self::{
     console::session::SessionKey,
     middleware::{
+        access::{self, Paced},
         deadline::Deadline,
-        gate::{self, Paced},
         traced,
     },
     signed::{decision_id::DecisionKey, link::LinkKey},
@@ -59,7 +59,7 @@ use crate::{
 
 pub use self::edge::Edge;
 #[cfg(test)]
-pub use self::middleware::{Middleware, gate::Gate};
+pub use self::middleware::{Middleware, access::Access};
 
 /// What the calls need. All of it is injected.
 pub struct Parts {
@@ -153,7 +153,7 @@ impl Api {
         &self.0.parts.authority
     }
 
-    /// Who calls, as the gate found out, and how long the call may take. A call that came around the gate is refused.
+    /// Who calls, as the access check found out, and how long the call may take. A call that came around the access check is refused.
     fn call(&self, headers: &HeaderMap, extensions: &Extensions) -> Result<Call, Unauthenticated> {
         let caller = extensions.get::<Caller>();
         Ok(Call {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     admission::Permission::Audit,
-    api::{middleware::gate::Row, status::Failure},
+    api::{middleware::access::Row, status::Failure},
     proto::v1::{Event, ListAnomaliesRequest},
     words,
 };

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     admission::Permission::{Override, Registry},
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::access::Row, status::Failure},
     domain::plain,
     proto::v1::{
         ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,

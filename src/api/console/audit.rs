@@ -18,7 +18,7 @@ use crate::{
     admission::{Lasting, Permission::Audit},
     api::{
         fields::Fields,
-        middleware::gate::Row,
+        middleware::access::Row,
         status::{Failure, Input, Transport},
     },
     clock, json,

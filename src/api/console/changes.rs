@@ -7,7 +7,7 @@ use super::{
     visitor::Visitor,
 };
 use crate::{
-    api::{convert::answers, fields::Fields, middleware::gate::Row, status::Failure},
+    api::{convert::answers, fields::Fields, middleware::access::Row, status::Failure},
     domain::PurposeName,
     proto::v1::{PendingChange, ProposeChangeRequest, pending_change::Change},
     words,

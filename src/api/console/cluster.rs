@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     admission::Permission::Cluster,
-    api::{middleware::gate::Row, status::Failure},
+    api::{middleware::access::Row, status::Failure},
     doctor::{Severity, examine},
     domain::{Namespace, Refusal},
     proto::v1::{

@@ -13,7 +13,7 @@ use super::{
     visitor::Visitor,
 };
 use crate::{
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::access::Row, status::Failure},
     domain::plain,
     proto::v1::{Event, EventKind, GetReceiptRequest},
     receipt, words,

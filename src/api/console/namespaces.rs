@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     admission::Permission::Check,
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::access::Row, status::Failure},
     proto::v1::{
         AddNamespaceRequest, ConfigureNamespaceRequest, ListNamespacesRequest, NamespaceChange,
         NamespaceSettings, pending_change::Change,

@@ -11,7 +11,7 @@ use crate::{
     admission::Permission::Override as MayOverride,
     api::{
         fields::Fields,
-        middleware::gate::Row,
+        middleware::access::Row,
         status::{Failure, Input},
     },
     domain::plain,

@@ -12,7 +12,7 @@ use crate::{
     admission::Permission::Check,
     api::{
         fields::Fields,
-        middleware::gate::Row,
+        middleware::access::Row,
         status::{Failure, Input},
     },
     domain::plain,

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     admission::Permission::Audit,
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::access::Row, status::Failure},
     proto::v1::{
         Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore,
         ServiceSeen,

@@ -14,7 +14,7 @@ use crate::{
     api::{
         Api, Call,
         fields::Fields,
-        middleware::gate::{self, Row},
+        middleware::access::{self, Row},
         status::Failure,
     },
     limits,
@@ -36,7 +36,7 @@ pub struct Visitor {
 impl Visitor {
     /// Whether the visitor has one of these permissions at all: what one can't do isn't shown.
     pub fn may(&self, permissions: &[Permission]) -> bool {
-        gate::has_one(&self.call.caller, permissions).is_ok()
+        access::has_one(&self.call.caller, permissions).is_ok()
     }
 
     pub fn name(&self) -> &str {
@@ -55,7 +55,7 @@ impl Visitor {
 
     /// A call that the visitor may make, as if it had come by gRPC or REST.
     pub fn call(&self, row: Row) -> Result<Call, Failure> {
-        gate::has_one(&self.call.caller, row.permissions)?;
+        access::has_one(&self.call.caller, row.permissions)?;
         if let Some(pace) = &self.call.pace {
             pace.call(Instant::now())?;
         }
@@ -80,7 +80,7 @@ impl FromRequestParts<Api> for Visitor {
         {
             principals.in_session(&held.token, begun, held.until)
         } else {
-            let shown = gate::shown(&parts.headers, &parts.extensions, bearer);
+            let shown = access::shown(&parts.headers, &parts.extensions, bearer);
             principals.authenticate(&shown, insecure)
         };
         let caller = match caller {

@@ -4,7 +4,7 @@ use axum::http::Response;
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::gate::{self, StandsFor};
+use super::access::{self, StandsFor};
 use crate::metrics::{Call, Meters};
 
 /// What is not in the contract: documents, links, and unknown paths.
@@ -13,7 +13,7 @@ const OTHER: &str = "other";
 /// Counts an answer; `path` is that of an RPC.
 pub fn count<B>(meters: &Meters, path: Option<&str>, answer: &Response<B>, begun: Instant) {
     let (transport, call, code) = if let Some(path) = path {
-        let call = gate::name_of(path).unwrap_or(OTHER);
+        let call = access::name_of(path).unwrap_or(OTHER);
         let status = answer.headers().get("grpc-status");
         let code = status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()));
         ("grpc", call, word(code).to_owned())

@@ -1,8 +1,8 @@
-//! What stands around every call: its span, the gate, a bound on how many there are, and the count of answers.
+//! What stands around every call: its span, the access check, a bound on how many there are, and the count of answers.
 
+pub mod access;
 mod counted;
 pub mod deadline;
-pub mod gate;
 pub mod read_ahead;
 mod timely;
 pub mod traced;
@@ -32,8 +32,8 @@ use tower::{Layer, Service, ServiceExt as _};
 use tracing::Instrument as _;
 
 use self::{
+    access::{Access, Paced},
     deadline::Deadline,
-    gate::{Gate, Paced},
     read_ahead::ReadAhead,
     timely::Timely,
     until_outdated::UntilOutdated,
@@ -86,7 +86,7 @@ type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 pub struct Middleware(Arc<Shared>);
 
 struct Shared {
-    gate: Gate,
+    access: Access,
     deadlines: Deadlines,
     meters: Meters,
     /// Places for calls, and for those that stay open.
@@ -97,9 +97,9 @@ struct Shared {
 
 impl Middleware {
     /// At most `max_calls` are worked on at a time, without those that stay open.
-    pub fn new(gate: Gate, max_calls: usize, deadlines: Deadlines, meters: Meters) -> Self {
+    pub fn new(access: Access, max_calls: usize, deadlines: Deadlines, meters: Meters) -> Self {
         Self(Arc::new(Shared {
-            gate,
+            access,
             deadlines,
             meters,
             calls: Arc::new(Semaphore::new(max_calls)),
@@ -170,7 +170,7 @@ where
         let refused = through.and_then(|through| through.refuses(request.uri().path()));
         let judged = match refused {
             Some(refused) => Err(refused),
-            None => around.gate.judge(&mut request, patience),
+            None => around.access.judge(&mut request, patience),
         };
         let turn = match judged {
             Ok(turn) => turn,
@@ -180,7 +180,7 @@ where
                 let patience = patience(request.headers()).min(begun + limits::ISSUER_PATIENCE);
                 let (around, mut later) = (Arc::clone(around), self.clone());
                 return async move {
-                    let _ = timeout_at(patience, around.gate.asked(&issuer)).await;
+                    let _ = timeout_at(patience, around.access.asked(&issuer)).await;
                     deadline::take_off(request.headers_mut(), begun.elapsed());
                     later.ready().await?.answer(request, grpc).await
                 }
@@ -188,7 +188,7 @@ where
             }
             Err(failure) => return around.refuse(&request, grpc, failure, begun),
         };
-        // Nothing behind the gate needs the token, and what is not there cannot be logged.
+        // Nothing behind the access check needs the token, and what is not there cannot be logged.
         request.headers_mut().remove(header::AUTHORIZATION);
         let Some(turn) = turn else {
             return self.admit(request, grpc, begun);
@@ -233,7 +233,7 @@ where
         let (method, call) = (request.method().clone(), grpc.then(|| path.to_owned()));
         let streamed = grpc && STREAMED.contains(&path);
         let mut outdated = if long_lived || streamed {
-            around.gate.outdated(&request)
+            around.access.outdated(&request)
         } else {
             future::pending().boxed()
         };
@@ -349,8 +349,8 @@ mod tests {
 
     /// Anybody may call, one at a time.
     fn guarded<S>(service: S) -> Guarded<S> {
-        let gate = Gate::new(Arc::default(), true);
-        Middleware::new(gate, 1, DEADLINES, Meters::default()).layer(service)
+        let access = Access::new(Arc::default(), true);
+        Middleware::new(access, 1, DEADLINES, Meters::default()).layer(service)
     }
 
     async fn through<F>(handler: impl Fn() -> F + Clone + Send + 'static, path: &str) -> Status

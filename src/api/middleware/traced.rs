@@ -20,7 +20,7 @@ use tracing::Span;
 
 use super::{
     ResponseFuture,
-    gate::{self, StandsFor},
+    access::{self, StandsFor},
 };
 use crate::traces;
 
@@ -42,7 +42,7 @@ pub fn begin(request: &Request<Body>, grpc: bool) -> Span {
         traces::note(&span, "http.request.method", method);
         return span;
     }
-    let call = gate::name_of(request.uri().path());
+    let call = access::name_of(request.uri().path());
     let (service, method) = call.and_then(|it| it.split_once('/')).unzip();
     let service = service.map(|service| format!("refrain.v1.{service}"));
     let (service, method) = (service.as_deref().unwrap_or(OTHER), method.unwrap_or(OTHER));

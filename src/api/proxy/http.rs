@@ -11,7 +11,7 @@ use axum::{
 use super::{DECISION_ID, Visit, authorize};
 use crate::api::{
     Api, Call,
-    middleware::gate::{Row, is_of_proxy},
+    middleware::access::{Row, is_of_proxy},
 };
 
 /// The headers of the request that is asked about.

@@ -25,7 +25,7 @@ use tower::util::MapRequestLayer;
 use self::{answers::shown, route::Routes};
 use super::{
     Api,
-    gate::Row,
+    access::Row,
     status::{Failure, Transport},
     traced::name_route,
 };

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::{
     super::{
         Api, Call,
-        gate::Row,
+        access::Row,
         status::{Failure, Transport},
     },
     answers::Json,

@@ -12,7 +12,7 @@ use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
 
 use super::{
-    super::{Api, Call, gate::Row, status::Failure},
+    super::{Api, Call, access::Row, status::Failure},
     place::Place,
     request,
 };

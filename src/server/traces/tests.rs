@@ -14,7 +14,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::*;
 use crate::{
-    api::{Gate, Middleware},
+    api::{Access, Middleware},
     config::Config,
     metrics::Meters,
 };
@@ -165,8 +165,8 @@ async fn a_panic_leaves_its_status_in_the_span_but_no_data() {
         Ok::<_, Infallible>(Status::ok("").into_http())
     });
     let deadlines = Config::in_folder("data".as_ref()).deadlines;
-    let gate = Gate::new(Arc::default(), true);
-    let middleware = Middleware::new(gate, 1, deadlines, Meters::default());
+    let access = Access::new(Arc::default(), true);
+    let middleware = Middleware::new(access, 1, deadlines, Meters::default());
     let request = Request::builder()
         .uri("/refrain.v1.DecisionService/Check")
         .header("content-type", "application/grpc")

@@ -15,7 +15,7 @@ use crate::{
             frame::{names, prose, table},
             visitor::Visitor,
         },
-        middleware::gate::Row,
+        middleware::access::Row,
     },
     limits,
     proto::v1::{ImportHeader, ImportRow, ImportRows, identifier::Form},

@@ -10,7 +10,7 @@ use crate::{
             frame::{DAY, at, day, known, names, prose, table, time},
             visitor::Visitor,
         },
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Failure,
     },
     limits,

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     admission::Permission::{Check, Import},
-    api::{fields::Fields, middleware::gate::Row, status::Failure},
+    api::{fields::Fields, middleware::access::Row, status::Failure},
     limits,
     proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change},
 };

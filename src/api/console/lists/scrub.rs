@@ -17,7 +17,7 @@ use crate::{
             visitor::{SERVICE, Visitor},
         },
         download::download,
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Failure,
     },
     authority::Unavailable,

@@ -22,7 +22,7 @@ use crate::{
         },
         convert,
         fields::{Fields, File},
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Failure,
     },
     authority::Unavailable,

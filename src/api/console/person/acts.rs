@@ -13,7 +13,7 @@ use crate::{
         convert::answers,
         download::download,
         fields::Fields,
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Input,
     },
     clock,

@@ -11,7 +11,7 @@ use crate::{
             frame::{table, time},
             visitor::{SERVICE, Visitor},
         },
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Failure,
     },
     proto::v1::{Event, ListEventsRequest},

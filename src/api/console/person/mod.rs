@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     admission::Permission::Check,
-    api::{Api, fields::Fields, middleware::gate::Row, status::Failure},
+    api::{Api, fields::Fields, middleware::access::Row, status::Failure},
     domain::plain,
     proto::v1::{
         Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,

@@ -11,7 +11,7 @@ use crate::{
             frame::{names, sentence, table, time},
             visitor::Visitor,
         },
-        middleware::gate::Row,
+        middleware::access::Row,
         status::Failure,
     },
     proto::v1::{

@@ -3,7 +3,7 @@
 //! That is judged before anything of the call's body is read, so that no message of an unknown caller is decoded. What exactly
 //! a caller may ask, in which namespace and for which purpose, is judged by `admission` once the message is read.
 //!
-//! An RPC is known by its path. Which call a path of REST stands for is known once it is routed: the gate identifies the
+//! An RPC is known by its path. Which call a path of REST stands for is known once it is routed: the access check identifies the
 //! caller, and the route's [`Row`] lets that caller in.
 
 use std::sync::Arc;
@@ -233,12 +233,12 @@ pub struct Paced {
 }
 
 /// Identifies callers, and refuses those who may not make a kind of call at all.
-pub struct Gate {
+pub struct Access {
     roster: Arc<Roster>,
     insecure: bool,
 }
 
-impl Gate {
+impl Access {
     pub fn new(roster: Arc<Roster>, insecure: bool) -> Self {
         Self { roster, insecure }
     }
