@@ -13,6 +13,14 @@ impl Millis {
     /// The latest time that can be stored: 48 bits, as in a `UUIDv7`; past the year 10,000.
     pub const MAX: Self = Self((1 << 48) - 1);
 
+    /// As messages have it.
+    pub fn timestamp(self) -> Timestamp {
+        let seconds = i64::try_from(self.0 / 1000).unwrap_or(i64::MAX);
+        // Less than 10^9, whatever the time.
+        let nanos = i32::try_from(self.0 % 1000).unwrap_or_default() * 1_000_000;
+        Timestamp { seconds, nanos }
+    }
+
     /// `None` before 1970.
     pub(crate) fn from_timestamp(time: &Timestamp) -> Option<Self> {
         let seconds = u64::try_from(time.seconds).ok()?;

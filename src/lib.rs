@@ -92,7 +92,7 @@ pub mod node {
         pub use crate::server::*;
     }
     pub mod api {
-        pub use crate::api::signed::decision_id;
+        pub use crate::domain::decision_id;
     }
     pub mod consensus {
         pub use crate::consensus::Setting;

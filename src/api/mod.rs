@@ -43,7 +43,7 @@ use self::{
         deadline::Deadline,
         traced,
     },
-    signed::{decision_id::DecisionKey, link::LinkKey},
+    signed::link::LinkKey,
     status::{Failure, input},
 };
 use crate::{
@@ -51,7 +51,7 @@ use crate::{
     authority::Authority,
     clock::{Clock, Entropy},
     config::{Deadlines, pages::Pages, proxies::Rules},
-    domain::{Body, CommandOutcome, Millis, Refusal, State, TokenKey},
+    domain::{Body, CommandOutcome, Millis, Refusal, State, TokenKey, decision_id::DecisionKey},
     feed::Feed,
     limits,
     metrics::Meters,

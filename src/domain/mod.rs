@@ -1,8 +1,11 @@
 //! The model and its rules: pure, synchronous and deterministic; no clock, no randomness, no order of hash maps.
 
 mod anomaly;
+pub mod answer;
 mod change;
 mod command;
+pub mod decision_id;
+mod derived;
 mod encoding;
 mod erasure;
 mod event;
@@ -15,6 +18,7 @@ mod ids;
 mod member;
 mod monitor;
 mod names;
+mod naming;
 mod normalise;
 mod outcome;
 mod plain;
@@ -48,6 +52,7 @@ pub use command::{
     PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose, RenamePurpose,
     ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
 };
+pub use derived::{DerivedKey, MAC};
 pub use encoding::DecodeError;
 pub use erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 pub use event::{Detail, Event, EventKind};
@@ -61,7 +66,8 @@ pub use monitor::{
     Answered, Judged, Processed, Proof, ReportViolations, Sample, Tally, ViolationKind, Violations,
 };
 pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
-pub use normalise::{normalise, spellings, without_country};
+pub use naming::{Naming, each_once, known};
+pub use normalise::{normalise, without_country};
 pub use outcome::{CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use plain::plain;
 pub use purpose::{Purpose, default_purposes};
@@ -73,7 +79,7 @@ pub use state::{
     JournalKey, Preferences, Question, Reason, RestoreError, StampKey, Standing, State, Verdict,
     named_together,
 };
+pub(crate) use token::derive;
 pub use token::{KeyFingerprint, Role, SubjectToken, Token, TokenKey, value_sha256};
-pub(crate) use token::{derive, keyed};
 pub use usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage};
 pub use validate::{check_purposes, check_tokens};

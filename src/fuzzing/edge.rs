@@ -13,16 +13,12 @@ use tower::{ServiceExt as _, util::BoxCloneSyncService};
 use super::input::{choice, pieces};
 use crate::{
     admission::{Entry, Grant, Permission, Permissions, Principals, Roster, TokenHash},
-    api::{
-        Edge, Parts,
-        console::session::SessionKey,
-        signed::{decision_id::DecisionKey, link::LinkKey},
-    },
+    api::{Edge, Parts, console::session::SessionKey, signed::link::LinkKey},
     authority::Authority,
     clock::{SystemClock, SystemEntropy},
     config::Deadlines,
     consensus::{self, Consensus, Peer, Timing},
-    domain::{Principal, SealingKey, TokenKey},
+    domain::{Principal, SealingKey, TokenKey, decision_id::DecisionKey},
     feed::Feed,
     limits,
     metrics::Meters,

@@ -4,10 +4,10 @@ use std::fmt::Display;
 
 use super::input::choice;
 use crate::{
-    api::signed::decision_id::{DecisionKey, Scope},
     clock,
     domain::{
         IdentifierType, Namespace, Principal, PurposeName, Refusal, RequestId, ServiceName, Token,
+        decision_id::{DecisionKey, Scope},
         normalise,
     },
 };

@@ -11,10 +11,7 @@ use crate::{
 };
 
 pub(crate) fn timestamp(at: Millis) -> Timestamp {
-    let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
-    // Less than 10^9, whatever the time.
-    let nanos = i32::try_from(at.0 % 1000).unwrap_or_default() * 1_000_000;
-    Timestamp { seconds, nanos }
+    at.timestamp()
 }
 
 pub(crate) fn event_id(id: Option<EventId>) -> String {

@@ -1,13 +1,10 @@
 //! The keys of a node, from secrets that are read, or made on its first start.
 
 use crate::{
-    api::{
-        console::session::SessionKey,
-        signed::{decision_id::DecisionKey, link::LinkKey},
-    },
+    api::{console::session::SessionKey, signed::link::LinkKey},
     clock::Entropy,
     config::{Config, ConfigError, Secret, SecretSource},
-    domain::{SealingKey, TokenKey},
+    domain::{SealingKey, TokenKey, decision_id::DecisionKey},
 };
 
 pub(super) struct Keys {

@@ -7,13 +7,13 @@ use crate::{
     api::{
         Api, Call,
         convert::{self, Subject, answers},
-        signed::decision_id::{Answer, Scope},
         status::{Failure, Input},
     },
     authority::{Signer, check_known},
     domain::{
         Millis, PurposeName, Question, Reason, Refusal, Region, Revision, ServiceName, State,
         Verdict,
+        decision_id::{Answer, Scope},
     },
     limits,
     proto::v1::{
@@ -231,22 +231,13 @@ impl Api {
         let no_override = verdict.reason == Reason::OptedOut && !check.speaks_for_service;
         let stamp = signer.map(|signer| self.stamp(signer, check, &verdict, &decision_id));
         Ok(CheckResponse {
-            decision: decision.into(),
-            reason: reason.into(),
-            event_id: answers::event_id(verdict.event_id),
-            revision: verdict.revision,
-            decision_id,
-            evaluated_at: Some(answers::timestamp(verdict.evaluated_at)),
             stamp: stamp.unwrap_or_default(),
-            override_id: answers::event_id(verdict.override_id),
-            refused_part: verdict
-                .refused_part
-                .map_or_else(String::new, |part| part.to_string()),
             no_override_for: if no_override {
                 check.service.to_string()
             } else {
                 String::new()
             },
+            ..verdict.answer(decision_id)
         })
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     proto::v1,
 };
 
+pub use crate::domain::answer::{decision, reason};
 pub(in crate::api) use crate::receipt::contract::{
     counts, event, event_id, linked, timestamp, token,
 };
@@ -68,26 +69,6 @@ fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
         denied_in: regions(true),
         allowed_in: regions(false),
         consent_text: purpose.consent_text.clone(),
-    }
-}
-
-pub fn decision(decision: Decision) -> v1::Decision {
-    match decision {
-        Decision::Deny => v1::Decision::Deny,
-        Decision::Allow => v1::Decision::Allow,
-    }
-}
-
-pub fn reason(reason: Reason) -> v1::Reason {
-    match reason {
-        Reason::OptedOut => v1::Reason::OptedOut,
-        Reason::DefaultDeny => v1::Reason::DefaultDeny,
-        Reason::OptedIn => v1::Reason::OptedIn,
-        Reason::DefaultAllow => v1::Reason::DefaultAllow,
-        Reason::Essential => v1::Reason::Essential,
-        Reason::Overridden => v1::Reason::Overridden,
-        Reason::Unconfirmed => v1::Reason::Unconfirmed,
-        Reason::ConsentEnded => v1::Reason::ConsentEnded,
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use prost_types::Timestamp;
 use tokio::time::Instant;
 use uuid::Uuid;
-use zeroize::Zeroizing;
+use zeroize::{Zeroize as _, Zeroizing};
 
 use super::{
     Api,
@@ -16,9 +16,9 @@ use super::{
 use crate::{
     domain::{
         Elsewhere, EventId, Evidence, IdentifierType, ListName, Millis, Namespace,
-        NamespaceSettings, Parent, Purpose, PurposeName, Refusal, Region, RequestId, Role,
+        NamespaceSettings, Naming, Parent, Purpose, PurposeName, Refusal, Region, RequestId, Role,
         SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken,
-        Token, check_purposes, check_tokens, spellings, value_sha256,
+        Token, check_purposes, check_tokens, each_once, known,
     },
     limits,
     proto::v1::{self, identifier::Form},
@@ -197,17 +197,6 @@ pub fn token_filter(tokens: &[String]) -> Result<Vec<Token>, Failure> {
     Ok(parsed.into_iter().collect())
 }
 
-/// Refuses a token of an unknown key: it is nobody's, and finding nothing would pass for an answer.
-fn known(token: Token) -> Result<Token, Refusal> {
-    if token.is_of_known_key() {
-        Ok(token)
-    } else {
-        Err(Refusal::IdentifierInvalid {
-            why: "its token is of a key that this cluster never had",
-        })
-    }
-}
-
 /// The namespaces and purposes of a filter, each once.
 pub fn filters(
     namespaces: &[String],
@@ -224,23 +213,6 @@ pub fn filters(
         namespaces.into_iter().collect(),
         purposes.into_iter().collect(),
     ))
-}
-
-/// Without what is hashed of an identifier besides itself and stands there already: one person may be named by a number and by its hash. Two numbers
-/// keep an end that they share: a consent under one of them says nothing about the other.
-fn each_once(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
-    let named = |it: &&SubjectToken| it.role == Role::Named;
-    let mut there: Vec<Token> = tokens.iter().filter(named).map(|it| it.token).collect();
-    if there.len() < tokens.len() {
-        tokens.retain(|it| {
-            let new = !there.contains(&it.token);
-            if new && it.role != Role::End {
-                there.push(it.token);
-            }
-            new || named(&it)
-        });
-    }
-    tokens
 }
 
 /// The tokens under which a change of a subject is written: those of its identifiers, and the others. Members of earlier versions take 16 at most,
@@ -319,17 +291,14 @@ impl Api {
         namespace: &Namespace,
         identifiers: Vec<v1::Identifier>,
     ) -> Result<Vec<SubjectToken>, Refusal> {
-        if identifiers.len() > limits::IDENTIFIERS {
-            return Err(Refusal::TooManyIdentifiers);
-        }
         let parent = self.authority().parent(namespace);
-        let mut tokens = Vec::with_capacity(identifiers.len());
+        let tokens = self.named(namespace, parent.as_ref(), &identifiers);
         for identifier in identifiers {
-            tokens.extend(self.tokens_of(namespace, parent.as_ref(), identifier)?);
+            if let Some(Form::Value(mut raw)) = identifier.form {
+                raw.zeroize();
+            }
         }
-        let tokens = each_once(tokens);
-        check_tokens(&tokens)?;
-        Ok(tokens)
+        tokens
     }
 
     /// The tokens under which a change of a subject is written.
@@ -383,8 +352,8 @@ impl Api {
         let below = namespaces.into_iter().map(|child| {
             // A request that names more is refused.
             let named = identifiers.iter().take(limits::IDENTIFIERS);
-            let named = named.filter(by_value).cloned();
-            let tokens = named.filter_map(|it| self.tokens_of(&child, None, it).ok());
+            let named = named.filter(by_value).map(std::slice::from_ref);
+            let tokens = named.filter_map(|it| self.named(&child, None, it).ok());
             let tokens = each_once(tokens.flatten().collect());
             (child, self.written(tokens))
         });
@@ -393,56 +362,23 @@ impl Api {
             .collect()
     }
 
-    /// The token of an identifier, and the others under which its records may stand.
-    fn tokens_of(
+    fn named(
         &self,
         namespace: &Namespace,
         parent: Option<&(u16, Namespace)>,
-        identifier: v1::Identifier,
+        identifiers: &[v1::Identifier],
     ) -> Result<Vec<SubjectToken>, Refusal> {
-        let identifier_type = IdentifierType::parse(&identifier.r#type)?;
-        let key = &self.parts().token_key;
-        let token = |role, hash: [u8; 32]| {
-            let of = |namespace| key.token(namespace, &identifier_type, &hash);
-            SubjectToken {
-                above: parent.map(|(place, parent)| {
-                    let mut above = [0; 18];
-                    above[..2].copy_from_slice(&place.to_be_bytes());
-                    above[2..].copy_from_slice(&of(parent).bytes);
-                    above
-                }),
-                role,
-                ..SubjectToken::new(identifier_type.clone(), of(namespace))
-            }
-        };
-        match identifier.form {
-            Some(Form::Value(raw)) => {
-                let raw = Zeroizing::new(raw);
-                let country = (identifier_type.as_str() == "phone")
-                    .then(|| self.authority().phone_country(namespace))
-                    .flatten();
-                let spellings = spellings(&identifier_type, &raw, country)?;
-                let mut tokens = vec![token(Role::Named, value_sha256(&spellings.value))];
-                let others = spellings.others.iter();
-                tokens.extend(others.map(|it| token(Role::Also, value_sha256(it))));
-                let end = spellings.end.as_ref();
-                tokens.extend(end.map(|it| token(Role::End, value_sha256(it))));
-                Ok(tokens)
-            }
-            Some(Form::Sha256(hash)) => {
-                let hash = hash.try_into().map_err(|_| Refusal::IdentifierInvalid {
-                    why: "a SHA-256 has 32 bytes",
-                })?;
-                Ok(vec![token(Role::Named, hash)])
-            }
-            Some(Form::Token(text)) => {
-                let given = SubjectToken::parse(&identifier_type, &text)?;
-                known(given[0].token).map(|_| given)
-            }
-            None => Err(Refusal::IdentifierInvalid {
-                why: "it has none of `value`, `sha256` and `token`",
-            }),
+        let has_phone = identifiers.iter().any(|it| it.r#type == "phone");
+        let country = has_phone
+            .then(|| self.authority().phone_country(namespace))
+            .flatten();
+        Naming {
+            key: &self.parts().token_key,
+            namespace,
+            parent,
+            country,
         }
+        .tokens(identifiers)
     }
 
     /// Encrypts the evidence of an opt-in. From here on nothing holds its plain text.

@@ -6,14 +6,18 @@ use axum::{
 };
 use bytes::Bytes;
 use http_body_util::LengthLimitError;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
-use super::super::{Api, status::Transport};
+use super::super::status::Transport;
 use crate::limits;
 
-pub(super) async fn read(headers: &HeaderMap, body: Body, api: &Api) -> Result<Bytes, Transport> {
+pub(super) async fn read(
+    headers: &HeaderMap,
+    body: Body,
+    until: Instant,
+) -> Result<Bytes, Transport> {
     is_json(headers)?;
-    let text = timeout_at(api.deadline(headers).step(), whole(headers, body))
+    let text = timeout_at(until, whole(headers, body))
         .await
         .map_err(|_| Transport::MessageSlow)??;
     if text.is_empty() {

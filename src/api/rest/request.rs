@@ -6,10 +6,10 @@ use axum::{
 };
 use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
+use tokio::time::Instant;
 
 use super::{
     super::{
-        Api,
         input::Input,
         status::{Failure, Transport},
     },
@@ -33,27 +33,22 @@ pub(super) const HEADERS: [(&str, &str); 4] = [
 pub(super) async fn read<Q: Message + Name + Default>(
     place: &Place,
     request: Request,
-    api: &Api,
+    until: Instant,
 ) -> Result<Q, Failure> {
     let (mut parts, body) = request.into_parts();
     let mut filled = Filled::new(json::descriptor::<Q>());
-    read_path(place, &mut parts, api, &mut filled).await?;
+    read_path(place, &mut parts, &mut filled).await?;
     read_query(place, &parts, &mut filled)?;
     read_headers(&parts.headers, &mut filled)?;
     if let Some(part) = place.body {
-        let text = body::read(&parts.headers, body, api).await?;
+        let text = body::read(&parts.headers, body, until).await?;
         filled.read_body(part, &text)?;
     }
     filled.into_message()
 }
 
-async fn read_path(
-    place: &Place,
-    parts: &mut Parts,
-    api: &Api,
-    filled: &mut Filled,
-) -> Result<(), Transport> {
-    let given = RawPathParams::from_request_parts(parts, api)
+async fn read_path(place: &Place, parts: &mut Parts, filled: &mut Filled) -> Result<(), Transport> {
+    let given = RawPathParams::from_request_parts(parts, &())
         .await
         .map_err(|_| Transport::PathInvalid)?;
     // The router lets an empty one through; an empty namespace would come to mean `default`.

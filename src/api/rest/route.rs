@@ -69,7 +69,7 @@ impl Routes {
             let (route, answer) = (Arc::clone(&route), answer.clone());
             async move {
                 let call = api.call(request.headers(), request.extensions())?;
-                let asked = request::read(&route.place, request, &api).await?;
+                let asked = request::read(&route.place, request, call.deadline.step()).await?;
                 answer(api, call, asked).await
             }
         };

@@ -5,9 +5,11 @@ use hmac::{Hmac, Mac as _};
 use prost::Message as _;
 use sha2::Sha256;
 
-use super::{DerivedKey, MAC};
 use crate::{
-    domain::{IdentifierType, Millis, Namespace, Proposal, PurposeName, SubjectToken, Token},
+    domain::{
+        DerivedKey, IdentifierType, MAC, Millis, Namespace, Proposal, PurposeName, SubjectToken,
+        Token,
+    },
     limits,
     proto::v1::GetTokensRequest,
 };

@@ -22,11 +22,10 @@ use crate::{
     admission::{Needs, Permission},
     api::{
         Api, Call, convert,
-        signed::decision_id::Scope,
         status::{Failure, Input, Transport},
     },
     authority::Unavailable,
-    domain::{Namespace, Processed, PurposeName, Refusal, ServiceName},
+    domain::{Namespace, Processed, PurposeName, Refusal, ServiceName, decision_id::Scope},
     limits,
     proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse},
 };

@@ -3,11 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use crate::{
-    api::{
-        calls::stamps::are_among,
-        signed::decision_id::{DecisionKey, Scope},
+    api::calls::stamps::are_among,
+    domain::{
+        Answered, Decision, Millis, Proof, PurposeName, Registry, StampKey,
+        decision_id::{DecisionKey, Scope},
     },
-    domain::{Answered, Decision, Millis, Proof, PurposeName, Registry, StampKey},
     limits,
     stamp::{Claims, KeySet, PublicKey, StampError, Stamped},
 };

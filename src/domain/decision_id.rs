@@ -6,7 +6,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
-use super::{DerivedKey, MAC};
+use super::derived::{DerivedKey, MAC};
 use crate::{
     domain::{Decision, Millis, Namespace, PurposeName, Revision, Role, SubjectToken},
     limits,
