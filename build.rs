@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use protox::prost::Message as _;
 
 /// The public contract; its descriptors also feed server reflection.
-const PUBLIC: [&str; 13] = [
+const PUBLIC: [&str; 14] = [
     "refrain/v1/types.proto",
     "refrain/v1/leaf.proto",
     "refrain/v1/journal.proto",
@@ -19,6 +19,7 @@ const PUBLIC: [&str; 13] = [
     "refrain/v1/stamp.proto",
     "refrain/v1/cluster.proto",
     "refrain/v1/backup.proto",
+    "refrain/v1/gate.proto",
 ];
 
 /// gRPC's own health check, for the client; the server has it from a crate.
@@ -41,6 +42,7 @@ fn main() -> anyhow::Result<()> {
     // With the names of the messages, by which `json` finds their descriptors.
     let mut named = tonic_prost_build::Config::new();
     named.enable_type_names();
+    named.btree_map([".refrain.v1.RenewLeaseRequest"]);
     tonic_prost_build::configure()
         .build_server(server)
         .codec_path("crate::proto::Codec")
@@ -57,7 +59,17 @@ fn main() -> anyhow::Result<()> {
         tonic_prost_build::configure()
             .build_client(false)
             .compile_fds(protox::compile([ENVOY], ["proto"])?)?;
-        let internal = protox::compile(INTERNAL, ["proto"])?;
+    }
+    if std::env::var_os("CARGO_FEATURE_GATE").is_some() {
+        let mut internal = protox::compile(INTERNAL, ["proto"])?;
+        // The code for a service that they import would take the place of the whole contract's.
+        for file in internal
+            .file
+            .iter_mut()
+            .filter(|it| it.package() == "refrain.v1")
+        {
+            file.service.clear();
+        }
         tonic_prost_build::configure()
             .bytes(".")
             .extern_path(".refrain.v1", "crate::proto::v1")

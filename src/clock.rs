@@ -176,6 +176,20 @@ fn times(text: &str) -> Option<(String, String)> {
 pub trait Clock: Send + Sync + 'static {
     /// Milliseconds since the Unix epoch.
     fn now(&self) -> Millis;
+
+    /// What leases are counted by: nobody can set it, and it goes on while the machine is suspended.
+    #[cfg(feature = "gate")]
+    fn since_boot(&self) -> std::time::Duration {
+        #[cfg(target_os = "linux")]
+        let clock = rustix::time::ClockId::Boottime;
+        #[cfg(not(target_os = "linux"))]
+        let clock = rustix::time::ClockId::Monotonic;
+        let now = rustix::time::clock_gettime(clock);
+        std::time::Duration::new(
+            now.tv_sec.unsigned_abs(),
+            u32::try_from(now.tv_nsec).unwrap_or_default(),
+        )
+    }
 }
 
 /// The operating system's clock.

@@ -22,7 +22,11 @@ mod config;
 mod consensus;
 #[cfg(feature = "server")]
 mod doctor;
-#[cfg(feature = "server")]
+#[cfg(feature = "gate")]
+#[cfg_attr(
+    not(feature = "server"),
+    allow(unused, reason = "a gate decides, and applies nothing")
+)]
 mod domain;
 #[cfg(feature = "server")]
 mod feed;
@@ -92,6 +96,7 @@ pub mod node {
         pub use crate::server::*;
     }
     pub mod api {
+        pub use crate::api::sidecar;
         pub use crate::domain::decision_id;
     }
     pub mod consensus {
@@ -152,4 +157,7 @@ mod manual {
     struct Calls;
     #[doc = include_str!("../docs/permits.md")]
     struct Permits;
+    #[cfg(feature = "gate")]
+    #[doc = include_str!("../docs/gates.md")]
+    struct Gates;
 }

@@ -318,3 +318,14 @@ pub const LONG_LIVED_CALLS: usize = 1_024;
 pub const READS_WAITING: usize = 65_536;
 /// Milliseconds that a leader's clock may be ahead of the members' median. More: it proposes nothing, `CLOCK_AHEAD`.
 pub const CLOCK_AHEAD_MS: u64 = 10_000;
+
+// Gates
+
+/// Registered gates. More: `REGISTRY_FULL`.
+pub const GATES: usize = 1_024;
+/// Milliseconds of a lease unless it was set.
+pub const LEASE_MS: u32 = 2_000;
+/// What it can be set to. Else: `GATE_REFUSED`.
+pub const LEASE_MS_RANGE: std::ops::RangeInclusive<u32> = 200..=30_000;
+/// Services that a gate tells of at a time. More are left out of `refrain services`.
+pub const GATE_SERVICES: usize = 64;

@@ -41,7 +41,11 @@ pub(crate) mod peer {
 }
 
 /// What is stored on disk and in the replicated log.
-#[cfg(feature = "server")]
+#[cfg(feature = "gate")]
+#[cfg_attr(
+    not(feature = "server"),
+    allow(dead_code, reason = "a gate reads a part")
+)]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]
 pub(crate) mod persisted {
     tonic::include_proto!("refrain.persisted");

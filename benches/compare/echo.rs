@@ -1,115 +1,21 @@
-//! A server that answers every check at once, in a process of its own: what gRPC itself costs.
-
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
-
-use anyhow::Context as _;
-use futures::{StreamExt as _, stream::BoxStream};
-use refrain::proto::v1::{
-    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
-    CheckStreamRequest, CheckStreamResponse, Decision, batch_check_item, check_stream_response,
-    decision_service_server::{DecisionService, DecisionServiceServer},
-};
-use tonic::{Request, Response, Status, Streaming};
+//! A bare echo among the systems that are compared.
 
 use super::caller::Nodes;
+use super::echo_server::Process;
 use super::load::Load;
 use super::{System, Work, questions};
 
-/// Says to a process of this program that it is the server.
-pub const SERVE: &str = "--echo";
-
-struct Answers;
-
-fn answer() -> CheckResponse {
-    CheckResponse {
-        decision: Decision::Allow.into(),
-        decision_id: "x".repeat(56),
-        revision: 1,
-        ..CheckResponse::default()
-    }
-}
-
-#[tonic::async_trait]
-impl DecisionService for Answers {
-    async fn check(&self, _: Request<CheckRequest>) -> Result<Response<CheckResponse>, Status> {
-        Ok(Response::new(answer()))
-    }
-
-    async fn batch_check(
-        &self,
-        request: Request<BatchCheckRequest>,
-    ) -> Result<Response<BatchCheckResponse>, Status> {
-        let items = request.into_inner().items.into_iter();
-        let results = items.map(|_| BatchCheckItem {
-            result: Some(batch_check_item::Result::Ok(answer())),
-        });
-        Ok(Response::new(BatchCheckResponse {
-            results: results.collect(),
-            revision: 1,
-        }))
-    }
-
-    type CheckStreamStream = BoxStream<'static, Result<CheckStreamResponse, Status>>;
-
-    async fn check_stream(
-        &self,
-        request: Request<Streaming<CheckStreamRequest>>,
-    ) -> Result<Response<Self::CheckStreamStream>, Status> {
-        let answers = request.into_inner().map(|asked| {
-            Ok(CheckStreamResponse {
-                correlation_id: asked?.correlation_id,
-                result: Some(check_stream_response::Result::Ok(answer())),
-            })
-        });
-        Ok(Response::new(answers.boxed()))
-    }
-}
-
-/// Serves until the process is killed, and says first where.
-pub fn serve() -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        println!("{}", listener.local_addr()?);
-        std::io::stdout().flush()?;
-        let incoming =
-            tonic::transport::server::TcpIncoming::from(listener).with_nodelay(Some(true));
-        tonic::transport::Server::builder()
-            .add_service(DecisionServiceServer::new(Answers))
-            .serve_with_incoming(incoming)
-            .await?;
-        Ok(())
-    })
-}
-
 pub struct Echo {
-    server: Child,
+    process: Process,
     nodes: Nodes,
-}
-
-impl Drop for Echo {
-    fn drop(&mut self) {
-        let _ = self.server.kill();
-        let _ = self.server.wait();
-    }
 }
 
 impl Echo {
     pub fn start() -> anyhow::Result<Self> {
-        let mut server = Command::new(std::env::current_exe()?)
-            .arg(SERVE)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let mut address = String::new();
-        let said = server.stdout.take().context("it says nothing")?;
-        BufReader::new(said).read_line(&mut address)?;
+        let process = Process::start()?;
         Ok(Self {
-            server,
-            nodes: Nodes::at([address.trim()])?,
+            nodes: Nodes::at([process.address.as_str()])?,
+            process,
         })
     }
 }
@@ -125,6 +31,6 @@ impl System for Echo {
     }
 
     fn processes(&self) -> Vec<u32> {
-        vec![self.server.id()]
+        vec![self.process.server.id()]
     }
 }

@@ -17,6 +17,7 @@ mod support;
 mod caller;
 mod disk;
 mod echo;
+mod echo_server;
 mod etcd;
 mod load;
 mod questions;
@@ -104,7 +105,7 @@ fn main() -> anyhow::Result<()> {
     while let Some(word) = arguments.next() {
         let mut value = || arguments.next().context("the last flag needs a value");
         match word.as_str() {
-            echo::SERVE => return echo::serve(),
+            echo_server::SERVE => return echo_server::serve(),
             "--rounds" => rounds = value()?.parse()?,
             "--seconds" => seconds = value()?.parse()?,
             _ if word.starts_with('-') => anyhow::bail!("no such flag: {word}"),

@@ -85,7 +85,7 @@ fn needs(body: &Body) -> Needs<'_> {
         Body::Approve(approve) => Need::everywhere(permission(approve.kind)),
         // To withdraw or revoke never widens anything: whoever may propose it may do it, which is judged where it is known what it is.
         Body::Withdraw(withdraw) => Need::anywhere(permission(withdraw.kind)),
-        // The cluster's own; no call makes them.
+        // The cluster's own; no call makes them, but for the length of leases.
         Body::Create(_)
         | Body::StampKey(_)
         | Body::JournalKey(_)
@@ -94,6 +94,7 @@ fn needs(body: &Body) -> Needs<'_> {
         | Body::ReportViolations(_)
         | Body::RewrapEvidence(_)
         | Body::RotateWrappingKey(_)
+        | Body::ChangeGates(_)
         | Body::RaiseFeatureLevel(_)
         | Body::RecallLinks(_)
         | Body::EndUndone(_)

@@ -33,10 +33,12 @@ pub enum Permission {
     Evidence,
     /// Read all that there is, for a backup.
     Backup,
+    /// Holding a gate, which gets the token key and which changes wait for.
+    Gate,
 }
 
 impl Permission {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Check,
         Self::OptOut,
         Self::OptIn,
@@ -51,6 +53,7 @@ impl Permission {
         Self::Erase,
         Self::Evidence,
         Self::Backup,
+        Self::Gate,
     ];
 
     /// Its name in the configuration.
@@ -70,6 +73,7 @@ impl Permission {
             Self::Erase => "erase",
             Self::Evidence => "evidence",
             Self::Backup => "backup",
+            Self::Gate => "gate",
         }
     }
 

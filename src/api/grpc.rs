@@ -22,12 +22,14 @@ use super::{
 };
 use crate::{
     limits,
+    net::Remote,
     proto::v1::{
         self,
         audit_service_server::{AuditService, AuditServiceServer},
         backup_service_server::{BackupService, BackupServiceServer},
         cluster_service_server::{ClusterService, ClusterServiceServer},
         decision_service_server::{DecisionService, DecisionServiceServer},
+        gate_service_server::{GateService, GateServiceServer},
         journal_service_server::{JournalService, JournalServiceServer},
         monitor_service_server::{MonitorService, MonitorServiceServer},
         override_service_server::{OverrideService, OverrideServiceServer},
@@ -63,7 +65,7 @@ macro_rules! service {
 /// Registers services, and names them for health checks.
 macro_rules! serve {
     ($($server:ident),+ $(,)?) => {
-        pub const SERVICES: [&str; 11] = [$(<$server<Api> as NamedService>::NAME),+];
+        pub const SERVICES: [&str; 12] = [$(<$server<Api> as NamedService>::NAME),+];
 
         pub fn add_services(api: &Api, routes: &mut RoutesBuilder) {
             $(routes.add_service(
@@ -124,6 +126,7 @@ serve! {
     AuditServiceServer,
     ClusterServiceServer,
     BackupServiceServer,
+    GateServiceServer,
 }
 
 impl Api {
@@ -296,6 +299,32 @@ service! { BackupService {
         let (call, request) = self.open(request)?;
         let pieces = Self::get_events(self, call, request).await?;
         Ok(Response::new(pieces.err_into().boxed()))
+    }
+} }
+
+service! { GateService {
+    renew_lease(RenewLeaseRequest) -> RenewLeaseResponse;
+    list_gates(ListGatesRequest) -> ListGatesResponse;
+    configure_gates(ConfigureGatesRequest) -> ConfigureGatesResponse;
+    ..
+    async fn register_gate(
+        &self,
+        request: Request<v1::RegisterGateRequest>,
+    ) -> Result<Response<v1::RegisterGateResponse>, Status> {
+        let encrypted = request.extensions().get().is_some_and(|it: &Remote| it.encrypted);
+        let (call, request) = self.open(request)?;
+        Ok(Response::new(Self::register_gate(self, call, request, encrypted).await?))
+    }
+
+    type GetGateSnapshotStream = Answers<v1::GetGateSnapshotResponse>;
+
+    async fn get_gate_snapshot(
+        &self,
+        request: Request<v1::GetGateSnapshotRequest>,
+    ) -> Result<Response<Self::GetGateSnapshotStream>, Status> {
+        let (call, request) = self.open(request)?;
+        let pieces = Self::get_gate_snapshot(self, call, request).await?;
+        Ok(Response::new(pieces.map(Ok).boxed()))
     }
 } }
 

@@ -8,7 +8,7 @@
 //!    result. `Check` is in `calls/check.rs`;
 //! 4. [`status`]: what a [`Failure`] looks like to the caller.
 //!
-//! The [`console`]'s pages, and those for [`people`], are made of the same methods.
+//! The [`console`]'s pages, and those for [`people`], are made of the same methods. The [`sidecar`] has the same codecs before a gate.
 
 mod calls;
 mod connections;
@@ -23,6 +23,7 @@ mod middleware;
 mod people;
 mod proxy;
 mod rest;
+pub mod sidecar;
 pub mod signed;
 mod status;
 mod view;
@@ -67,9 +68,12 @@ pub struct Parts {
     pub feed: Feed,
     /// Makes tokens of identifiers.
     pub token_key: TokenKey,
+    /// Whether this node takes whoever has it for a peer.
+    pub token_key_admits_peers: bool,
     pub decision_key: DecisionKey,
-    pub link_key: LinkKey,
-    pub session_key: SessionKey,
+    pub of_token_key: Signing,
+    /// The same, from a secret that no gate gets.
+    pub of_peer_key: Signing,
     pub pages: Pages,
     pub proxies: Rules,
     pub clock: Arc<dyn Clock>,
@@ -85,6 +89,21 @@ pub struct Parts {
     pub meters: Meters,
     /// Ends long-lived calls when the node drains.
     pub drain: CancellationToken,
+}
+
+/// The keys of links and sessions.
+pub struct Signing {
+    link: LinkKey,
+    session: SessionKey,
+}
+
+impl Signing {
+    pub fn derive(secret: &[u8; 32]) -> Self {
+        Self {
+            link: LinkKey::derive(secret),
+            session: SessionKey::derive(secret),
+        }
+    }
 }
 
 /// The calls, each a method; see [`calls`].
@@ -151,6 +170,15 @@ impl Api {
 
     fn authority(&self) -> &Authority {
         &self.0.parts.authority
+    }
+
+    /// For what signs somebody in or opts her in: whoever has held a gate has the token key. Links that only opt out live for ever, and keep theirs.
+    fn guarded(&self) -> &Signing {
+        if self.authority().has_had_gates() {
+            &self.parts().of_peer_key
+        } else {
+            &self.parts().of_token_key
+        }
     }
 
     /// Who calls, as the access check found out, and how long the call may take. A call that came around the access check is refused.

@@ -1,6 +1,7 @@
 //! The only way from a call to the replicated state: every read and every write is admitted here first.
 
 mod administration;
+mod gates;
 mod keys;
 
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::{
 pub use self::{administration::Administration, keys::StampKeys};
 pub use crate::consensus::{
     AddStage, AdminError, Health, Member, Readings, ReplacedOptOut, Role, Signer, Unavailable,
-    WriteError,
+    Until, WriteError,
 };
 
 /// Why a read or a write has no result.
@@ -82,9 +83,21 @@ impl Authority {
         Self { consensus }
     }
 
-    /// Makes a change for a caller who may make it. `Ok` means that it is on stable storage on a majority of the voters.
+    /// Makes a change for a caller who may make it. `Ok` means that it is on stable storage on a majority of the voters, and that no
+    /// gate decides without it.
     pub async fn write(
         &self,
+        caller: &Caller,
+        body: Body,
+        deadline: Instant,
+    ) -> Result<CommandOutcome, AccessError> {
+        self.write_until(Until::Effective, caller, body, deadline)
+            .await
+    }
+
+    pub async fn write_until(
+        &self,
+        until: Until,
         caller: &Caller,
         body: Body,
         deadline: Instant,
@@ -110,7 +123,7 @@ impl Authority {
         let proposal = Proposal { principal, body };
         proposal.validate()?;
         let span = traces::step("authority.write");
-        let written = self.consensus.write(proposal, deadline);
+        let written = self.consensus.write_until(until, proposal, deadline);
         let outcome = written.instrument(span.clone()).await?;
         if let Some(event_id) = outcome.event_id() {
             traces::note(&span, "refrain.event_id", &event_id.to_string());

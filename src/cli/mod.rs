@@ -2,13 +2,14 @@
 //!
 //! A command is in the folder of its subject: `preferences` for one person, `registry` for the cluster's rules, `monitor` for
 //! events and violations, `proof` for receipts and the journal, `cluster` for nodes. `import`, `scrub`, `drop`, `backup`, `probe`,
-//! `relay`, `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
+//! `relay`, `gate`, `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
 
 mod backup;
 mod bench;
 mod cluster;
 mod demo;
 mod drop;
+mod gate;
 mod import;
 mod monitor;
 mod preferences;
@@ -98,6 +99,8 @@ enum Talk {
     Scrub(scrub::ScrubArgs),
     Drop(drop::DropArgs),
     Relay(relay::RelayArgs),
+    Gate(gate::GateArgs),
+    Gates(gate::listed::GatesArgs),
     /// Verifies stamps: signed decisions that travel with messages
     #[command(subcommand)]
     Stamp(stamp::StampCommand),
@@ -215,7 +218,7 @@ impl Cli {
                 let asks = matches!(*command, Talk::Check(_) | Talk::Stamp(_));
                 let runtime = match *command {
                     // Its calls take more threads, and none of them is this one.
-                    Talk::Bench(_) | Talk::Relay(_) => Builder::new_multi_thread(),
+                    Talk::Bench(_) | Talk::Relay(_) | Talk::Gate(_) => Builder::new_multi_thread(),
                     _ => Builder::new_current_thread(),
                 };
                 let settled = client.settle(typed);
@@ -265,6 +268,8 @@ impl Talk {
             Self::Scrub(args) => args.run(session).await,
             Self::Drop(args) => Box::pin(args.run(session)).await,
             Self::Relay(args) => Box::pin(args.run(session)).await,
+            Self::Gate(args) => Box::pin(args.run(session)).await,
+            Self::Gates(args) => args.run(session).await,
             Self::Stamp(command) => command.run(session).await,
             Self::Evidence(command) => command.run(session).await,
             Self::Link(args) => args.run(session).await,

@@ -54,7 +54,7 @@ impl Client {
         })
     }
 
-    fn backup_patience(&self) -> Patience {
+    pub(super) fn backup_patience(&self) -> Patience {
         let limits = self.0.settings.limits;
         // One node may fall silent, and another then go on.
         let progress = limits.call * 2;

@@ -89,7 +89,8 @@ impl Default for ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Adds a node's address, `https://host:port`, `http://host:port` or `host:port`. Name several nodes of the cluster: the first is asked
+    /// Adds a node's address, `https://host:port`, `http://host:port` or `host:port`; or a gate's, `unix:PATH`.
+    /// Name several nodes of the cluster: the first is asked
     /// until it fails, then the next.
     pub fn endpoint(mut self, address: impl Into<String>) -> Self {
         self.endpoints.push(address.into());
@@ -248,6 +249,8 @@ impl ClientBuilder {
             settings,
             newest_change: AtomicU64::new(0),
             permits: super::permit::Permits::default(),
+            #[cfg(feature = "gate")]
+            gate: std::sync::Mutex::default(),
         })))
     }
 }

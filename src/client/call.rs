@@ -41,6 +41,7 @@ services!(
     v1::backup_service_client::BackupServiceClient<Channel>,
     v1::cluster_service_client::ClusterServiceClient<Channel>,
     v1::decision_service_client::DecisionServiceClient<Channel>,
+    v1::gate_service_client::GateServiceClient<Channel>,
     v1::journal_service_client::JournalServiceClient<Channel>,
     v1::monitor_service_client::MonitorServiceClient<Channel>,
     v1::override_service_client::OverrideServiceClient<Channel>,
@@ -114,6 +115,29 @@ impl Client {
                 return Err(attempts.failed(error));
             }
         }
+    }
+
+    /// Sends a request of HTTP as it is, once. None if there is no answer; the next one then goes to another node.
+    #[cfg(feature = "server")]
+    pub(crate) async fn pass_on(
+        &self,
+        request: http::Request<tonic::body::Body>,
+    ) -> Option<http::Response<tonic::body::Body>> {
+        let (at, endpoint) = self.0.endpoints.preferred();
+        let answer = tower::ServiceExt::oneshot(endpoint.channel.clone(), request)
+            .await
+            .ok();
+        // 14 is UNAVAILABLE.
+        if answer.as_ref().is_none_or(|it| {
+            it.status() == 503
+                || it
+                    .headers()
+                    .get("grpc-status")
+                    .is_some_and(|code| code == "14")
+        }) {
+            self.0.endpoints.leave(at, None);
+        }
+        Some(answer?.map(tonic::body::Body::new))
     }
 
     /// Calls the endpoint that was named first, for what concerns that node alone. Only a connection that could not be

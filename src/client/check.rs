@@ -7,11 +7,12 @@ use super::{
     error::{Effect, Error, Outcome},
 };
 use crate::proto::v1::{
-    BatchCheckItem, BatchCheckRequest, CheckRequest, CheckResponse, Decision, batch_check_item,
-    decision_service_client::DecisionServiceClient,
+    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, Decision,
+    batch_check_item, decision_service_client::DecisionServiceClient,
 };
 
-/// Processing is permitted. Made only from the answer to a call of this client: never from a cache, an error, a timeout or
+/// Processing is permitted. Made only from the answer to a call of this client, or by a gate under its lease: never from a cache,
+/// an error, a timeout or
 /// an unknown value.
 #[derive(Clone)]
 pub struct Allowed(Box<CheckResponse>);
@@ -20,6 +21,11 @@ impl Allowed {
     /// The full answer.
     pub fn answer(&self) -> &CheckResponse {
         &self.0
+    }
+
+    /// The same, to keep.
+    pub fn into_answer(self) -> CheckResponse {
+        *self.0
     }
 }
 
@@ -122,17 +128,9 @@ impl Client {
 
     /// Asks up to 1,000 questions, answered at one revision. The results are in the order of the questions; if the call
     /// as a whole fails, each is denied.
-    pub async fn batch_check(
-        &self,
-        mut questions: Vec<CheckRequest>,
-    ) -> Vec<Result<Allowed, Denied>> {
-        for question in &mut questions {
-            self.complete(question);
-        }
+    pub async fn batch_check(&self, questions: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
         let min_revisions: Vec<u64> = questions.iter().map(|it| it.min_revision).collect();
-        let request = BatchCheckRequest { items: questions };
-        let method = DecisionServiceClient::batch_check;
-        let error = match self.call(Effect::Reads, request, method).await {
+        let error = match self.batch(questions).await {
             Ok(answer) if answer.results.len() == min_revisions.len() => {
                 let items = answer.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| judge_item(item, min)).collect();
@@ -141,6 +139,22 @@ impl Client {
             Err(error) => error,
         };
         vec![Err(error.into()); min_revisions.len()]
+    }
+
+    /// The answer to a batch as it came.
+    pub(crate) async fn batch(
+        &self,
+        mut items: Vec<CheckRequest>,
+    ) -> Result<BatchCheckResponse, Error> {
+        for question in &mut items {
+            self.complete(question);
+        }
+        self.call(
+            Effect::Reads,
+            BatchCheckRequest { items },
+            DecisionServiceClient::batch_check,
+        )
+        .await
     }
 
     fn complete(&self, question: &mut CheckRequest) {

@@ -11,7 +11,9 @@ use crate::proto::{
     health::{
         HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
     },
-    v1::{self, cluster_service_client::ClusterServiceClient},
+    v1::{
+        self, cluster_service_client::ClusterServiceClient, gate_service_client::GateServiceClient,
+    },
 };
 
 impl Client {
@@ -100,6 +102,25 @@ impl Client {
     pub async fn cluster_upgrade(&self) -> Result<v1::UpgradeResponse, Error> {
         let method = ClusterServiceClient::upgrade;
         self.call(Effect::Changes, v1::UpgradeRequest {}, method)
+            .await
+    }
+
+    /// The gates that changes wait for.
+    pub async fn gates(&self) -> Result<v1::ListGatesResponse, Error> {
+        self.call(
+            Effect::Reads,
+            v1::ListGatesRequest {},
+            GateServiceClient::list_gates,
+        )
+        .await
+    }
+
+    /// Sets the length of gates' leases: the longest that a change waits for one.
+    pub async fn configure_gates(
+        &self,
+        request: v1::ConfigureGatesRequest,
+    ) -> Result<v1::ConfigureGatesResponse, Error> {
+        self.call(Effect::Changes, request, GateServiceClient::configure_gates)
             .await
     }
 

@@ -138,6 +138,17 @@ impl Endpoints {
 impl Endpoint {
     fn new(address: &str, connecting: &Connecting, headers: &Headers) -> Result<Self, Error> {
         let address = address.trim().trim_end_matches('/');
+        #[cfg(unix)]
+        if let Some(path) = address.strip_prefix("unix:") {
+            let connecting = Connecting {
+                connector: Connector::unix(path.into()),
+                ..connecting.clone()
+            };
+            return Ok(Self {
+                uri: address.to_owned(),
+                ..Self::new("localhost:80", &connecting, headers)?
+            });
+        }
         let text = if address.contains("://") {
             address.to_owned()
         } else {

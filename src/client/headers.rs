@@ -84,7 +84,7 @@ impl Interceptor for Headers {
         if let Some(value) = self.authorization.clone().or_else(in_file) {
             request.metadata_mut().insert("authorization", value);
         }
-        #[cfg(feature = "opentelemetry")]
+        #[cfg(any(feature = "opentelemetry", all(test, feature = "server")))]
         trace::inject(request.metadata_mut().as_mut());
         Ok(request)
     }
@@ -96,7 +96,8 @@ impl fmt::Debug for Headers {
     }
 }
 
-#[cfg(feature = "opentelemetry")]
+// Also in tests, which then need no build of their own for it.
+#[cfg(any(feature = "opentelemetry", all(test, feature = "server")))]
 mod trace {
     use http::{HeaderMap, HeaderName, HeaderValue};
     use opentelemetry::{global, propagation::Injector};
@@ -167,7 +168,7 @@ mod tests {
         assert!(!format!("{request:?}").contains("secret"));
     }
 
-    #[cfg(all(feature = "opentelemetry", feature = "server"))]
+    #[cfg(feature = "server")]
     #[test]
     fn a_call_carries_the_current_trace_if_there_is_one() {
         use opentelemetry::{

@@ -51,6 +51,8 @@ mod cluster;
 mod composite;
 mod endpoints;
 mod error;
+#[cfg(feature = "gate")]
+pub mod gate;
 pub mod guard;
 mod headers;
 pub mod identifier;
@@ -95,6 +97,8 @@ struct Inner {
     /// The latest time of a change that the cluster has reported, in milliseconds since the epoch.
     newest_change: AtomicU64,
     permits: permit::Permits,
+    #[cfg(feature = "gate")]
+    gate: std::sync::Mutex<std::sync::Weak<gate::Handle>>,
 }
 
 impl Client {

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`core`] | What every part of a node shares. |
 //! | `writes`, `reads` | The way of a change into the log, and of a read to a state that is new enough. |
+//! | `gates` | Leases, and the wait of a change for those who hold them. |
 //! | `evidence`, `reported` | Asking for what only one node has: evidence that it sealed, reports that it judged. |
 //! | `majority` | Whether this node still leads, which each read needs to know. |
 //! | `members` | What an operator does with the cluster: form it, add and remove nodes, move the leadership. |
@@ -17,6 +18,7 @@ mod core;
 mod duties;
 mod errors;
 mod evidence;
+mod gates;
 mod majority;
 mod members;
 mod peers;
@@ -51,6 +53,7 @@ pub use raft::{settings::Timing, types::Peer};
 pub use resending::ReplacedOptOut;
 pub use start::StartError;
 pub use status::{CONFIG_REFUSED, ClusterStatus, Member, Readings, Role};
+pub use writes::Until;
 
 use crate::limits::PEER_MESSAGE_BYTES;
 use crate::proto::peer::peer_server::PeerServer;

@@ -53,7 +53,7 @@ impl Core {
     }
 
     /// Waits until the node has applied the log up to `index`.
-    async fn applied(&self, index: u64, deadline: Instant) -> Result<(), Unavailable> {
+    pub(super) async fn applied(&self, index: u64, deadline: Instant) -> Result<(), Unavailable> {
         let mut progress = self.replica.progress();
         let reached = progress.wait_for(|progress| progress.index >= index);
         // What `wait_for` returns holds the channel's lock, which `apply` takes within the state's: to look at the state

@@ -20,15 +20,17 @@ use super::raft::room::{Use, out_of_room};
 use super::raft::snapshots::SnapshotData;
 use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::status;
+use super::writes::Until;
 use crate::domain::{NodeId, Principal, Proposal, encode_reply};
 use crate::limits::DESCRIBE_TIMEOUT;
 use crate::proto::peer::{
     AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
-    FetchJournalReply, FetchJournalRequest, InviteRequest, LogPosition, OpenEvidenceReply,
-    OpenEvidenceRequest, ProposeReply, ProposeRequest, RaftKind, RaftMessage, RaftReply,
-    ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest, ReportedReply, ReportedRequest,
-    SnapshotChunk, peer_server::Peer, propose_reply,
+    FetchJournalReply, FetchJournalRequest, InviteRequest, LeaseRequest, LogPosition,
+    OpenEvidenceReply, OpenEvidenceRequest, ProposeReply, ProposeRequest, RaftKind, RaftMessage,
+    RaftReply, ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest, ReportedReply,
+    ReportedRequest, SnapshotChunk, peer_server::Peer, propose_reply,
 };
+use crate::proto::v1::RenewLeaseResponse;
 use crate::storage::off_thread;
 use crate::traces;
 
@@ -231,7 +233,13 @@ impl Peer for Service {
         self.check_member(request.envelope).await?;
         let proposal = Proposal::decode(&request.proposal)
             .map_err(|e| Status::failed_precondition(e.to_string()))?;
-        let outcome = match self.0.propose(&proposal).instrument(span).await {
+        let until = Until::asked(request.return_at_commit);
+        let outcome = match self
+            .0
+            .propose_until(until, &proposal)
+            .instrument(span)
+            .await
+        {
             Ok(outcome) => propose_reply::Outcome::Reply(encode_reply(&Ok(outcome))),
             Err(WriteError::Refused(refusal)) => {
                 propose_reply::Outcome::Reply(encode_reply(&Err(refusal)))
@@ -261,6 +269,23 @@ impl Peer for Service {
             index: point.index,
             leader_clock_ms: point.leader_clock.0,
         }))
+    }
+
+    async fn renew_lease(
+        &self,
+        request: Request<LeaseRequest>,
+    ) -> Result<Response<RenewLeaseResponse>, Status> {
+        let LeaseRequest {
+            envelope,
+            principal,
+            request,
+        } = request.into_inner();
+        self.check_member(envelope).await?;
+        self.0
+            .lease(&principal, &request.unwrap_or_default())
+            .await
+            .map(Response::new)
+            .map_err(refused)
     }
 
     async fn describe(

@@ -153,6 +153,7 @@ impl Consensus {
             clocks: Clocks::default(),
             neighbours: Neighbours::default(),
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
+            leases: watch::Sender::default(),
             usage: Usage::new(start),
             violations: FoundViolations::new(start),
             reported: Arc::new(Reported::new(

@@ -10,11 +10,30 @@ use tracing::Instrument as _;
 use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
-use super::raft::types::{EncodedCommand, LogId};
+use super::raft::types::{EncodedCommand, LogId, numbers};
 use crate::domain::{Body, CommandOutcome, Proposal, Refusal, State, decode_reply};
 use crate::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
 use crate::proto::peer::{ProposeRequest, propose_reply};
 use crate::traces;
+
+/// When a change is answered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Until {
+    /// Every node decides by it.
+    Committed,
+    /// Every gate does, too.
+    Effective,
+}
+
+impl Until {
+    pub fn asked(return_at_commit: bool) -> Self {
+        if return_at_commit {
+            Self::Committed
+        } else {
+            Self::Effective
+        }
+    }
+}
 
 impl Core {
     /// Has a proposal committed and applied, and returns its outcome. Tries again while the deadline allows: a change is known by
@@ -24,11 +43,20 @@ impl Core {
         proposal: Proposal,
         deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
+        self.write_until(Until::Effective, proposal, deadline).await
+    }
+
+    pub async fn write_until(
+        &self,
+        until: Until,
+        proposal: Proposal,
+        deadline: Instant,
+    ) -> Result<CommandOutcome, WriteError> {
         // Once a try may have been taken, only an outcome takes that back.
         let mut perhaps = None;
         let begun = Instant::now();
         loop {
-            let failed = match timeout_at(deadline, self.try_write(&proposal)).await {
+            let failed = match timeout_at(deadline, self.try_write(until, &proposal)).await {
                 Ok(Ok(outcome)) => return Ok(outcome),
                 Ok(Err(failed)) => failed,
                 Err(_) => return Err(WriteError::unknown(Unavailable::Deadline)),
@@ -71,7 +99,11 @@ impl Core {
         self.write(Proposal::by_cluster(body), deadline).await
     }
 
-    async fn try_write(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
+    async fn try_write(
+        &self,
+        until: Until,
+        proposal: &Proposal,
+    ) -> Result<CommandOutcome, WriteError> {
         self.open().map_err(WriteError::not_applied)?;
         // The token was made with this node's key: one that is not the cluster's would opt out nobody.
         self.believable().map_err(WriteError::not_applied)?;
@@ -79,14 +111,31 @@ impl Core {
         self.check_level(&proposal.body)?;
         match self.leader() {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
-            Some((leader, _)) if leader == self.node_id() => self.propose(proposal).await,
-            Some((leader, peer)) => self.forward(leader, &peer.peer_address, proposal).await,
+            Some((leader, _)) if leader == self.node_id() => {
+                self.propose_until(until, proposal).await
+            }
+            Some((leader, peer)) => {
+                self.forward(until, leader, &peer.peer_address, proposal)
+                    .await
+            }
         }
     }
 
     /// On the leader: has the proposal committed, and returns its outcome.
     pub(super) async fn propose(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
-        let (_, reply) = self.commit(proposal).await?;
+        self.propose_until(Until::Effective, proposal).await
+    }
+
+    pub(super) async fn propose_until(
+        &self,
+        until: Until,
+        proposal: &Proposal,
+    ) -> Result<CommandOutcome, WriteError> {
+        let (entry, reply) = self.commit(proposal).await?;
+        // Whatever the reply: a repeat, or a refusal, may tell of an earlier try that nobody has waited for.
+        if until == Until::Effective && proposal.body.waits_for_gates() {
+            self.effective(numbers(&entry)).await;
+        }
         understand(&reply)
     }
 
@@ -132,6 +181,7 @@ impl Core {
 
     async fn forward(
         &self,
+        until: Until,
         leader: u64,
         address: &str,
         proposal: &Proposal,
@@ -141,6 +191,7 @@ impl Core {
         let request = ProposeRequest {
             envelope: self.peers.envelope(leader),
             proposal: proposal.encode(),
+            return_at_commit: until == Until::Committed,
         };
         let (request, span) = traced(request, "Propose");
         let answered = client.propose(request).instrument(span.clone()).await;

@@ -10,6 +10,7 @@ use super::change::{
 use super::encoding::{self, DecodeError, Stored as _};
 use super::erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 use super::evidence::SealedEvidence;
+use super::gate::ChangeGates;
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::member::{Member, RecordMembership};
 use super::monitor::ReportViolations;
@@ -38,7 +39,8 @@ use crate::proto::persisted;
 ///    (`state/preferences/spread.rs`).
 /// 7. Evidence can be read, on record. The events of violations name everybody whose data it was, and that of an override says for whom,
 ///    until when and why. An import is compared with the one before, however soon it comes.
-pub const FEATURE_LEVEL: u32 = 7;
+/// 8. Gates are registered, and changes wait for them (`state/gates`).
+pub const FEATURE_LEVEL: u32 = 8;
 
 /// The feature level from which on events tell whom violations are about, and what an override lets go on.
 pub const TELLS_ALL: u32 = 7;
@@ -136,12 +138,30 @@ pub enum Body {
     RenamePurpose(RenamePurpose),
     EndUndone(EndUndone),
     ReadEvidence(ReadEvidence),
+    ChangeGates(ChangeGates),
 }
 
 impl Body {
+    /// Whether its answer waits for gates: that of everything but the cluster's bookkeeping.
+    pub fn waits_for_gates(&self) -> bool {
+        match self {
+            // One that changes nothing is made for the wait alone.
+            Self::ChangeGates(change) => *change == ChangeGates::default(),
+            Self::StampKey(_)
+            | Self::JournalKey(_)
+            | Self::RecordMembership(_)
+            | Self::ReportUsage(_)
+            | Self::ReportViolations(_)
+            | Self::RewrapEvidence(_)
+            | Self::RotateWrappingKey(_) => false,
+            _ => true,
+        }
+    }
+
     /// The feature level that it takes. Members of a lower one would read something else in it.
     pub fn needs_level(&self) -> u32 {
         match self {
+            Self::ChangeGates(_) => 8,
             Self::ReadEvidence(_) => 7,
             Self::Propose(propose) if !propose.reason.is_empty() => 7,
             Self::SetPreference(set) if set.list.is_some() => 4,

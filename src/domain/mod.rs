@@ -12,6 +12,7 @@ mod event;
 mod evidence;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod gate;
 #[cfg(test)]
 mod golden;
 mod ids;
@@ -60,6 +61,7 @@ pub use evidence::{
     Evidence, SEALING_RANDOM_BYTES, SealedEvidence, Sealer, SealingKey, WRAPPING_RANDOM_BYTES,
     WrappedKey, WrappingId,
 };
+pub use gate::{ChangeGates, RegisteredGate, Subscription};
 pub use ids::{EventId, Millis, NodeId, RequestId, Revision};
 pub use member::{Became, Member, PeerAddress, RecordMembership, Restored};
 pub use monitor::{
@@ -76,8 +78,8 @@ pub use refusal::{Refusal, RefusalKind};
 pub use region::Region;
 pub use registry::Registry;
 pub use state::{
-    JournalKey, Preferences, Question, Reason, RestoreError, StampKey, Standing, State, Verdict,
-    named_together,
+    Excerpt, JournalKey, Preferences, Question, Reason, RestoreError, StampKey, Standing, State,
+    Trail, Verdict, named_together,
 };
 pub(crate) use token::derive;
 pub use token::{KeyFingerprint, Role, SubjectToken, Token, TokenKey, value_sha256};

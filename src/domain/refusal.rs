@@ -218,6 +218,8 @@ refusals! {
             "the cluster was created before: nothing is left to do",
         CLUSTER_NOT_INITIALISED ClusterNotInitialised
             "the cluster was not created yet: run `refrain cluster init` first",
+        GATE_REFUSED GateRefused { why: &'static str }
+            "{why}",
         FEATURE_LEVEL_NEEDED FeatureLevelNeeded { needed: u32 }
             "this takes feature level {needed}: upgrade every member, and then run `refrain cluster upgrade`",
         FEATURE_LEVEL_UNKNOWN FeatureLevelUnknown { level: u32 }

@@ -165,6 +165,11 @@ impl TokenKey {
         }
     }
 
+    /// For gates, which make tokens themselves.
+    pub(crate) fn expose(&self) -> &[u8; 32] {
+        &self.secret
+    }
+
     pub fn fingerprint(&self) -> KeyFingerprint {
         KeyFingerprint(self.mac(&[b"refrain token key fingerprint"]))
     }

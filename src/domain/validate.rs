@@ -32,6 +32,7 @@ impl Body {
             }
             Self::ReportViolations(report) => report.validate(),
             Self::EraseEvidence(erase) => check_tokens(&erase.tokens),
+            Self::ChangeGates(change) => change.validate(),
             Self::ReadEvidence(read) => read.validate(),
             Self::RewrapEvidence(rewrap) => rewrap.validate(),
             Self::RotateWrappingKey(rotate) => rotate.validate(),

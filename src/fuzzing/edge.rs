@@ -13,7 +13,7 @@ use tower::{ServiceExt as _, util::BoxCloneSyncService};
 use super::input::{choice, pieces};
 use crate::{
     admission::{Entry, Grant, Permission, Permissions, Principals, Roster, TokenHash},
-    api::{Edge, Parts, console::session::SessionKey, signed::link::LinkKey},
+    api::{Edge, Parts},
     authority::Authority,
     clock::{SystemClock, SystemEntropy},
     config::Deadlines,
@@ -110,9 +110,10 @@ async fn service() -> Service {
         authority: Authority::new(consensus.clone()),
         feed: Feed::new(consensus.journal(), consensus.committed(), drain.clone()),
         token_key,
+        token_key_admits_peers: true,
         decision_key: DecisionKey::derive(&[7; 32]),
-        link_key: LinkKey::derive(&[7; 32]),
-        session_key: SessionKey::derive(&[7; 32]),
+        of_token_key: crate::api::Signing::derive(&[7; 32]),
+        of_peer_key: crate::api::Signing::derive(&[7; 32]),
         pages: crate::config::pages::Pages::default(),
         proxies: crate::config::proxies::Rules::new(),
         clock,

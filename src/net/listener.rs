@@ -15,6 +15,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Default)]
 pub struct Remote {
     pub address: Option<SocketAddr>,
+    pub encrypted: bool,
     /// The client's verified certificate, if it has shown one.
     pub certificate: Option<Arc<Shown>>,
 }
@@ -34,6 +35,7 @@ impl Connected for Connection {
     fn connect_info(&self) -> Remote {
         Remote {
             address: self.remote(),
+            encrypted: self.server.encrypted,
             certificate: self.server.certificate.clone(),
         }
     }

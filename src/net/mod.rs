@@ -6,6 +6,8 @@ mod door;
 mod listener;
 #[cfg(feature = "server")]
 mod lists;
+#[cfg(feature = "gate")]
+pub(crate) mod sealed;
 pub mod tls;
 #[cfg(feature = "server")]
 pub mod web;
@@ -41,6 +43,7 @@ pub struct Connection {
 #[cfg(feature = "server")]
 #[derive(Default)]
 struct Server {
+    encrypted: bool,
     /// The names in the certificate that the client has shown, and when that expires.
     certificate: Option<Arc<Shown>>,
     /// Whether it may go on as it is; always if there is no such question.
@@ -82,6 +85,13 @@ impl Connection {
     /// The same connection, whose client may send a list of addresses as `:authority`.
     fn taking_lists(mut self) -> Self {
         self.server.lists = lists::Lists::from_the_beginning();
+        self
+    }
+
+    /// The same connection, whose TLS has ended in this process.
+    #[must_use]
+    pub fn decrypted(mut self) -> Self {
+        self.server.encrypted = true;
         self
     }
 
@@ -216,6 +226,15 @@ impl Connector {
                 stream.set_nodelay(true)?;
                 Ok(Connection::new(stream, None))
             })
+        })
+    }
+
+    /// Connects to a Unix socket, whatever the address.
+    #[cfg(unix)]
+    pub fn unix(path: std::path::PathBuf) -> Self {
+        Self::new(move |_| {
+            let connected = tokio::net::UnixStream::connect(path.clone());
+            Box::pin(async { Ok(Connection::new(connected.await?, None)) })
         })
     }
 

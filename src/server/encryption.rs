@@ -32,14 +32,17 @@ pub(super) fn certificate(config: &Config) -> anyhow::Result<Option<Certificate>
     Ok(Some(Certificate::load(files).context("cannot encrypt")?))
 }
 
-/// Without keys of their own, nodes know each other by the token key.
-pub(super) fn peers(config: &Config, token: &Secret) -> anyhow::Result<PeerTls> {
+/// The one in use first. Without keys of their own, nodes know each other by the token key.
+pub(super) fn peer_keys(config: &Config, token: &Secret) -> anyhow::Result<Vec<[u8; 32]>> {
     let keys = match &config.peer_key_file {
         Some(path) => read_keys(path)?,
         None => vec![token.clone()],
     };
-    let keys: Vec<[u8; 32]> = keys.iter().map(|key| *key.expose()).collect();
-    PeerTls::new(&keys).context("cannot encrypt what nodes say to each other")
+    Ok(keys.iter().map(|key| *key.expose()).collect())
+}
+
+pub(super) fn peers(keys: &[[u8; 32]]) -> anyhow::Result<PeerTls> {
+    PeerTls::new(keys).context("cannot encrypt what nodes say to each other")
 }
 
 /// Shows a new certificate as soon as it is there.

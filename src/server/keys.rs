@@ -1,7 +1,6 @@
 //! The keys of a node, from secrets that are read, or made on its first start.
 
 use crate::{
-    api::{console::session::SessionKey, signed::link::LinkKey},
     clock::Entropy,
     config::{Config, ConfigError, Secret, SecretSource},
     domain::{SealingKey, TokenKey, decision_id::DecisionKey},
@@ -13,8 +12,6 @@ pub(super) struct Keys {
     pub(super) token: TokenKey,
     pub(super) sealing: SealingKey,
     pub(super) decision: DecisionKey,
-    pub(super) link: LinkKey,
-    pub(super) session: SessionKey,
 }
 
 impl Keys {
@@ -36,8 +33,6 @@ impl Keys {
             sealing: SealingKey::new(sealing.expose()).known_by(&token_key),
             token: token_key,
             decision: DecisionKey::derive(token.expose()),
-            link: LinkKey::derive(token.expose()),
-            session: SessionKey::derive(token.expose()),
         })
     }
 }

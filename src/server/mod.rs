@@ -41,7 +41,7 @@ pub use self::{
 
 use self::{disk::Disk, keys::Keys, reload::InForce};
 use crate::{
-    api::{Edge, Parts},
+    api::{Edge, Parts, Signing},
     authority::Authority,
     clock::{Clock, Entropy},
     config::{Config, pages::Pages, proxies},
@@ -105,7 +105,8 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
     let proxies = config.proxies.as_deref().map(proxies::read).transpose()?;
     let keys = Keys::get(&config, &*injected.entropy, injected.disk.new)?;
     let certificate = encryption::certificate(&config)?;
-    let peers = encryption::peers(&config, &keys.secret)?;
+    let peer_keys = encryption::peer_keys(&config, &keys.secret)?;
+    let peers = encryption::peers(&peer_keys)?;
     let only_encrypted = Arc::new(AtomicBool::new(false));
     let plain = {
         let only_encrypted = Arc::clone(&only_encrypted);
@@ -171,9 +172,10 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         authority: Authority::new(consensus.clone()),
         feed: Feed::new(consensus.journal(), consensus.committed(), drain.clone()),
         token_key: keys.token,
+        token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
-        link_key: keys.link,
-        session_key: keys.session,
+        of_token_key: Signing::derive(keys.secret.expose()),
+        of_peer_key: Signing::derive(peer_keys.first().context("there is no key for peers")?),
         pages: pages.unwrap_or_default(),
         proxies: proxies.unwrap_or_default(),
         clock: injected.clock,

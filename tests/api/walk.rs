@@ -22,7 +22,7 @@ use super::{
 
 /// Which permissions let a call in, one of those named; none for a call that is open to everybody. A new call fails the
 /// walk until it stands here.
-const CALLS: [(&[Permission], &[&str]); 15] = [
+const CALLS: [(&[Permission], &[&str]); 16] = [
     (&[Permission::Report], &["MonitorService/ReportProcessing"]),
     (
         &[],
@@ -70,6 +70,14 @@ const CALLS: [(&[Permission], &[&str]); 15] = [
     ),
     (&[Permission::Watch], &["WatchService/Watch"]),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
+    (
+        &[Permission::Gate],
+        &[
+            "GateService/RegisterGate",
+            "GateService/GetGateSnapshot",
+            "GateService/RenewLease",
+        ],
+    ),
     (&[Permission::Evidence], &["PreferenceService/ReadEvidence"]),
     (
         &[Permission::Backup],
@@ -118,6 +126,8 @@ const CALLS: [(&[Permission], &[&str]); 15] = [
     (
         &[Permission::Cluster],
         &[
+            "GateService/ListGates",
+            "GateService/ConfigureGates",
             "ClusterService/Init",
             "ClusterService/Add",
             "ClusterService/Remove",

@@ -10,6 +10,10 @@ mod clients;
 mod disk;
 #[path = "../simulation/feed.rs"]
 mod feed;
+#[allow(dead_code, reason = "another test uses the rest")]
+#[path = "../processes/gated.rs"]
+mod gated;
+mod gates;
 #[path = "../invariants/mod.rs"]
 mod invariants;
 mod late_reader;

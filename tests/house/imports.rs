@@ -53,6 +53,8 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "net",
             "proof",
             "proto::peer",
+            // What gates say is passed on as it is.
+            "proto::v1",
             "proto::persisted",
             "stamp",
             "traces",
@@ -69,6 +71,7 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "clock",
             "limits",
             "proof",
+            "proto::v1",
             "traces",
         ],
     ),
@@ -97,6 +100,8 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "config::pages",
             "config::proxies",
             "proto::envoy",
+            // The sidecar stands before a gate.
+            "client",
         ],
     ),
     // An event with its proof, made by `api` and read by whoever verifies.
@@ -135,6 +140,8 @@ const ROOMS: [(&str, &[&str]); 26] = [
             "proof",
             "proto::v1",
             "proto::health",
+            // A gate decides by the node's rules.
+            "domain",
             "purpose_tree",
             "stamp",
         ],
@@ -315,7 +322,7 @@ mod tests {
         );
         assert_eq!(judged("src/client/a.rs", "use crate::proto;").len(), 1);
         assert_eq!(
-            judged("src/client/a.rs", "use crate::domain::Token;").len(),
+            judged("src/client/a.rs", "use crate::storage::Log;").len(),
             1
         );
         assert_eq!(

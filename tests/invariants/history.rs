@@ -260,6 +260,8 @@ pub struct History {
     pub rules: BTreeMap<String, Rule>,
     /// Every call.
     pub operations: Vec<Operation>,
+    /// What gates have allowed by themselves. Only I2 is promised of them.
+    pub at_gates: Vec<Operation>,
     /// The journals of all nodes that are members at the end.
     pub journals: Vec<Journal>,
     /// Every watcher.

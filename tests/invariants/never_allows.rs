@@ -1,6 +1,6 @@
 //! I2: no ALLOW after an acknowledged opt-out.
 //!
-//! If an opt-out of k returned OK at revision r and a check on any node that began later returns ALLOW, then an opt-in of k with a revision
+//! If an opt-out of k returned OK at revision r and a check on any node or gate that began later returns ALLOW, then an opt-in of k with a revision
 //! above r (or one whose outcome is unknown) began before that check ended. A check of a purpose is covered by opt-outs at it and above
 //! it, and an opt-in counts from the opt-out's purpose down to the one asked.
 //!
@@ -50,7 +50,7 @@ pub fn check(history: &History) -> Findings {
     let (opt_outs, opt_ins) = (index(opt_outs), index(opt_ins));
 
     let mut findings = Findings::default();
-    for check in &history.operations {
+    for check in history.operations.iter().chain(&history.at_gates) {
         let (
             Call::Check {
                 namespace,

@@ -47,6 +47,20 @@ impl History {
         operation.waited = waited;
     }
 
+    /// Records that a gate allows at this moment.
+    pub fn gate_allows(&mut self, gate: Node, call: Call) {
+        let begun = self.begin(gate, gate, call);
+        self.end(
+            begun,
+            Outcome::Decided {
+                allow: true,
+                revision: 0,
+            },
+            None,
+        );
+        self.at_gates.extend(self.operations.pop());
+    }
+
     /// Records that a fault begins; the answer is for [`History::mended`].
     pub fn fault(&mut self, kind: &'static str) -> usize {
         let from = self.tick();

@@ -94,9 +94,7 @@ def everybody_can_use(window, where):
 def is_sound(window, where):
     """On a desk and on a phone: accessible, no wider than the screen, small, and nothing ran that a user had written."""
     page = window.page
-    paint = page.evaluate("new Promise(it => new PerformanceObserver(all => it(all.getEntries()[0].startTime)).observe({type: 'paint', buffered: true}))")
     size = page.evaluate("performance.getEntriesByType('navigation')[0].transferSize")
-    print(f"{where}: first paint after {paint:.0f} ms, {size} bytes")
     assert size < 100_000
     for scheme, width in reversed(SCREENS):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
@@ -105,6 +103,16 @@ def is_sound(window, where):
         wide = page.evaluate(TOO_WIDE)
         assert not wide, f"{where} is wider than a screen of {width}: {wide}"
     assert not page.locator("main img[src=x], main script").count(), f"{where} has made HTML of what a user wrote"
+    paints = sorted(first_paint(page) for _ in range(int(os.environ.get("TEST_PAINTS", 0))))
+    if paints:
+        print(f"{where}: {size} bytes, first paint after {paints[len(paints) // 2]:.0f} ms ({paints[0]:.0f} to {paints[-1]:.0f})")
+
+
+def first_paint(page):
+    """Milliseconds from a reload, once the browser has come to rest."""
+    page.wait_for_timeout(400)
+    page.reload()
+    return page.evaluate("new Promise(it => new PerformanceObserver(all => it(all.getEntries()[0].startTime)).observe({type: 'paint', buffered: true}))")
 
 
 def call(method, path, body=None):

@@ -16,6 +16,8 @@ mod encryption;
 mod erasure;
 mod examples;
 mod failover;
+mod gated;
+mod gates;
 mod golden;
 mod kept;
 mod load;

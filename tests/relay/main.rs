@@ -6,6 +6,9 @@
     allow(unused, reason = "the other brokers use the rest")
 )]
 
+#[allow(dead_code, reason = "another test uses the rest")]
+#[path = "../processes/gated.rs"]
+mod gated;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "nats")]

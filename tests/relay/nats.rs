@@ -19,7 +19,7 @@ use crate::{
     process::{Process, free_port},
     skip::skip,
     story::{self, Arrived, HEADERS, Server, TOPICS, Trouble},
-    support::{REFRAIN, expect},
+    support::{Node, PATIENCE, REFRAIN, expect},
 };
 
 struct Nats {
@@ -196,4 +196,36 @@ async fn nothing_is_lost_reordered_or_let_through() {
 #[ignore = "means something in a release build on a quiet machine alone"]
 async fn speed() {
     story::speed::<Nats>(300_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_decides_in_place_of_the_cluster() {
+    story::a_gate_decides_in_place_of_the_cluster::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_a_stamp_would_make_too_large_goes_on_without() {
+    let (_one, folder) = (story::ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(nats) = Nats::start(folder.path()).await else {
+        return;
+    };
+    let (node, client) = (
+        Node::start_single(&folder).await,
+        nats.connect().await.client(),
+    );
+    let (_relay, mut allowed) = (
+        story::relay(&nats, &node, ""),
+        client.subscribe("allowed").await.unwrap(),
+    );
+    let mut body = br#"{"to":{"email":"ada@example.com"}}"#.to_vec();
+    body.resize(client.max_payload(), b' ');
+    client.publish("in", body.clone().into()).await.unwrap();
+    assert!(
+        tokio::time::timeout(PATIENCE, futures::StreamExt::next(&mut allowed))
+            .await
+            .unwrap()
+            .unwrap()
+            .payload
+            == body
+    );
 }

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::{
+    gated::Gated,
     process::Process,
-    support::{Cluster, Node, PATIENCE, REFRAIN, expect},
+    support::{Node, PATIENCE, REFRAIN, expect},
 };
 
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
@@ -50,17 +51,15 @@ pub trait Server: Sized {
     async fn end(&mut self, trouble: Trouble);
 }
 
-fn relay(server: &impl Server, node: &Node, more: &str) -> Process {
+pub fn relay(server: &impl Server, node: &Node, more: &str) -> Process {
     let line = format!(
         "relay --from in --to allowed --aside aside --purpose analytics --person email=json:to.email {more}"
     );
     let mut command = Command::new(REFRAIN);
-    command.args(line.split_whitespace()).args([
-        "--broker",
-        &server.url(),
-        "--endpoint",
-        &node.client,
-    ]);
+    command
+        .args(line.split_whitespace())
+        .args(["--broker", &server.url()])
+        .env("REFRAIN_ENDPOINT", &node.client);
     Process::start(&mut command, node.data.with_file_name("relay.log")).unwrap()
 }
 
@@ -91,6 +90,18 @@ struct Story<S> {
 }
 
 impl<S: Server> Story<S> {
+    fn new(server: S, node: Node) -> Self {
+        Self {
+            server,
+            node,
+            sent: 0,
+            out: BTreeMap::new(),
+            arrived: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
+            stamp: String::new(),
+        }
+    }
+
     async fn send(&mut self, count: u64) {
         self.server
             .publish(
@@ -148,7 +159,7 @@ impl<S: Server> Story<S> {
                         );
                     }
                     if number == 0 {
-                        self.stamp.clone_from(&headers["Refrain-Stamp"]);
+                        self.stamp = headers.get("Refrain-Stamp").cloned().unwrap_or_default();
                     }
                     self.arrived.insert(number);
                 }
@@ -172,15 +183,7 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
         return;
     };
     let node = Node::start_single(&folder).await;
-    let mut it = Story {
-        server,
-        node,
-        sent: 0,
-        out: BTreeMap::new(),
-        arrived: BTreeSet::new(),
-        unreadable: BTreeSet::new(),
-        stamp: String::new(),
-    };
+    let mut it = Story::new(server, node);
     let start = |it: &Story<S>| relay(&it.server, &it.node, "--timeout 2s");
     it.opt_out(3, 0);
 
@@ -262,13 +265,30 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
     );
 }
 
+pub async fn a_gate_decides_in_place_of_the_cluster<S: Server>() {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let mut gated = Gated::start(1).await;
+    let flags = format!("--gate {}", gated.flags().join(" "));
+    let mut it = Story::new(server, gated.cluster.nodes.remove(0));
+    expect(&it.node.run(&["gates", "--lease", "30s"]), 0);
+    let relay = relay(&it.server, &it.node, &flags);
+    relay.says(0, "reading").await;
+    it.opt_out(3, 0);
+    it.node.kill();
+    it.send(100).await;
+    it.arrive(100).await;
+}
+
 /// Prints how many messages a second go through one relay against three nodes. `RELAY_FLAGS` are further flags.
 pub async fn speed<S: Server>(count: u32) {
     let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
     let Some(server) = S::start(folder.path()).await else {
         return;
     };
-    let cluster = Cluster::start(3, &[]).await;
+    let gated = Gated::start(3).await;
     server
         .publish((0..count.into()).map(|it| message(it, u64::MAX)).collect())
         .await;
@@ -276,7 +296,11 @@ pub async fn speed<S: Server>(count: u32) {
         "--metrics-listen 127.0.0.1:0 {}",
         std::env::var("RELAY_FLAGS").unwrap_or_default()
     );
-    let relay = relay(&server, &cluster.nodes[cluster.leader().await], &flags);
+    let relay = relay(
+        &server,
+        &gated.cluster.nodes[0],
+        &format!("{flags} {}", gated.flags().join(" ")),
+    );
     let metrics = relay.says(0, "metrics at ").await;
     let reached = |count: u32| {
         let metrics = &metrics;

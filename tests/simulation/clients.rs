@@ -186,7 +186,12 @@ impl Client {
             asking.await.map(|outcome| vec![outcome])
         }))
         .await;
-        outcomes.pop().unwrap()
+        let outcome = outcomes.pop().unwrap();
+        self.record
+            .borrow_mut()
+            .just_changed
+            .extend(outcome.revision().map(|_| subject.to_owned()));
+        outcome
     }
 
     async fn check(&mut self, node: Node, deadline: Duration) {

@@ -58,9 +58,26 @@ impl SimulatedClock {
 }
 
 impl Clock for SimulatedClock {
+    fn since_boot(&self) -> Duration {
+        turmoil::sim_elapsed().unwrap_or_default()
+    }
+
     fn now(&self) -> Millis {
         let now = turmoil::sim_elapsed().unwrap_or_default();
         let course = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         Millis(course.at(now).max(0).cast_unsigned())
+    }
+}
+
+/// The clock of a gate's machine: what is wrong with this one is wrong with its count of leases.
+pub struct DriftingClock(pub SimulatedClock);
+
+impl Clock for DriftingClock {
+    fn now(&self) -> Millis {
+        self.0.now()
+    }
+
+    fn since_boot(&self) -> Duration {
+        Duration::from_millis(self.0.now().0)
     }
 }

@@ -10,6 +10,8 @@ mod clock;
 mod disk;
 mod faults;
 mod feed;
+mod gate_host;
+mod gates;
 mod hosts;
 #[path = "../invariants/mod.rs"]
 mod invariants;

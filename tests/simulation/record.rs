@@ -49,6 +49,8 @@ pub struct Record {
     pub orders: VecDeque<Order>,
     /// What the operator did: each order, and whether that is certain.
     pub carried_out: Vec<(Order, bool)>,
+    /// Whose changes were acknowledged since the gates were last asked.
+    pub just_changed: Vec<String>,
     /// How many clients still ask.
     pub asking: usize,
     /// Nodes that cannot know at the moment.
@@ -81,6 +83,7 @@ impl Record {
             phase: Phase::Forming,
             orders: VecDeque::new(),
             carried_out: Vec::new(),
+            just_changed: Vec::new(),
             asking: 0,
             closed: Vec::new(),
             subjects: BTreeMap::new(),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::clients::Client;
 use crate::faults::{KINDS, wanted};
 use crate::feed;
+use crate::gates::Gates;
 use crate::hosts::Host;
 use crate::invariants::{
     self,
@@ -40,6 +41,8 @@ pub struct Summary {
     pub terms: u64,
     /// Snapshots that were installed.
     pub installed: usize,
+    /// What gates allowed by themselves.
+    pub by_gates: usize,
     /// Events in the end.
     pub events: u64,
     /// Milliseconds until every member served again.
@@ -103,6 +106,8 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
     });
 
     let mut nemesis = Nemesis::new(hosts, members, record.clone(), stream(seed, "nemesis"));
+    let mut gates = (wanted().len() == KINDS.len())
+        .then(|| Gates::start(&mut sim, seed, nodes, record.clone()));
     let mut over_at = None;
     loop {
         let done = sim
@@ -111,6 +116,9 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
         let now = sim.elapsed();
         record.borrow_mut().set_now(now);
         nemesis.tend(&mut sim);
+        if let Some(gates) = &mut gates {
+            gates.act(&mut sim);
+        }
         let phase = record.borrow().phase;
         if phase == Phase::Faults {
             let over = *over_at.get_or_insert(now + faults);
@@ -141,6 +149,7 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
         tally: Tally::of(&record.history),
         terms: record.term,
         installed: counting.count("installed a snapshot"),
+        by_gates: record.history.at_gates.len(),
         events: record.goal,
         served_after_ms: record
             .served_after

@@ -229,6 +229,7 @@ struct Total {
     events: u64,
     terms: u64,
     installed: usize,
+    by_gates: usize,
     slowest_ms: u64,
 }
 
@@ -239,6 +240,7 @@ impl Total {
         self.events += summary.events;
         self.terms += summary.terms;
         self.installed += summary.installed;
+        self.by_gates += summary.by_gates;
         self.slowest_ms = self.slowest_ms.max(summary.served_after_ms);
     }
 
@@ -259,6 +261,7 @@ impl Total {
             self.installed,
             self.slowest_ms,
         );
+        eprintln!("  gates allowed {} times by themselves", self.by_gates);
         for (kind, (times, answers)) in &self.tally.faults {
             eprintln!("  {kind}: {times} times, {answers} answers meanwhile");
         }
@@ -266,7 +269,11 @@ impl Total {
 
     /// A fault that never fired, or while which nothing was answered, has shown nothing.
     fn assert_covers(&self) {
-        for kind in KINDS {
+        assert!(
+            self.by_gates >= 100 * self.seeds,
+            "gates have hardly decided"
+        );
+        for kind in KINDS.into_iter().chain(crate::gates::KINDS) {
             let (times, answers) = self.tally.faults.get(kind).copied().unwrap_or_default();
             assert!(
                 times > 0 && answers > 0,

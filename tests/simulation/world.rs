@@ -2,7 +2,8 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::stream;
@@ -22,6 +23,16 @@ pub const PEERS: u16 = 7401;
 
 /// What the network does when nothing is wrong with it.
 pub const LATENCY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(8));
+
+/// Gates take nodes that know each other by a key of their own.
+static PEER_KEY: LazyLock<PathBuf> = LazyLock::new(|| {
+    let path = PathBuf::from(concat!(env!("CARGO_TARGET_TMPDIR"), "/simulated-peer.key"));
+    // Whole or not at all: other processes read it meanwhile.
+    let file = tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    std::fs::write(&file, "09".repeat(32)).unwrap();
+    file.persist(&path).unwrap();
+    path
+});
 
 /// A node's name in the network.
 pub fn name(node: usize) -> String {
@@ -68,6 +79,7 @@ impl Machine {
         config.insecure = true;
         config.token_key = SecretSource::Given(Secret::new([7; 32]));
         config.sealing_key = SecretSource::Given(Secret::new([8; 32]));
+        config.peer_key_file = Some(PEER_KEY.clone());
         config.advertise = Some(format!("{}:{CLIENTS}", name(self.node)));
         config.peer_advertise = Some(format!("{}:{PEERS}", name(self.node)));
         if let Some((bytes, entries)) = self.compaction {
@@ -88,7 +100,7 @@ impl Machine {
     }
 }
 
-async fn connect(address: String) -> io::Result<Connection> {
+pub async fn connect(address: String) -> io::Result<Connection> {
     let (host, port) = address
         .rsplit_once(':')
         .ok_or(io::ErrorKind::InvalidInput)?;
@@ -103,7 +115,8 @@ async fn listen(port: u16) -> io::Result<Listener> {
     let incoming = stream::unfold(listener, |listener| async move {
         let accepted = listener.accept().await;
         Some((
-            accepted.map(|(stream, _)| Connection::new(stream, None)),
+            // As if clients encrypted, which gates have to.
+            accepted.map(|(stream, _)| Connection::new(stream, None).decrypted()),
             listener,
         ))
     });

@@ -1,5 +1,6 @@
 //! Changes on the condition that the person has changed nothing since: nothing of which the caller may know.
 
+use futures::TryFutureExt as _;
 use tokio::time::Instant;
 
 use crate::{
@@ -9,7 +10,7 @@ use crate::{
         status::Failure,
         view::{ABOUT_PEOPLE, View},
     },
-    authority::Unavailable,
+    authority::{Unavailable, Until},
     domain::{Body, CommandOutcome, Refusal, Revision, SetPreference, Signal},
     feed::{FeedEnd, Head},
 };
@@ -25,14 +26,18 @@ impl Api {
         call: &Call,
         deadline: Instant,
         mut set: SetPreference,
+        until: Until,
     ) -> Result<CommandOutcome, Failure> {
+        let write = |body| {
+            self.authority()
+                .write_until(until, &call.caller, body, deadline)
+                .err_into::<Failure>()
+        };
         let purposes = [&set.opt_out[..], &set.opt_in].concat();
         let view = View::new(&call.caller, ABOUT_PEOPLE, purposes);
         let asked = set.if_last_revision;
         let Some(asked) = asked.filter(|_| !view.is_whole(Some(&set.namespace))) else {
-            return self
-                .write_by(call, deadline, Body::SetPreference(set))
-                .await;
+            return write(Body::SetPreference(set)).await;
         };
         loop {
             let (last, seen) = self.last_change(call, deadline, &set, &view).await?;
@@ -41,7 +46,7 @@ impl Api {
             set.if_last_revision = Some(if holds { last } else { NEVER });
             let body = Body::SetPreference(set.clone());
             let is_changed = |refusal: &Refusal| refusal.reason() == "SUBJECT_CHANGED";
-            return match self.write_by(call, deadline, body).await {
+            return match write(body).await {
                 // Something else has changed in between.
                 Err(Failure::Refused(refusal)) if holds && is_changed(&refusal) => continue,
                 Err(Failure::Refused(refusal)) if is_changed(&refusal) => {

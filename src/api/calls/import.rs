@@ -122,11 +122,16 @@ impl Api {
         deadline: Instant,
     ) -> Result<u64, Failure> {
         let need = Need::within(Permission::Import, namespace, Touches::Any);
-        self.read_by(call, deadline, need, |state, _| {
+        let read = self.read_by(call, deadline, need, |state, _| {
             super::check_namespace(state, namespace)?;
             Ok(state.import_next_row(namespace, import_id))
-        })
-        .await
+        });
+        let next_row = read.await?;
+        // To whoever goes on from there, this acknowledges the rows before.
+        if next_row > 0 {
+            self.authority().await_gates(deadline).await?;
+        }
+        Ok(next_row)
     }
 }
 

@@ -9,6 +9,7 @@ mod cluster;
 mod conditional;
 mod evidence;
 mod findings;
+mod gates;
 mod identifiers;
 mod import;
 mod journal;

@@ -6,7 +6,7 @@ use crate::{
         convert::{self, answers},
         status::{Failure, OptOutsTaken},
     },
-    authority::Taken,
+    authority::{Taken, Until},
     domain::{
         Body, CommandOutcome, Namespace, PurposeName, Refusal, ReportSignal, RequestId,
         ServiceName, SetPreference,
@@ -30,6 +30,8 @@ macro_rules! same_answer {
                     request_id: set.request_id,
                     receipt: set.receipt,
                     receipt_missing: set.receipt_missing,
+                    committed: set.committed,
+                    effective: set.effective,
                     $($own: set.$own,)?
                 }
             }
@@ -72,6 +74,7 @@ impl Api {
             consent_text: String::new(),
             confirm: false,
             list: String::new(),
+            return_at_commit: request.return_at_commit,
         };
         Ok(self.set_preferences(call, request).await?.into())
     }
@@ -100,6 +103,7 @@ impl Api {
             consent_text: request.consent_text,
             confirm: request.confirm,
             list: request.list,
+            return_at_commit: false,
         };
         Ok(self.set_preferences(call, request).await?.into())
     }
@@ -173,16 +177,21 @@ impl Api {
             children,
             list,
         };
-        let written = self.write_preference(call, deadline, set).await;
+        let written = self
+            .write_preference(call, deadline, set, Until::asked(request.return_at_commit))
+            .await;
         self.count_change(&service, request.schema_version, &purposes, &written);
-        self.set(
+        let answer = self.set(
             call,
             request_id,
             &subject.namespace,
             written?,
             request.receipt,
-        )
-        .await
+        );
+        Ok(SetPreferencesResponse {
+            effective: !request.return_at_commit,
+            ..answer.await?
+        })
     }
 
     /// Answers a change that was made.
@@ -218,6 +227,8 @@ impl Api {
             receipt,
             receipt_missing,
             confirmation_path: String::new(),
+            committed: true,
+            effective: true,
         })
     }
 

@@ -24,7 +24,7 @@
   requestAnimationFrame(() => setTimeout(() => {
     local(document);
     shown = live.textContent;
-  }));
+  }, 100));
   live.addEventListener('input', () => { typed = true; });
   live.addEventListener('pointermove', () => { pointed = Date.now(); });
   // Nobody loses what they are writing, reading or about to press.

@@ -118,7 +118,7 @@ pub fn welcome(
         signed_on,
         token: Zeroizing::new(token.to_vec()),
     };
-    let session = parts.session_key.seal(SESSION, &held, nonce);
+    let session = api.guarded().session.seal(SESSION, &held, nonce);
     let Some(session) = session else {
         let why = "The token is too long for a session: use the program `refrain` with it.";
         return form(api, Some(why), next);

@@ -94,7 +94,7 @@ async fn lead_there(api: &Api, issuer: &str, next: &str) -> anyhow::Result<Respo
         token: Zeroizing::new(serde_json::to_vec(&begun)?),
     };
     let nonce = nonce.try_into()?;
-    let cookie = api.parts().session_key.seal(SIGNING_ON, &held, nonce);
+    let cookie = api.guarded().session.seal(SIGNING_ON, &held, nonce);
     let cookie = cookie.context("the address to return to is too long")?;
     let fields = [
         ("response_type", "code"),
@@ -125,7 +125,7 @@ pub async fn end(
     let cookie = session::sent(&headers, SIGNING_ON);
     // Nobody is signed in by a link that somebody else has sent.
     let own = cookie.filter(|it| digest(it) == fields.get("state"));
-    let held = own.and_then(|it| parts.session_key.open(SIGNING_ON, it, now));
+    let held = own.and_then(|it| api.guarded().session.open(SIGNING_ON, it, now));
     let begun = held.and_then(|it| serde_json::from_slice::<Begun>(&it.token).ok());
     let Some(begun) = begun else {
         let why = "That sign-in didn't begin in this browser, or it took too long. Try again.";

@@ -69,7 +69,7 @@ impl FromRequestParts<Api> for Visitor {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Response> {
         let cookie = session::sent(&parts.headers, session::SESSION);
         let now = api.parts().clock.now();
-        let session = cookie.and_then(|it| api.parts().session_key.open(session::SESSION, it, now));
+        let session = cookie.and_then(|it| api.guarded().session.open(session::SESSION, it, now));
         let bearer = match &session {
             Some(held) => Bearer::Token(&held.token),
             None => Bearer::Missing,

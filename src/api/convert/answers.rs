@@ -2,9 +2,9 @@
 
 use crate::{
     domain::{
-        Change, Decision, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
-        Preferences, ProposedChange, Purpose, PurposeName, Reason, SchemaFloor, ServiceSeen,
-        Standing, SubjectToken, Token,
+        Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
+        Preferences, ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen, Standing,
+        SubjectToken, Token,
     },
     proto::v1,
 };

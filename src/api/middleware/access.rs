@@ -25,8 +25,8 @@ use crate::{
     admission::{
         Bearer, Caller, Denied, Need, Pace,
         Permission::{
-            self, Audit, Backup, Check, Cluster, Erase, Evidence, Import, OptIn, OptOut, Override,
-            Registry, Report, Watch,
+            self, Audit, Backup, Check, Cluster, Erase, Evidence, Gate, Import, OptIn, OptOut,
+            Override, Registry, Report, Watch,
         },
         Roster, Shown, Unauthenticated,
     },
@@ -115,7 +115,12 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"OverrideService/ApproveOverride"
         | b"OverrideService/RevokeOverride"
         | b"OverrideService/ListOverrides" => &[Override],
-        b"ClusterService/Init"
+        b"GateService/RegisterGate"
+        | b"GateService/GetGateSnapshot"
+        | b"GateService/RenewLease" => &[Gate],
+        b"GateService/ListGates"
+        | b"GateService/ConfigureGates"
+        | b"ClusterService/Init"
         | b"ClusterService/Add"
         | b"ClusterService/Remove"
         | b"ClusterService/Status"
@@ -275,7 +280,7 @@ impl Access {
         let bearer = Bearer::of(authorization.iter().map(HeaderValue::as_bytes));
         let shown = shown(request.headers(), request.extensions(), bearer);
         let caller = self.roster.authenticate(&shown, self.insecure)?;
-        if let Some(pace) = self.roster.pace(&caller) {
+        if let Some(pace) = self.roster.pace(&caller).filter(|_| path != super::RENEWAL) {
             let patience = patience(request.headers());
             request.extensions_mut().insert(Paced { pace, patience });
         }

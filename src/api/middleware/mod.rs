@@ -55,16 +55,20 @@ use crate::{
 /// services (health, reflection) are their own.
 const UNBOUNDED: [&str; 4] = ["/livez", "/readyz", "/metrics", "/grpc."];
 
+/// Changes wait for it, so it must not wait for their places, or for a turn.
+const RENEWAL: &str = "/refrain.v1.GateService/RenewLease";
+
 const WATCH: &str = "/refrain.v1.WatchService/Watch";
 
 /// The calls that stay open. They have a bound of their own, so that idle watchers never crowd out checks.
-const LONG_LIVED: [&str; 7] = [
+const LONG_LIVED: [&str; 8] = [
     WATCH,
     super::console::EXPORT_PATH,
     "/refrain.v1.MonitorService/ReportProcessing",
     "/refrain.v1.AuditService/Export",
     "/refrain.v1.BackupService/GetEvents",
     "/refrain.v1.BackupService/GetState",
+    "/refrain.v1.GateService/GetGateSnapshot",
     "/refrain.v1.DecisionService/CheckStream",
 ];
 
@@ -92,6 +96,7 @@ struct Shared {
     /// Places for calls, and for those that stay open.
     calls: Arc<Semaphore>,
     long_lived: Arc<Semaphore>,
+    renewals: Arc<Semaphore>,
     read_ahead: ReadAhead,
 }
 
@@ -104,6 +109,7 @@ impl Middleware {
             meters,
             calls: Arc::new(Semaphore::new(max_calls)),
             long_lived: Arc::new(Semaphore::new(limits::LONG_LIVED_CALLS)),
+            renewals: Arc::new(Semaphore::new(2 * limits::GATES)),
             read_ahead: ReadAhead::new(),
         }))
     }
@@ -214,6 +220,8 @@ where
         let long_lived = watches || LONG_LIVED.contains(&path);
         let places = if long_lived {
             &around.long_lived
+        } else if path == RENEWAL {
+            &around.renewals
         } else {
             &around.calls
         };

@@ -85,9 +85,9 @@ async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
     }
     let text = link_in(given);
     let api = reader.api.clone();
-    let answer = if let Some(link) = api.parts().link_key.read(&text) {
+    let answer = if let Some(link) = api.parts().of_token_key.link.read(&text) {
         one_click::visit(&mut reader, link, &text).await
-    } else if let Some(link) = api.parts().link_key.read_page(&text) {
+    } else if let Some(link) = api.guarded().link.read_page(&text) {
         Box::pin(choices::visit(&mut reader, link, &text, body)).await
     } else if let Some(opt_in) = api.to_confirm(&text) {
         confirmation::visit(&mut reader, opt_in, body).await

@@ -3,9 +3,9 @@
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::{Code, Request, Response};
 
-use super::{DECISION_ID, Refused, Visit, authorize, visit::UNCLEAR};
+use super::{DECISION_ID, Decider, Refused, Visit, authorize, visit::UNCLEAR};
 use crate::{
-    api::{Api, Call, status::Failure},
+    api::{Api, status::Failure},
     proto::envoy::{
         Allowed, Attributes, CheckRequest, CheckResponse, Denied, Header, HeaderOption, Status,
         authorization_server::{Authorization, AuthorizationServer},
@@ -26,41 +26,44 @@ impl Authorization for Api {
         let call = self
             .call(&metadata.into_headers(), &extensions)
             .map_err(Failure::from)?;
-        let header = |(key, value): (&str, &str)| HeaderOption {
-            header: Some(Header {
-                key: key.to_owned(),
-                value: value.to_owned(),
-                ..Header::default()
-            }),
-        };
-        Ok(Response::new(
-            match ask(self, call, request.attributes.unwrap_or_default()).await {
-                Ok(id) => CheckResponse {
-                    status: Some(Status {
-                        code: Code::Ok.into(),
-                    }),
-                    ok_response: Some(Allowed {
-                        headers: vec![header((DECISION_ID, &id))],
-                    }),
-                    denied_response: None,
-                },
-                Err(refused) => CheckResponse {
-                    status: Some(Status {
-                        code: Code::PermissionDenied.into(),
-                    }),
-                    ok_response: None,
-                    denied_response: Some(Denied {
-                        status: Some(Status { code: 403 }),
-                        headers: refused.headers().map(header).into(),
-                        body: refused.body(),
-                    }),
-                },
-            },
-        ))
+        Ok(Response::new(answer(&(self, call), request).await))
     }
 }
 
-async fn ask(api: &Api, call: Call, asked: Attributes) -> Result<String, Refused> {
+pub async fn answer(decider: &impl Decider, request: CheckRequest) -> CheckResponse {
+    let header = |(key, value): (&str, &str)| HeaderOption {
+        header: Some(Header {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            ..Header::default()
+        }),
+    };
+
+    match ask(decider, request.attributes.unwrap_or_default()).await {
+        Ok(id) => CheckResponse {
+            status: Some(Status {
+                code: Code::Ok.into(),
+            }),
+            ok_response: Some(Allowed {
+                headers: vec![header((DECISION_ID, &id))],
+            }),
+            denied_response: None,
+        },
+        Err(refused) => CheckResponse {
+            status: Some(Status {
+                code: Code::PermissionDenied.into(),
+            }),
+            ok_response: None,
+            denied_response: Some(Denied {
+                status: Some(Status { code: 403 }),
+                headers: refused.headers().map(header).into(),
+                body: refused.body(),
+            }),
+        },
+    }
+}
+
+async fn ask(decider: &impl Decider, asked: Attributes) -> Result<String, Refused> {
     let request = asked.request.and_then(|it| it.http).unwrap_or_default();
     // In their other form, Envoy has replaced bytes that are no UTF-8, and they would name somebody else.
     let sent = request.header_map.ok_or(Refused(
@@ -78,8 +81,7 @@ async fn ask(api: &Api, call: Call, asked: Attributes) -> Result<String, Refused
         .get("refrain")
         .map_or("", String::as_str);
     authorize(
-        api,
-        call,
+        decider,
         rule,
         &Visit {
             headers: &headers,

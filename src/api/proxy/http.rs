@@ -8,7 +8,7 @@ use axum::{
     routing::get,
 };
 
-use super::{DECISION_ID, Visit, authorize};
+use super::{DECISION_ID, Decider, Visit, authorize};
 use crate::api::{
     Api, Call,
     middleware::access::{Row, is_of_proxy},
@@ -46,26 +46,30 @@ pub fn set_visitor_apart<T>(request: &mut Request<T>) {
 }
 
 pub fn routes(api: Api) -> Router {
-    let answer = const { Row::of("DecisionService/Check") }.before(get(answer));
+    let answer = const { Row::of("DecisionService/Check") }.before(get(of_node));
     Router::new()
         .route("/authorize/{rule}", answer)
         .with_state(api)
 }
 
-async fn answer(
+async fn of_node(
     State(api): State<Api>,
     call: Call,
     Path(rule): Path<String>,
     Extension(OfVisitor(headers)): Extension<OfVisitor>,
 ) -> Response {
+    answer(&(&api, call), &rule, &headers).await
+}
+
+pub async fn answer(decider: &impl Decider, rule: &str, headers: &HeaderMap) -> Response {
     // The proxy's is the last, if a visitor has sent one too.
     let target = headers.get_all("x-forwarded-uri").iter().next_back();
     let target = target.and_then(|it| str::from_utf8(it.as_bytes()).ok());
     let visit = Visit {
-        headers: &headers,
+        headers,
         target: target.unwrap_or_default(),
     };
-    match authorize(&api, call, &rule, &visit).await {
+    match authorize(decider, rule, &visit).await {
         Ok(id) => [(DECISION_ID, &*id), ("cache-control", "no-store")].into_response(),
         Err(refused) => (StatusCode::FORBIDDEN, refused.headers(), refused.body()).into_response(),
     }

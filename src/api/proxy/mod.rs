@@ -7,9 +7,10 @@ mod visit;
 use serde_json::json;
 
 use self::visit::Visit;
-use super::{Api, Call};
+use super::{Api, Call, status::Failure};
 use crate::{
-    proto::v1::{CheckRequest, Decision, Identifier, identifier::Form},
+    config::proxies::Rule,
+    proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, identifier::Form},
     words,
 };
 
@@ -35,16 +36,34 @@ impl Refused {
     }
 }
 
+/// Who answers a proxy: a node for a caller, or a gate.
+pub trait Decider {
+    fn rule(&self, name: &str) -> Option<&Rule>;
+
+    async fn decide(&self, question: CheckRequest) -> Result<CheckResponse, Failure>;
+}
+
+impl Decider for (&Api, Call) {
+    fn rule(&self, name: &str) -> Option<&Rule> {
+        self.0
+            .parts()
+            .proxies
+            .get(name)
+            .filter(|it| it.principal == self.1.caller.principal().as_str())
+    }
+
+    async fn decide(&self, question: CheckRequest) -> Result<CheckResponse, Failure> {
+        self.0.check(self.1.clone(), question).await
+    }
+}
+
 /// The id of the decision that lets a request go on; `anonymous` if it names nobody and the rule allows that.
 async fn authorize(
-    api: &Api,
-    call: Call,
+    decider: &impl Decider,
     name: &str,
     visit: &Visit<'_>,
 ) -> Result<String, Refused> {
-    let rule = api.parts().proxies.get(name);
-    let rule = rule.filter(|it| it.principal == call.caller.principal().as_str());
-    let rule = rule.ok_or(Refused(
+    let rule = decider.rule(name).ok_or(Refused(
         "RULE_UNKNOWN",
         "the node has no rule of this name for the proxy's principal",
     ))?;
@@ -75,7 +94,7 @@ async fn authorize(
         schema_version: rule.schema_version,
         ..CheckRequest::default()
     };
-    match api.check(call, question).await {
+    match decider.decide(question).await {
         Ok(answer) if answer.decision() == Decision::Allow => Ok(answer.decision_id),
         Ok(answer) => Err(Refused(
             words::word(answer.reason().as_str_name(), "REASON_"),

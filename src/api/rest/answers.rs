@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// What REST answers: a message, or what serializes as JSON beside them.
-pub(super) struct Json<T>(pub(super) T);
+pub struct Json<T>(pub(super) T);
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
@@ -39,7 +39,7 @@ impl<T: Serialize> IntoResponse for Json<T> {
 }
 
 /// A message as the answer.
-pub(super) fn shown<M: Message + Name>(message: &M) -> Json<json::Json> {
+pub fn shown<M: Message + Name>(message: &M) -> Json<json::Json> {
     Json(json::Json::new(message, Form::Rest))
 }
 
@@ -48,13 +48,16 @@ pub(super) async fn batch_check(
     call: Call,
     asked: v1::BatchCheckRequest,
 ) -> Result<Json<Value>, Failure> {
-    let answer = api.batch_check(call, asked).await?;
-    let Json(mut answer) = with_http_errors(json::value(&answer, Form::Rest), "results");
+    Ok(batch(&api.batch_check(call, asked).await?))
+}
+
+pub fn batch(answer: &v1::BatchCheckResponse) -> Json<Value> {
+    let Json(mut answer) = with_http_errors(json::value(answer, Form::Rest), "results");
     for item in answer["results"].as_array_mut().into_iter().flatten() {
         let decision = item["ok"]["decision"].as_str().unwrap_or("deny").to_owned();
         item["decision"] = decision.into();
     }
-    Ok(Json(answer))
+    Json(answer)
 }
 
 pub(super) async fn report_processing(

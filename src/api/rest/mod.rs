@@ -22,7 +22,11 @@ mod wishes;
 use axum::{Router, middleware::from_fn, response::IntoResponse as _};
 use tower::util::MapRequestLayer;
 
-use self::{answers::shown, route::Routes};
+use self::route::Routes;
+pub(super) use self::{
+    answers::{batch, shown},
+    request::read_posted,
+};
 use super::{
     Api,
     access::Row,

@@ -1,5 +1,7 @@
 //! How the parts of a request fill the message of its call.
 
+use std::sync::LazyLock;
+
 use axum::{
     extract::{FromRequestParts as _, RawPathParams, Request},
     http::{HeaderMap, request::Parts},
@@ -45,6 +47,15 @@ pub(super) async fn read<Q: Message + Name + Default>(
         filled.read_body(part, &text)?;
     }
     filled.into_message()
+}
+
+/// Reads a message whose namespace is in the path, and all else in the body.
+pub async fn read_posted<Q: Message + Name + Default>(
+    request: Request,
+    until: Instant,
+) -> Result<Q, Failure> {
+    static PLACE: LazyLock<Place> = LazyLock::new(|| Place::parse("POST /v1/{namespace} *"));
+    read(&PLACE, request, until).await
 }
 
 async fn read_path(place: &Place, parts: &mut Parts, filled: &mut Filled) -> Result<(), Transport> {

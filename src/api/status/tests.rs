@@ -90,7 +90,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::ExpressedAtInvalid,
         Refusal::ExpressedAtRequired,
         Refusal::LinkInvalid { why: "why" },
-        Refusal::FeatureLevelNeeded { needed: 9 },
+        Refusal::GateRefused { why: "why" },
         Refusal::ClusterAlreadyInitialised,
         Refusal::ClusterNotInitialised,
         Refusal::FeatureLevelNeeded { needed: 9 },
@@ -184,6 +184,7 @@ fn refusals() -> Vec<Refusal> {
             | Refusal::ExpressedAtRequired
             | Refusal::LinkInvalid { .. }
             | Refusal::FeatureLevelNeeded { .. }
+            | Refusal::GateRefused { .. }
             | Refusal::ClusterAlreadyInitialised
             | Refusal::ClusterNotInitialised
             | Refusal::FeatureLevelUnknown { .. }

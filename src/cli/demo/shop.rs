@@ -117,6 +117,11 @@ impl Shop {
             let started = command(program, &folder.join("shop.log"))?
                 .args(args)
                 .current_dir(folder)
+                // Where Debian has both, outside of a user's own path.
+                .env(
+                    "PATH",
+                    format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()),
+                )
                 .spawn();
             started.with_context(|| format!("cannot start {}, which has to be on the PATH (Debian: apt install nginx-light nats-server)", program.display()))
         };

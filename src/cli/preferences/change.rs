@@ -148,6 +148,7 @@ impl ChangeArgs {
             service: self.caller.service,
             if_last_revision: self.if_last_revision,
             receipt: self.receipt.is_some(),
+            return_at_commit: false,
             expressed_at: self.said_at,
             region: self.region,
         })
@@ -207,6 +208,8 @@ impl OptInArgs {
             request_id: done.request_id,
             receipt: done.receipt,
             receipt_missing: done.receipt_missing,
+            committed: done.committed,
+            effective: done.effective,
         };
         finish(done, "opted in to", &purposes, receipt, session)
     }

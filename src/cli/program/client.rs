@@ -142,6 +142,22 @@ impl ClientArgs {
         })
     }
 
+    /// As [`Self::builder`], for a command that outlives its token: Kubernetes replaces the file.
+    pub fn lasting(&self) -> Result<ClientBuilder, Failure> {
+        let builder = self.builder()?;
+        Ok(
+            match self
+                .token_file
+                .as_ref()
+                .or(self.context_token.as_ref())
+                .filter(|it| it.is_file())
+            {
+                Some(file) => builder.bearer_file(file),
+                None => builder,
+            },
+        )
+    }
+
     /// A client of these nodes, to be refined.
     pub fn builder(&self) -> Result<ClientBuilder, Failure> {
         let Trust {

@@ -3,7 +3,11 @@
 use anyhow::{Result, bail, ensure};
 use futures::future::join_all;
 use refrain::{
-    client::{Allowed, Cause, Client, Denied, identifier},
+    client::{
+        Allowed, Cause, Client, Denied,
+        gate::{Gate, GateOptions},
+        identifier,
+    },
     proto::v1::{CheckRequest, Identifier},
 };
 
@@ -28,20 +32,43 @@ pub enum Fate {
 
 pub struct Asker {
     client: Client,
+    gate: Option<Gate>,
     /// Without the people.
     question: CheckRequest,
 }
 
 impl Asker {
     /// Refuses a question that the cluster refuses whoever it is about. For a cluster that is away, messages wait.
-    pub async fn new(client: Client, question: CheckRequest) -> Result<Self, Failure> {
-        let asker = Self { client, question };
+    pub async fn new(
+        client: Client,
+        question: CheckRequest,
+        by_gate: bool,
+    ) -> Result<Self, Failure> {
+        let mut asker = Self {
+            client,
+            gate: None,
+            question,
+        };
         let nobody = asker.about(&[identifier::sha256("account", [0; 32])]);
-        match asker.client.check(nobody).await {
-            Err(Denied {
-                cause: Cause::Unanswered(error),
-            }) if !error.is_temporary() => Err(error.into()),
-            _ => Ok(asker),
+        if let Err(Cause::Unanswered(error)) =
+            asker.client.check(nobody).await.map_err(|it| it.cause)
+            && !error.is_temporary()
+        {
+            return Err(error.into());
+        }
+        if by_gate {
+            let options = GateOptions {
+                purposes: vec![asker.question.purpose.clone()],
+                ..Default::default()
+            };
+            asker.gate = Some(asker.client.gate_with(options).await?);
+        }
+        Ok(asker)
+    }
+
+    pub async fn close(&self) {
+        if let Some(gate) = &self.gate {
+            gate.close().await;
         }
     }
 
@@ -55,9 +82,12 @@ impl Asker {
     /// One for each, or why they have to wait.
     pub async fn fates(&self, found: &[Result<Found, &'static str>]) -> Result<Vec<Fate>> {
         let named: Vec<&Found> = found.iter().flatten().collect();
-        let calls = named.chunks(AT_ONCE).map(|some| {
-            self.client
-                .batch_check(some.iter().map(|it| self.about(&it.identifiers)).collect())
+        let calls = named.chunks(AT_ONCE).map(async |some| {
+            let questions = some.iter().map(|it| self.about(&it.identifiers)).collect();
+            match &self.gate {
+                Some(gate) => gate.ask_all(questions).await,
+                None => self.client.batch_check(questions).await,
+            }
         });
         let mut answers = join_all(calls).await.into_iter().flatten();
         let fate =

@@ -42,7 +42,7 @@ pub struct Route {
     #[arg(long, value_name = "TOPIC", required_unless_present = "drop")]
     pub aside: Option<String>,
 
-    /// Only count the others; with --aside, only those that are denied
+    /// Count the others and keep none, also if --person finds nobody in any; with --aside, only those that are denied
     #[arg(long)]
     pub drop: bool,
 
@@ -109,7 +109,10 @@ pub fn is_ours(header: &str) -> bool {
     [STAMP, DECISION_ID, REASON]
         .iter()
         .any(|it| it.eq_ignore_ascii_case(header))
-        || header.ends_with("refrainstamp")
+        || header
+            .as_bytes()
+            .last_chunk::<12>()
+            .is_some_and(|it| it.eq_ignore_ascii_case(b"refrainstamp"))
 }
 
 /// A connection. What isn't acknowledged when it ends comes again on the next one, first and in its order.

@@ -23,6 +23,8 @@ const BATCH_BYTES: usize = 16 << 20;
 const FRESH: Duration = Duration::from_millis(100);
 /// How long a broker may take for anything but the next message.
 const PATIENCE: Duration = Duration::from_secs(20);
+/// After so long without a message or an error, nothing is taken to be held.
+const QUIET: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub struct Flow<'a> {
@@ -58,8 +60,11 @@ impl Flow<'_> {
     async fn read<B: Broker>(&self, broker: &mut B) -> Result<()> {
         // The reason for the last connection's end may be this one's too.
         let mut most = 1;
-        self.tally.goes_on();
-        while let Some(batch) = self.stop.run_until_cancelled(take(broker)).await {
+        while let Some(batch) = self
+            .stop
+            .run_until_cancelled(take(broker, self.tally))
+            .await
+        {
             let batch = batch?;
             let found: Vec<_> = batch.iter().map(|it| self.people.find(it)).collect();
             let mut done = 0;
@@ -153,8 +158,14 @@ impl Flow<'_> {
 }
 
 /// Waits for one message, and for no other.
-async fn take<B: Broker>(broker: &mut B) -> Result<Vec<B::Message>> {
-    let (mut batch, mut bytes) = (vec![broker.next().await?], 0);
+async fn take<B: Broker>(broker: &mut B, tally: &Tally) -> Result<Vec<B::Message>> {
+    let first = loop {
+        match timeout(QUIET, broker.next()).await {
+            Ok(first) => break first?,
+            Err(_) => tally.goes_on(),
+        }
+    };
+    let (mut batch, mut bytes) = (vec![first], 0);
     while batch.len() < BATCH.into()
         && bytes < BATCH_BYTES
         && let Some(message) = unconstrained(broker.next()).now_or_never()

@@ -1,6 +1,11 @@
 //! Kafka, as a member of a consumer group that stores an offset once its message is passed on.
 
-use std::{collections::HashMap, fs, time::Duration};
+use std::{
+    collections::HashMap,
+    fs,
+    panic::{AssertUnwindSafe, catch_unwind},
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
@@ -16,7 +21,11 @@ use tokio::task::{block_in_place, spawn_blocking};
 use super::broker::{Broker, Message, Outgoing, Route, is_ours};
 
 /// What a file of properties may change.
-const DEFAULTS: [(&str, &str); 7] = [
+const DEFAULTS: [(&str, &str); 10] = [
+    ("allow.auto.create.topics", "false"),
+    // The broker has its own limit, for what is compressed.
+    ("message.max.bytes", "50000000"),
+    ("compression.type", "lz4"),
     ("auto.offset.reset", "earliest"),
     ("auto.commit.interval.ms", "500"),
     ("session.timeout.ms", "10000"),
@@ -128,10 +137,7 @@ impl Broker for Kafka {
                  topic,
                  headers,
              }| {
-                let given = rdkafka::Message::headers(message)
-                    .into_iter()
-                    .flat_map(OwnedHeaders::iter)
-                    .filter(|it| !is_ours(it.key));
+                let given = named_headers(message).filter(|it| !is_ours(it.key));
                 let added = headers.into_iter().map(|(key, value)| Header {
                     key,
                     value: Some(value.as_bytes()),
@@ -196,6 +202,15 @@ impl Broker for Kafka {
     }
 }
 
+/// Without those whose name is no UTF-8, which Kafka forbids and takes, and at which the library panics.
+fn named_headers(message: &OwnedMessage) -> impl Iterator<Item = Header<'_, &[u8]>> {
+    rdkafka::Message::headers(message)
+        .into_iter()
+        .flat_map(|all| {
+            (0..all.count()).filter_map(|at| catch_unwind(AssertUnwindSafe(|| all.get(at))).ok())
+        })
+}
+
 impl Message for OwnedMessage {
     const ORDERED_BY_KEY: bool = true;
 
@@ -208,10 +223,7 @@ impl Message for OwnedMessage {
     }
 
     fn headers(&self, mut visit: impl FnMut(&str, Option<&str>)) {
-        for header in rdkafka::Message::headers(self)
-            .into_iter()
-            .flat_map(OwnedHeaders::iter)
-        {
+        for header in named_headers(self) {
             visit(
                 header.key,
                 str::from_utf8(header.value.unwrap_or_default()).ok(),

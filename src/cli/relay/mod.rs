@@ -38,7 +38,7 @@ Places in a message:
   key                   Kafka's key, RabbitMQ's routing key, or the last part of a subject of NATS
 
 Example:
-  refrain relay --broker nats://127.0.0.1 --from clicks --to clicks-allowed --drop --purpose analytics --person email=json:email";
+  refrain relay --broker nats://127.0.0.1 --from clicks --to allowed --aside aside --purpose analytics --person email=json:email";
 
 /// Passes the messages of a topic on if their people may be processed, and puts the others aside
 #[derive(Debug, Args)]
@@ -51,11 +51,19 @@ pub struct RelayArgs {
     #[arg(long)]
     purpose: String,
 
+    /// Where the people are, if the default of the purpose depends on it: EU, DE or US-CA [default: as recorded, else the strictest]
+    #[arg(long, default_value = "")]
+    region: String,
+
     #[command(flatten)]
     people: People,
 
     #[command(flatten)]
     caller: CallerArgs,
+
+    /// Decide in this process, by a gate: messages then get the id of their decision, and no signed stamp
+    #[arg(long)]
+    gate: bool,
 
     /// Serve metrics at this address, under /metrics
     #[arg(long, value_name = "IP:PORT")]
@@ -92,16 +100,22 @@ impl RelayArgs {
             .map_err(|why| Failure::usage(format!("{why:#}")))?;
         let question = CheckRequest {
             purpose: self.purpose,
+            region: self.region,
             service: self.caller.service,
             schema_version: self.caller.schema_version,
-            want_stamp: true,
+            want_stamp: !self.gate,
             ..Default::default()
         };
-        let asker = Asker::new(session.client.clone(), question).await?;
+        let client = session
+            .flags
+            .lasting()?
+            .service(&question.service)
+            .build()?;
         let tally = Arc::<Tally>::default();
         let shown = Arc::clone(&tally);
         let _serving =
             serve_metrics(self.metrics_listen, &session.output, move || shown.page()).await?;
+        let asker = Asker::new(client, question, self.gate).await?;
         let (stop, stopped) = (CancellationToken::new(), stopped()?);
         let stops = stop.clone().drop_guard();
         tokio::spawn(async move {
@@ -116,6 +130,7 @@ impl RelayArgs {
             stop,
         };
         flow.run::<B>(&settings).await;
+        flow.asker.close().await;
         session.output.show(tally.text(), tally.json())
     }
 }

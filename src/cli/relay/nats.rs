@@ -22,6 +22,9 @@ use super::broker::{BATCH, Broker, Message, Outgoing, Route, is_ours};
 /// When the server sends a message again, and forgets a relay that waited for one.
 const AGAIN: Duration = Duration::from_secs(3);
 
+/// Twice the largest message that a server can be set to take.
+const AHEAD_BYTES: usize = 128 << 20;
+
 pub struct Nats {
     context: jetstream::Context,
     deliveries: pull::Stream,
@@ -94,10 +97,17 @@ impl Broker for Nats {
                 .context("cannot connect to NATS")?,
         );
         let from = route.from.clone();
-        let stream = context
-            .stream_by_subject(&from)
+        let found: serde_json::Value = context
+            .request("STREAM.NAMES", &serde_json::json!({ "subject": from }))
             .await
-            .with_context(|| format!("no stream is found for `{from}`"))?;
+            .context("JetStream doesn't answer")?;
+        let stream = found["streams"][0]
+            .as_str()
+            .with_context(|| format!("no stream has `{from}`: create one"))?;
+        ensure!(
+            found["streams"][1].is_null(),
+            "`{from}` is in several streams: run a relay for each"
+        );
         let config = pull::Config {
             durable_name: Some(route.name()),
             filter_subject: from.clone(),
@@ -107,10 +117,16 @@ impl Broker for Nats {
             ..Default::default()
         };
         let mut consumer = context
-            .create_consumer_on_stream(config, stream)
+            .get_stream(stream)
+            .await?
+            .get_or_create_consumer(&route.name(), config)
             .await
             .context("cannot create the consumer")?;
         let before = consumer.info().await?.clone();
+        ensure!(
+            before.config.filter_subject == from && before.config.ack_policy == AckPolicy::All,
+            "the consumer of this name is for something else: give another --name"
+        );
         ensure!(
             before.num_waiting == 0,
             "another relay reads under this name; this one takes over when that ends"
@@ -118,6 +134,7 @@ impl Broker for Nats {
         let deliveries = consumer
             .stream()
             .max_messages_per_batch((2 * BATCH).into())
+            .max_bytes_per_batch(AHEAD_BYTES)
             .expires(AGAIN)
             .heartbeat(AGAIN / 3);
         let mut nats = Self {
@@ -135,7 +152,9 @@ impl Broker for Nats {
             .count()
             < before.num_ack_pending
         {
-            nats.receive().await?;
+            // The library ends the connection at a header that it can't read.
+            let behind = before.ack_floor.stream_sequence;
+            nats.receive().await.with_context(|| format!("the messages of `{stream}` after number {behind} don't come again; if this lasts, remove the one with an invalid header"))?;
         }
         Ok(nats)
     }
@@ -153,6 +172,10 @@ impl Broker for Nats {
     async fn send(&mut self, messages: Vec<Outgoing<'_, jetstream::Message>>) -> Result<()> {
         ensure!(self.is_open(), "the connection to NATS is lost");
         let refused = |topic| format!("NATS doesn't store a message for `{topic}`");
+        let (largest, line) = (
+            self.context.client().max_payload(),
+            |name: &str, value: &str| name.len() + value.len() + 4,
+        );
         let mut stored = Vec::with_capacity(messages.len());
         for Outgoing {
             message,
@@ -163,13 +186,21 @@ impl Broker for Nats {
             let mut all = HeaderMap::new();
             message.headers(|name, value| match name {
                 // The stream that has the original would drop this as its copy.
-                "Nats-Msg-Id" => all.append("Refrain-Msg-Id", value.unwrap_or_default()),
+                "Nats-Msg-Id" => all.append("Orig-Msg-Id", value.unwrap_or_default()),
                 // They were orders for the first stream.
                 _ if is_ours(name) || name.starts_with("Nats-") => {}
                 _ => all.append(name, value.unwrap_or_default()),
             });
+            // What the server wouldn't take with them goes without, or it would hold up all others.
+            let lines = all.iter().flat_map(|(name, values)| {
+                values.iter().map(|it| line(name.as_ref(), it.as_str()))
+            });
+            let mut size = "NATS/1.0\r\n\r\n".len() + lines.sum::<usize>() + message.payload.len();
             for (name, value) in headers {
-                all.insert(name, value);
+                size += line(name, value);
+                if size <= largest {
+                    all.insert(name, value);
+                }
             }
             let subject = match topic.strip_suffix('>') {
                 Some(head) => [

@@ -151,16 +151,15 @@ impl Place {
                 }
                 (Some((prefix, _)), _) => {
                     for value in header(message, &format!("{prefix}{}", path.join(".")))? {
-                        // This binding has them percent-encoded, though not every sender knows.
-                        if prefix == "ce-" {
-                            found.push(
-                                percent_encoding::percent_decode_str(&value)
-                                    .decode_utf8()
-                                    .ok()?
-                                    .into_owned(),
-                            );
-                        }
-                        found.push(value);
+                        // One binding has them percent-encoded.
+                        found.push(if prefix == "ce-" {
+                            percent_encoding::percent_decode_str(&value)
+                                .decode_utf8()
+                                .ok()?
+                                .into_owned()
+                        } else {
+                            value
+                        });
                     }
                 }
             },
@@ -234,12 +233,7 @@ mod tests {
             ),
             ("header:x-id", "no JSON", &binary, &["1", "2"]),
             ("key", "", &[], &["7"]),
-            (
-                "ce:subject",
-                r#"{"subject":"other"}"#,
-                &binary,
-                &["a b", "a%20b"],
-            ),
+            ("ce:subject", r#"{"subject":"other"}"#, &binary, &["a b"]),
             ("ce:subject", r#"{"subject":"a"}"#, &[], &["a"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &binary, &["1"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &[], &["2"]),

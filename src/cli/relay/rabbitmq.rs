@@ -60,6 +60,9 @@ impl Broker for Rabbit {
             .ok()
             .context("--broker wants amqp://USER:PASSWORD@HOST:PORT/VHOST")?;
         uri.query.heartbeat.get_or_insert(10);
+        if uri.vhost.is_empty() {
+            uri.vhost.push('/');
+        }
         Ok(uri)
     }
 
@@ -234,6 +237,10 @@ impl Message for Delivery {
                 AMQPValue::ShortInt(number) => visit(name, Some(&number.to_string())),
                 AMQPValue::LongInt(number) => visit(name, Some(&number.to_string())),
                 AMQPValue::LongLongInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::ShortShortUInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::ShortUInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::LongUInt(number) => visit(name, Some(&number.to_string())),
+                AMQPValue::Void => {}
                 _ => visit(name, None),
             }
         }

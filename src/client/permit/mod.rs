@@ -1,10 +1,13 @@
 //! Permits: an ALLOW for work that takes a while, which ends when the person opts out or the cluster falls silent.
 
+#[cfg(feature = "gate")]
+mod of_gate;
 mod renewal;
 
 use std::{
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use tokio::time::{Instant, timeout_at};
@@ -23,13 +26,16 @@ pub struct Permit(Arc<Held>);
 
 struct Held {
     question: CheckRequest,
+    /// Of a permit from a gate: for how long that allows it now.
+    gate: Option<Box<dyn Fn() -> Result<Duration, Denied> + Send + Sync>>,
     /// The last ALLOW and until when it counts, or why the permit has ended.
     state: Mutex<Result<(Allowed, Instant), Denied>>,
     ended: CancellationToken,
 }
 
 impl Client {
-    /// Asks as [`Self::check`] does, and goes on asking while the permit is held.
+    /// Asks as [`Self::check`] does, and goes on asking while the permit is held. If this client has a gate that can tell, the permit
+    /// comes from that, and has ended before an opt-out is acknowledged.
     pub async fn permit(
         &self,
         person: impl IntoIterator<Item = Identifier>,
@@ -46,10 +52,18 @@ impl Client {
 
     /// The same with a whole question, such as one with a region.
     pub async fn permit_for(&self, question: CheckRequest) -> Result<Permit, Denied> {
+        #[cfg(feature = "gate")]
+        if let Some(decided) = self
+            .open_gate()
+            .and_then(|gate| of_gate::permit(&gate, &question))
+        {
+            return decided;
+        }
         let asked = Instant::now();
         let allowed = self.check(question.clone()).await?;
         let held = Arc::new(Held {
             question,
+            gate: None,
             state: Mutex::new(Ok((allowed, asked + PERMIT_LIFE))),
             ended: CancellationToken::new(),
         });
@@ -122,12 +136,17 @@ impl Held {
     fn state(&self) -> MutexGuard<'_, Result<(Allowed, Instant), Denied>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.ended.is_cancelled()
-            && state
-                .as_ref()
-                .is_ok_and(|(_, until)| Instant::now() >= *until)
+            && let Ok((_, until)) = &mut *state
         {
-            *state = Err(Error::timed_out(PERMIT_LIFE).into());
-            self.ended.cancel();
+            let holds = match &self.gate {
+                Some(gate) => gate().map(|left| *until = Instant::now() + left),
+                None if Instant::now() >= *until => Err(Error::timed_out(PERMIT_LIFE).into()),
+                None => Ok(()),
+            };
+            if let Err(why) = holds {
+                *state = Err(why);
+                self.ended.cancel();
+            }
         }
         state
     }

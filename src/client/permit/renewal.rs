@@ -62,9 +62,9 @@ pub(super) fn add(client: &Client, held: &Arc<Held>) {
     }
 }
 
-/// Ends when there are no permits left.
+/// Ends when there has been no permit for a while: short ones that follow each other share a watch.
 async fn renew(client: &Client) {
-    let mut asked = Instant::now();
+    let (mut asked, mut used) = (Instant::now(), Instant::now());
     loop {
         // On a busy feed, asking takes a fifth of the time at most.
         let pause = PERMIT_PAUSE.max(asked.elapsed() * 4);
@@ -76,11 +76,13 @@ async fn renew(client: &Client) {
         let _ = timeout_at(asked + PERMIT_RENEWAL, event).await;
         let all = {
             let mut open = open(client);
-            open.held.retain(|it| !it.ended.is_cancelled());
-            if open.held.is_empty() {
+            if !open.held.is_empty() {
+                used = Instant::now();
+            } else if used.elapsed() >= PERMIT_LIFE {
                 open.task = None;
                 return;
             }
+            open.held.retain(|it| !it.ended.is_cancelled());
             open.held.clone()
         };
         asked = Instant::now();

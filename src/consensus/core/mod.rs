@@ -5,6 +5,7 @@ pub mod clocks;
 pub mod drift;
 pub mod heard;
 pub mod keys;
+pub mod leases;
 pub mod neighbours;
 pub mod read_queue;
 pub mod reported;
@@ -21,6 +22,7 @@ use self::{
     clocks::Clocks,
     heard::Heard,
     keys::{SecretKeys, SigningKeys, WrappingKey},
+    leases::Leases,
     neighbours::Neighbours,
     read_queue::ReadQueue,
     reported::Reported,
@@ -93,6 +95,8 @@ pub struct Core {
     /// Why this node must start again, once the cluster has replaced what it had applied.
     pub(super) contradicted: watch::Sender<Option<&'static str>>,
     pub(super) reads: ReadQueue,
+    /// Written within the state's lock.
+    pub(super) leases: watch::Sender<Leases>,
     pub(super) heard: Heard,
     pub(super) clocks: Clocks,
     pub(super) neighbours: Neighbours,

@@ -2,6 +2,7 @@
 
 pub mod encrypting;
 mod erasure;
+mod gates;
 mod health;
 pub mod kept;
 mod leadership;
@@ -40,6 +41,7 @@ pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(reports::commit_violations(core.clone()));
     tasks.spawn(recalling::recall(core.clone()));
     tasks.spawn(undoing::end(core.clone()));
+    tasks.spawn(gates::strike_off(core.clone()));
     tasks.spawn(news::log(core.clone()));
 }
 

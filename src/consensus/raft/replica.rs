@@ -2,12 +2,12 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::domain::{Command, DecodeError, Detail, Revision, State, encode_reply};
+use crate::domain::{Command, DecodeError, Detail, Revision, State, Trail, encode_reply};
 use crate::storage::journal::{Journal, JournalEdge};
 
 /// How far a node has come.
@@ -22,6 +22,8 @@ pub struct Progress {
 /// The state, its journal, and who waits for them to move.
 pub struct Replica {
     state: RwLock<State>,
+    /// Locked within the state's lock.
+    trail: Mutex<Trail>,
     journal: Arc<Journal>,
     progress: watch::Sender<Progress>,
     committed: watch::Sender<Revision>,
@@ -45,6 +47,7 @@ impl Replica {
         Self {
             stale_index: AtomicU64::new(if has_stale { index } else { 0 }),
             state: RwLock::new(state),
+            trail: Mutex::default(),
             journal,
             progress: watch::Sender::new(progress),
             committed: watch::Sender::new(progress.revision),
@@ -57,6 +60,15 @@ impl Replica {
     pub fn with_state<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         // A poisoned lock means that an apply panicked half-way. `poisoned` makes the node refuse from then on.
         look(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// The same, with what led to it.
+    pub fn with_trail<T>(&self, look: impl FnOnce(&State, &Trail) -> T) -> T {
+        self.with_state(|state| look(state, &self.trail()))
+    }
+
+    fn trail(&self) -> MutexGuard<'_, Trail> {
+        self.trail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a change of the state broke off half-way, so that nothing of it may be believed.
@@ -81,7 +93,7 @@ impl Replica {
         let command = Command::decode(command).map_err(|e| unreadable(index, &e))?;
         let mut state = self.state.write().map_err(|_| half_applied())?;
         let stale_before = state.stale_evidence_keys();
-        let applied = state.apply(&command);
+        let applied = self.trail().apply(&mut state, index, &command);
         if state.stale_evidence_keys() > stale_before {
             self.stale_index.store(index, Ordering::Release);
         }
@@ -156,6 +168,7 @@ impl Replica {
             self.stale_index.store(index, Ordering::Release);
         }
         *current = state;
+        *self.trail() = Trail::default();
         self.arrive(index, current.revision());
         Ok(())
     }

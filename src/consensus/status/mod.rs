@@ -54,7 +54,7 @@ pub enum Role {
 }
 
 /// What each feature level after the first brings, for those who decide when to raise it.
-const BRINGS: [(u32, &str); 5] = [
+const BRINGS: [(u32, &str); 6] = [
     (
         2,
         "an opt-in that was made before the person opted out, and is sent again or comes late, no longer takes effect",
@@ -71,6 +71,10 @@ const BRINGS: [(u32, &str); 5] = [
     (
         7,
         "evidence can be read, on record; proposals say why; and events name everybody whom a violation is about",
+    ),
+    (
+        8,
+        "services can hold gates, which decide in their own memory",
     ),
 ];
 

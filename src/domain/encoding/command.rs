@@ -17,7 +17,8 @@ one_of! {
         ConfigureNamespace, SetSchemaFloor, ConfigureAnomalies, Propose, Approve, Withdraw,
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, RecallLinks,
-        DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, EndUndone, ReadEvidence
+        DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, EndUndone, ReadEvidence,
+        ChangeGates
     }
 }
 required!(Body = persisted::Body);

@@ -14,6 +14,7 @@ use crate::domain::command::{
 use crate::domain::erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey};
 use crate::domain::event::{Detail, Event, EventToken, FromList};
 use crate::domain::evidence::{Evidence, WrappedKey};
+use crate::domain::gate::{ChangeGates, RegisteredGate};
 use crate::domain::ids::Revision;
 use crate::domain::member::{Member, RecordMembership, Restored};
 use crate::domain::monitor::{ReportViolations, Sample, Violations};
@@ -139,6 +140,8 @@ messages! {
     }
     Withdraw = persisted::ChangeReference { request_id, change_id; kind = is_override }
     EraseEvidence = persisted::EraseEvidence { request_id, namespace, tokens }
+    ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
+    RegisteredGate = persisted::RegisteredGate { id, principal, service, lease_ms, ending; since = since_ms }
     ReadEvidence = persisted::ReadEvidence { request_id, namespace, tokens, revision, reason }
     RewrapEvidence = persisted::RewrapEvidence { from, keys }
     RotateWrappingKey = persisted::RotateWrappingKey { node_id, since, retired, given_up }

@@ -168,3 +168,20 @@ fn erased_evidence() {
     let file = "leaf-evidence-erased";
     hold_both(file, event, &event.encode(), Event::decode);
 }
+
+#[test]
+fn gates() {
+    let mut driven = Driven::at_level(8);
+    let change = ChangeGates {
+        register: Some(7),
+        service: Some(service("mailer")),
+        end: vec![7],
+        strike_off: vec![9],
+        lease_ms: Some(500),
+    };
+    let command = driven.command(Body::ChangeGates(change));
+    hold("command-change-gates", &command.encode());
+    assert_eq!(Command::decode(&command.encode()).unwrap(), command);
+    driven.apply(&command).unwrap();
+    hold("header-with-gates", &driven.state.chunks().next().unwrap());
+}

@@ -226,3 +226,8 @@ fn level_6() {
 fn level_7() {
     hold("level-7", &played(7));
 }
+
+#[test]
+fn level_8() {
+    hold("level-8", &played(8));
+}

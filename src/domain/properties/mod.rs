@@ -2,6 +2,7 @@
 
 mod against_model;
 mod encodings;
+mod gates;
 mod model;
 mod never_lost;
 mod one_alone;

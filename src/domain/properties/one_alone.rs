@@ -58,6 +58,7 @@ fn opens<'a>(command: &'a Command, before: &State) -> Opens<'a> {
         | Body::ReadEvidence(_)
         | Body::RewrapEvidence(_)
         | Body::RotateWrappingKey(_)
+        | Body::ChangeGates(_)
         | Body::ReportUsage(_)
         | Body::RaiseFeatureLevel(_)
         | Body::LinkIdentifiers(_)

@@ -109,6 +109,7 @@ impl Apply<'_> {
             Body::RemovePurpose(remove) => self.remove_purpose(remove),
             Body::RemoveNamespace(remove) => self.remove_namespace(remove),
             Body::RenamePurpose(rename) => self.rename_purpose(rename),
+            Body::ChangeGates(change) => self.change_gates(change),
             Body::EndUndone(end) => self.end_undone(end),
         }
     }

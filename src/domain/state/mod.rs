@@ -8,6 +8,7 @@ mod cluster;
 mod digest;
 mod evidence;
 mod fold;
+mod gates;
 mod hash;
 mod imports;
 mod later;
@@ -39,6 +40,7 @@ use super::registry::Registry;
 use anomalies::Anomalies;
 use cluster::Cluster;
 use evidence::EvidenceKeys;
+use gates::Gates;
 use imports::Imports;
 use monitor::Monitor;
 use preferences::Records;
@@ -46,6 +48,7 @@ use registry::{Floors, Namespaces};
 use requests::Requests;
 use usage::Usage;
 
+pub use gates::{Excerpt, Trail};
 pub use node_keys::{JournalKey, StampKey};
 pub use preferences::{Preferences, Question, Reason, Recalled, Standing, Verdict, named_together};
 pub use snapshot::RestoreError;
@@ -84,6 +87,7 @@ pub struct State {
     monitor: Arc<Monitor>,
     anomalies: Anomalies,
     evidence: EvidenceKeys,
+    gates: Gates,
 }
 
 /// Shows how much there is, and nothing of it: tokens are personal data.

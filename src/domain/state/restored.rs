@@ -62,6 +62,7 @@ impl State {
     /// whether what came since is not kept. Then an import that goes on has to begin anew.
     pub fn complete_from(&mut self, later: &Self, forgets: bool) {
         self.evidence = later.evidence.clone();
+        self.gates = later.gates.clone();
         self.evidence.forget_after(self.revision);
         if !forgets {
             self.imports = later.imports.clone();

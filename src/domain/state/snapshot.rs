@@ -10,7 +10,7 @@ use prost::Message;
 
 use super::State;
 use super::cluster::Cluster;
-use super::preferences::{Recalled, RecordPlace};
+use super::preferences::{Recalled, RecordPlace, Records};
 use crate::domain::command::FEATURE_LEVEL;
 use crate::domain::encoding::{DecodeError, Stored};
 use crate::domain::ids::Millis;
@@ -94,6 +94,40 @@ impl State {
             .map(encode)
     }
 
+    /// The chunks that a decision depends on beside people's rows and overrides, to be read by [`State::from_rules`].
+    pub(super) fn rules(&self) -> Vec<Vec<u8>> {
+        let header = StateHeader {
+            gates: Vec::new(),
+            hash_points: Vec::new(),
+            ..self.header()
+        };
+        iter::once(Section::Header(header))
+            .chain(self.purpose_sections().map(Section::Purposes))
+            .chain(self.namespaces.sections().map(Section::Namespaces))
+            .chain(
+                self.floor_sections()
+                    .chain(self.settings_sections())
+                    .map(Section::Rules),
+            )
+            .map(encode)
+            .collect()
+    }
+
+    /// A state in which nobody has said anything.
+    pub(super) fn from_rules(chunks: &[Vec<u8>]) -> Result<Self, DecodeError> {
+        let (mut state, mut last) = (
+            Self {
+                records: Records::small(),
+                ..Self::default()
+            },
+            Last::default(),
+        );
+        chunks
+            .iter()
+            .try_for_each(|chunk| state.restore(chunk, &mut last))?;
+        Ok(state)
+    }
+
     /// About how many bytes the chunks would take, found out without making them: to ask for room on the disk.
     pub fn snapshot_bytes(&self) -> u64 {
         let remembered = (self.requests.len() + self.imports.len()) as u64;
@@ -126,6 +160,9 @@ impl State {
             recalled_to: self.recalled.to,
             recall_until: self.recalled.until,
             linked_types: self.namespaces.later_types(),
+            gates: self.gates().map(Stored::store).collect(),
+            gate_lease_ms: self.gates.lease_ms,
+            had_gates: self.gates.ever,
         }
     }
 
@@ -241,6 +278,7 @@ impl State {
             });
         }
         Arc::make_mut(&mut self.namespaces).restore_types(&header.linked_types)?;
+        self.gates.restore(header)?;
         for point in &header.hash_points {
             let hash = Stored::load(&point.hash)?;
             self.hash_points.push_back((point.revision, hash));

@@ -97,7 +97,7 @@ impl Certificate {
             // One that can't be read has expired.
             expires_at: expiry(it).unwrap_or(0),
         });
-        Ok(Connection::new(encrypted, remote).of(shown))
+        Ok(Connection::new(encrypted, remote).decrypted().of(shown))
     }
 }
 

@@ -167,7 +167,11 @@ impl SingleCopy {
                 request_id,
                 changes,
             } => {
-                if let Some(before) = self.answered.get(request_id) {
+                // An opt-out that is sent again stands.
+                let lifted = changes.iter().all(|(key, change)| {
+                    *change == Change::OptOut && !self.fold.stands(key, *change)
+                });
+                if let Some(before) = self.answered.get(request_id).filter(|_| !lifted) {
                     return before.clone();
                 }
                 if self.lifts_unseen(request_id, changes) {

@@ -5,6 +5,7 @@ mod deaf_leader;
 mod fsync_fails_once;
 mod in_time;
 mod leader_cut_off;
+mod leases;
 mod many_items;
 mod older_copy;
 mod open_stream;

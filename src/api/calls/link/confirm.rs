@@ -8,6 +8,7 @@ use crate::{
         Api, Call, convert,
         status::{Failure, Input},
     },
+    authority::Until,
     domain::{Body, Principal, Proposal, PurposeName, Refusal, ServiceName, SetPreference, Signal},
     limits,
     proto::v1::{Evidence, SetPreferencesRequest, SetPreferencesResponse},
@@ -67,14 +68,16 @@ impl Api {
             tokens: asked.named().to_vec(),
             ..asked.clone()
         };
-        let signed = self.parts().link_key.write_confirmation(&Proposal {
+        let signed = self.guarded().link.write_confirmation(&Proposal {
             principal: Principal::parse("link")?,
             body: Body::SetPreference(confirmed),
         });
         let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);
         let (namespace, service) = (asked.namespace.clone(), asked.service.clone());
         let deadline = call.deadline.step();
-        let written = self.write_preference(call, deadline, asked).await;
+        let written = self
+            .write_preference(call, deadline, asked, Until::Effective)
+            .await;
         self.count_change(&service, request.schema_version, &purposes, &written);
         let set = self.set(call, request_id, &namespace, written?, request.receipt);
         Ok(SetPreferencesResponse {
@@ -85,7 +88,7 @@ impl Api {
 
     /// The opt-in that a link is for, if a person confirms one by it.
     pub fn to_confirm(&self, text: &str) -> Option<SetPreference> {
-        match self.parts().link_key.read_confirmation(text)?.body {
+        match self.guarded().link.read_confirmation(text)?.body {
             Body::SetPreference(set) => Some(set),
             _ => None,
         }

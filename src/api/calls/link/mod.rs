@@ -57,7 +57,7 @@ impl Api {
             tokens: subject.tokens,
             purposes: convert::purposes(&request.purposes)?,
         };
-        let signed = self.parts().link_key.write(&link);
+        let signed = self.parts().of_token_key.link.write(&link);
         let signed = signed.ok_or(Input::LinkTooLarge)?;
         // Whoever follows it years from now cannot correct it, so it must be valid today.
         let offer = self.offer(&call.caller, &link, call.deadline.step());
@@ -102,7 +102,7 @@ impl Api {
         };
         who.identifiers = self.get_tokens(call, who.clone()).await?.tokens;
         let until = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
-        let signed = self.parts().link_key.write_page(&PageLink {
+        let signed = self.guarded().link.write_page(&PageLink {
             who,
             until,
             for_site: request.for_site,

@@ -205,6 +205,7 @@ impl Model {
             | Body::ReportViolations(_)
             | Body::RewrapEvidence(_)
             | Body::RotateWrappingKey(_)
+            | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)
             | Body::LinkIdentifiers(_)
             | Body::RecallLinks(_)

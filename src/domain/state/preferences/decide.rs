@@ -187,9 +187,10 @@ impl State {
         let mut denied_by_default = false;
         let mut overridden_by = None;
         let identifiers = SubjectToken::identifiers(question.tokens);
-        let identifiers = identifiers.map(|it| (it, self.gather(namespace, it)));
-        let identifiers: Vec<(&[SubjectToken], Gathered)> = identifiers.collect();
-        for (tokens, gathered) in &identifiers {
+        let mut identifiers = identifiers.map(|it| (it, self.gather(namespace, it)));
+        // Most questions name one, and take no memory for it.
+        let (first, others): (_, Vec<_>) = (identifiers.next(), identifiers.collect());
+        for (tokens, gathered) in first.iter().chain(&others) {
             let token = &tokens[0];
             let said = self.said_together(namespace, tokens, gathered, evaluated_at);
             let denies = self.denies_by_default(namespace, tokens, question.region, purpose);
@@ -372,6 +373,9 @@ impl State {
         purpose: PurposeId,
         mut visit: impl FnMut(Refused<'a>),
     ) {
+        if said.is_nothing() {
+            return;
+        }
         let registry = &*self.registry;
         if let Some(whole) = self.refused_at(said, purpose) {
             return visit(whole);
@@ -434,6 +438,11 @@ impl State {
 }
 
 impl<'a> Said<'a> {
+    /// As of most people.
+    fn is_nothing(self) -> bool {
+        self.own.is_empty() && self.above.is_empty() && self.told.is_empty()
+    }
+
     /// The newest record that denies a purpose, unless a newer opt-in lifts it from between it and the purpose: an opt-out, or a consent
     /// that has ended.
     fn refusal(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
@@ -447,6 +456,9 @@ impl<'a> Said<'a> {
     /// The record that decides about a purpose: what denies it; without that, the newest opt-in; without one, an opt-in that waits for the
     /// person to confirm it.
     pub fn decider(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
+        if self.is_nothing() {
+            return None;
+        }
         let mut refusal = None;
         let opted_in = self.each_refusal(registry, purpose, |record| {
             refusal = Some(newer(refusal, record));

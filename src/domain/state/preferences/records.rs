@@ -36,6 +36,8 @@ pub struct Records {
     counts: Arc<BTreeMap<(NamespaceId, PurposeId), Counts>>,
     /// How many identifiers are linked to others in each namespace.
     linked: Arc<BTreeMap<NamespaceId, u64>>,
+    /// While it is there, the subjects that are written to.
+    pub touched: Option<Vec<Key>>,
 }
 
 /// How many records stand at one purpose in one namespace: that opt out, that opt in, that opt out by a signal, and that say neither.
@@ -97,6 +99,7 @@ impl Records {
             sum: None,
             counts: Arc::default(),
             linked: Arc::default(),
+            touched: None,
         }
     }
 
@@ -106,6 +109,9 @@ impl Records {
     }
 
     fn shard_mut(&mut self, key: &Key) -> &mut Shard {
+        if let Some(touched) = &mut self.touched {
+            touched.push(*key);
+        }
         let shard = self.shard_of(key);
         Arc::make_mut(&mut self.shards[shard])
     }
@@ -332,11 +338,9 @@ impl Records {
             .iter()
             .map(|shard| shard.links.len() as u64)
             .sum::<u64>();
-        let regions = self.shards.iter().map(|shard| shard.regions.len() as u64);
-        let regions = regions.sum::<u64>();
         rows.saturating_add(self.noted().saturating_mul(REPEAT_BYTES as u64))
             .saturating_add(links.saturating_mul(LINK_ROW_BYTES))
-            .saturating_add(regions.saturating_mul(REGION_ROW_BYTES))
+            .saturating_add(self.regions_len().saturating_mul(REGION_ROW_BYTES))
     }
 
     /// Where a person is, as far as it was told.
@@ -353,6 +357,13 @@ impl Records {
                 sum.sub(region_hash(&key, before));
             }
         }
+    }
+
+    pub fn regions_len(&self) -> u64 {
+        self.shards
+            .iter()
+            .map(|shard| shard.regions.len() as u64)
+            .sum()
     }
 
     /// All regions, by shard and key.
@@ -506,7 +517,12 @@ impl<'a> SubjectRecords<'a> {
         self.all().filter(|record| record.stands())
     }
 
-    fn all(self) -> impl Iterator<Item = &'a Record> {
+    pub fn is_empty(self) -> bool {
+        self.first.is_none() && self.more.is_empty()
+    }
+
+    /// With what was released.
+    pub fn all(self) -> impl Iterator<Item = &'a Record> {
         self.first.into_iter().chain(self.more)
     }
 

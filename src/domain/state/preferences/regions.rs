@@ -20,7 +20,7 @@ const ROW_BYTES: usize = 26;
 pub const REGION_ROW_BYTES: u64 = ROW_BYTES as u64;
 
 /// Namespace (2), generation (2), token (16), region (6); numbers big-endian.
-fn row(key: &Key, region: Region) -> [u8; ROW_BYTES] {
+pub fn row(key: &Key, region: Region) -> [u8; ROW_BYTES] {
     let mut row = [0; ROW_BYTES];
     row[..2].copy_from_slice(&key.namespace().0.to_be_bytes());
     row[2..20].copy_from_slice(&key.token().to_bytes());
@@ -28,7 +28,7 @@ fn row(key: &Key, region: Region) -> [u8; ROW_BYTES] {
     row
 }
 
-fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Region)> {
+pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Region)> {
     let (namespace, rest) = row.split_first_chunk::<2>()?;
     let (token, region) = rest.split_first_chunk::<18>()?;
     let namespace = NamespaceId(u16::from_be_bytes(*namespace));

@@ -118,6 +118,11 @@ impl Namespaces {
         }
     }
 
+    /// How many namespaces and lists there ever were.
+    pub fn places_taken(&self) -> usize {
+        self.rows.len()
+    }
+
     pub fn listed(&self, id: NamespaceId) -> Option<&Listed> {
         self.row(id)?.list.as_deref()
     }

@@ -1,6 +1,7 @@
 //! gRPC on a cluster of three: each method that reflection lists is called on followers.
 
 mod administration;
+mod gates;
 mod members;
 mod monitor;
 mod people;
@@ -137,6 +138,7 @@ async fn every_call_does_what_another_node_sees() {
     monitor::is_judged(&site).await;
     administration::of_the_registry(&site).await;
     administration::by_two_principals(&site).await;
+    gates::get_nothing_without_tls(&site).await;
     members::come_and_go(&site).await;
 
     let followers = [near, far].map(|place| site.trio.nodes[place].client.clone());

@@ -1,0 +1,117 @@
+//! `GateService`: what gates ask for, and who they are.
+
+use std::sync::Arc;
+
+use futures::Stream;
+
+use crate::{
+    admission::{Need, Permission},
+    api::{Api, Call, status::Failure},
+    domain::{Body, ChangeGates, NodeId, Refusal, Subscription},
+    net::sealed::seal,
+    proto::v1,
+};
+
+impl Api {
+    pub async fn register_gate(
+        &self,
+        call: Call,
+        request: v1::RegisterGateRequest,
+        encrypted: bool,
+    ) -> Result<v1::RegisterGateResponse, Failure> {
+        let refused = |why| Failure::from(Refusal::GateRefused { why });
+        if !encrypted {
+            return Err(refused(
+                "a gate gets the token key, over TLS alone: give the nodes `tls_cert`, and call them with https://",
+            ));
+        }
+        if self.parts().token_key_admits_peers {
+            return Err(refused(
+                "a gate gets the token key, with which it could pose as a node here: give the nodes a `peer_key_file` without the token key in it",
+            ));
+        }
+        let sealed = seal(self.parts().token_key.expose(), &request.public_key);
+        let (encapsulated, token_key) =
+            sealed.ok_or_else(|| refused("`public_key` is no X25519 key"))?;
+        self.authority()
+            .register_gate(&call.caller, &request, call.deadline.step())
+            .await?;
+        tracing::info!(gate = %NodeId(request.id), principal = %call.caller.principal(), service = request.service, "a gate has got the token key");
+        Ok(v1::RegisterGateResponse {
+            encapsulated,
+            token_key,
+        })
+    }
+
+    pub async fn get_gate_snapshot(
+        &self,
+        call: Call,
+        request: v1::GetGateSnapshotRequest,
+    ) -> Result<impl Stream<Item = v1::GetGateSnapshotResponse> + Send + use<>, Failure> {
+        let to = Subscription::parse(request.subscription.as_ref())?;
+        let (state, position) = self
+            .authority()
+            .state_for_gate(&call.caller, &to, call.deadline.one_of_many())
+            .await?;
+        let permit = Arc::clone(&self.0.snapshots)
+            .try_acquire_owned()
+            .map_err(|_| Failure::TooManySnapshots)?;
+        Ok(async_stream::stream! {
+            let _permit = permit;
+            for piece in state.gate_snapshot(&to, request.exact_up_to, position) {
+                yield piece;
+                // Pieces may be empty, so that nothing else holds this up.
+                tokio::task::yield_now().await;
+            }
+        })
+    }
+
+    pub async fn renew_lease(
+        &self,
+        call: Call,
+        request: v1::RenewLeaseRequest,
+    ) -> Result<v1::RenewLeaseResponse, Failure> {
+        Ok(self
+            .authority()
+            .renew_lease(&call.caller, request, call.deadline.step())
+            .await?)
+    }
+
+    pub async fn list_gates(
+        &self,
+        call: Call,
+        _: v1::ListGatesRequest,
+    ) -> Result<v1::ListGatesResponse, Failure> {
+        let read = self.read(&call, Need::everywhere(Permission::Cluster), |state, _| {
+            let gates = state.gates().map(|it| v1::RegisteredGate {
+                id: NodeId(it.id).to_string(),
+                principal: it.principal.to_string(),
+                service: it.service.to_string(),
+                since: Some(it.since.timestamp()),
+                lease_ms: it.lease_ms,
+                ending: it.ending,
+            });
+            Ok(v1::ListGatesResponse {
+                gates: gates.collect(),
+                lease_ms: state.lease_ms(),
+            })
+        });
+        read.await
+    }
+
+    pub async fn configure_gates(
+        &self,
+        call: Call,
+        request: v1::ConfigureGatesRequest,
+    ) -> Result<v1::ConfigureGatesResponse, Failure> {
+        self.write(
+            &call,
+            Body::ChangeGates(ChangeGates {
+                lease_ms: Some(request.lease_ms),
+                ..Default::default()
+            }),
+        )
+        .await?;
+        Ok(v1::ConfigureGatesResponse {})
+    }
+}

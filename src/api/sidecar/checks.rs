@@ -1,0 +1,153 @@
+//! Checks at a sidecar: by its gate, or else by the cluster, as the gate's principal.
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use futures::{StreamExt as _, stream::BoxStream};
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use super::Sidecar;
+use crate::{
+    api::{
+        proxy::{self, Decider},
+        status::{Failure, Input},
+    },
+    authority::Unavailable,
+    client::{Cause, Error},
+    config::proxies::Rule,
+    domain::{Refusal, RefusalKind},
+    limits,
+    proto::{
+        envoy::{self, authorization_server::Authorization},
+        v1::{
+            self, batch_check_item, check_stream_response, decision_service_server::DecisionService,
+        },
+    },
+};
+
+impl Decider for Sidecar {
+    fn rule(&self, name: &str) -> Option<&Rule> {
+        self.proxies.get(name)
+    }
+
+    async fn decide(&self, question: v1::CheckRequest) -> Result<v1::CheckResponse, Failure> {
+        if let Some(answer) = self.gate.answer(&question) {
+            self.own.fetch_add(1, Relaxed);
+            return Ok(answer);
+        }
+        self.asked.fetch_add(1, Relaxed);
+        // On the heap, so that no other call has to carry its size.
+        match Box::pin(self.gate.client().check(question))
+            .await
+            .map_err(|it| it.cause)
+        {
+            Ok(allowed) => Ok(allowed.into_answer()),
+            Err(Cause::Decided(answer)) => Ok(*answer),
+            Err(Cause::Unanswered(error)) => Err(relayed(&error)),
+        }
+    }
+}
+
+impl Sidecar {
+    /// A batch is of one revision, so the gate decides all of it or nothing.
+    pub(super) async fn decide_all(
+        &self,
+        batch: v1::BatchCheckRequest,
+    ) -> Result<v1::BatchCheckResponse, Failure> {
+        let count = batch.items.len();
+        if (1..=limits::BATCH_ITEMS).contains(&count)
+            && let Some(answers) = self.gate.answer_all(&batch.items)
+        {
+            self.own.fetch_add(count as u64, Relaxed);
+            let item = |answer| v1::BatchCheckItem {
+                result: Some(batch_check_item::Result::Ok(answer)),
+            };
+            return Ok(v1::BatchCheckResponse {
+                revision: answers[0].revision,
+                results: answers.into_iter().map(item).collect(),
+            });
+        }
+        self.asked.fetch_add(count as u64, Relaxed);
+        Box::pin(self.gate.client().batch(batch.items))
+            .await
+            .map_err(|it| relayed(&it))
+    }
+}
+
+/// What the cluster has said, or that it hasn't.
+fn relayed(error: &Error) -> Failure {
+    let kind = match error.code() {
+        Code::InvalidArgument => RefusalKind::Invalid,
+        Code::NotFound => RefusalKind::NotFound,
+        Code::ResourceExhausted => return Unavailable::Overloaded.into(),
+        _ if error.is_temporary() => {
+            return Unavailable::from_reason(error.reason())
+                .unwrap_or(Unavailable::NoQuorum)
+                .into();
+        }
+        _ => RefusalKind::Precondition,
+    };
+    Refusal::relayed(error.reason(), error.message().to_owned(), kind).into()
+}
+
+#[tonic::async_trait]
+impl DecisionService for Arc<Sidecar> {
+    async fn check(
+        &self,
+        request: Request<v1::CheckRequest>,
+    ) -> Result<Response<v1::CheckResponse>, Status> {
+        Ok(Response::new(self.decide(request.into_inner()).await?))
+    }
+
+    async fn batch_check(
+        &self,
+        request: Request<v1::BatchCheckRequest>,
+    ) -> Result<Response<v1::BatchCheckResponse>, Status> {
+        Ok(Response::new(self.decide_all(request.into_inner()).await?))
+    }
+
+    type CheckStreamStream = BoxStream<'static, Result<v1::CheckStreamResponse, Status>>;
+
+    async fn check_stream(
+        &self,
+        request: Request<Streaming<v1::CheckStreamRequest>>,
+    ) -> Result<Response<Self::CheckStreamStream>, Status> {
+        let sidecar = Self::clone(self);
+        let answers = request.into_inner().map(move |asked| {
+            let sidecar = Self::clone(&sidecar);
+            async move {
+                let v1::CheckStreamRequest {
+                    correlation_id,
+                    check,
+                } = asked?;
+                if correlation_id.len() > limits::CORRELATION_ID_BYTES {
+                    return Err(Failure::from(Input::CorrelationIdInvalid).into());
+                }
+                let result = Some(
+                    match async { sidecar.decide(check.ok_or(Input::CheckRequired)?).await }.await {
+                        Ok(answer) => check_stream_response::Result::Ok(answer),
+                        Err(failure) => check_stream_response::Result::Error(failure.into()),
+                    },
+                );
+                Ok(v1::CheckStreamResponse {
+                    correlation_id,
+                    result,
+                })
+            }
+        });
+        Ok(Response::new(
+            answers.buffer_unordered(limits::STREAM_IN_FLIGHT).boxed(),
+        ))
+    }
+}
+
+#[tonic::async_trait]
+impl Authorization for Sidecar {
+    async fn check(
+        &self,
+        request: Request<envoy::CheckRequest>,
+    ) -> Result<Response<envoy::CheckResponse>, Status> {
+        Ok(Response::new(
+            proxy::envoy::answer(self, request.into_inner()).await,
+        ))
+    }
+}

@@ -1,0 +1,102 @@
+//! What a caller who may hold a gate gets of the state.
+
+use tokio::time::Instant;
+
+use super::{AccessError, Authority, Unavailable};
+use crate::{
+    admission::{Caller, Denied, Needs, Permission},
+    domain::{Body, ChangeGates, Proposal, Refusal, ServiceName, State, Subscription},
+    limits,
+    proto::v1::{GatePosition, RegisterGateRequest, RenewLeaseRequest, RenewLeaseResponse},
+};
+
+impl Authority {
+    fn admit_gate(&self, caller: &Caller, to: &Subscription) -> Result<(), Denied> {
+        to.namespaces.iter().try_for_each(|it| {
+            self.admit(caller, &Needs::for_each(Permission::Gate, it, &to.purposes))
+        })
+    }
+
+    pub async fn register_gate(
+        &self,
+        caller: &Caller,
+        request: &RegisterGateRequest,
+        deadline: Instant,
+    ) -> Result<(), AccessError> {
+        let to = Subscription::parse(request.subscription.as_ref())?;
+        let service = Some(ServiceName::parse(&request.service)?).filter(|it| !it.is_none());
+        self.admit_gate(caller, &to)?;
+        let known = self.read_for_anybody(deadline, |state, _| {
+            if request.feature_level < state.feature_level() {
+                return Err(Refusal::GateRefused {
+                    why: "the gate doesn't know the cluster's feature level: upgrade it",
+                });
+            }
+            state.check_subscription(&to)
+        });
+        known.await?;
+        let body = Body::ChangeGates(ChangeGates {
+            register: Some(request.id),
+            service,
+            ..Default::default()
+        });
+        self.consensus
+            .write(
+                Proposal {
+                    principal: caller.principal().clone(),
+                    body,
+                },
+                deadline,
+            )
+            .await?;
+        Ok(())
+    }
+
+    pub async fn state_for_gate(
+        &self,
+        caller: &Caller,
+        to: &Subscription,
+        deadline: Instant,
+    ) -> Result<(State, GatePosition), AccessError> {
+        self.admit_gate(caller, to)?;
+        self.consensus.read(deadline).await?;
+        Ok(self
+            .consensus
+            .state_for_gate()
+            .ok_or(Unavailable::Replaying)?)
+    }
+
+    pub async fn renew_lease(
+        &self,
+        caller: &Caller,
+        request: RenewLeaseRequest,
+        deadline: Instant,
+    ) -> Result<RenewLeaseResponse, AccessError> {
+        self.admit_gate(caller, &Subscription::parse(request.subscription.as_ref())?)?;
+        for (service, version) in request.services.iter().take(limits::GATE_SERVICES) {
+            self.usage()
+                .call(&ServiceName::parse(service)?, *version, false);
+        }
+        Ok(self
+            .consensus
+            .renew_lease(caller.principal(), request, deadline)
+            .await?)
+    }
+
+    /// As far as this node knows.
+    pub fn has_had_gates(&self) -> bool {
+        self.consensus.with_state(State::has_had_gates)
+    }
+
+    /// After a read: returns when no gate decides without what that has seen.
+    pub async fn await_gates(&self, deadline: Instant) -> Result<(), Unavailable> {
+        if self.consensus.with_state(State::has_gates) {
+            let nothing = Proposal::by_cluster(Body::ChangeGates(ChangeGates::default()));
+            self.consensus
+                .write(nothing, deadline)
+                .await
+                .map_err(|_| Unavailable::Deadline)?;
+        }
+        Ok(())
+    }
+}

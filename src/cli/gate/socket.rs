@@ -1,0 +1,37 @@
+//! Connections to a Unix socket.
+
+use std::{fs, io, os::unix::fs::FileTypeExt as _, path::Path, time::Duration};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use refrain::net::Connection;
+use tokio::{
+    net::{UnixListener, UnixStream},
+    time::sleep,
+};
+
+/// Takes the place of a socket at which nobody listens any more, and of nothing else.
+pub async fn listen(path: &Path) -> io::Result<BoxStream<'static, io::Result<Connection>>> {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|it| it.file_type().is_socket());
+    if is_socket
+        && UnixStream::connect(path)
+            .await
+            .is_err_and(|it| it.kind() == io::ErrorKind::ConnectionRefused)
+    {
+        fs::remove_file(path)?;
+    }
+    let incoming = stream::unfold(UnixListener::bind(path)?, |listener| async move {
+        let accepted = listener.accept().await;
+        if accepted.is_err() {
+            // The cause, such as too many open files, lasts for a while.
+            sleep(Duration::from_millis(50)).await;
+        }
+        Some((
+            accepted.map(|(stream, _)| Connection::new(stream, None)),
+            listener,
+        ))
+    });
+    Ok(incoming.boxed())
+}

@@ -1,0 +1,34 @@
+//! The leader strikes gates off that have fallen silent, so that its successors don't wait for them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::ticks;
+use crate::consensus::core::Core;
+use crate::domain::{Body, ChangeGates, NodeId};
+
+/// Also how soon a new leader begins to count its predecessor's leases, if nothing is written.
+const LOOK: Duration = Duration::from_millis(250);
+
+pub async fn strike_off(core: Arc<Core>) {
+    let mut ticks = ticks(LOOK);
+    loop {
+        ticks.tick().await;
+        let Ok(term) = core.term_led().await else {
+            continue;
+        };
+        let due = core.with_leases(term, |leases, state, _, now| leases.due(state, now));
+        if due == ChangeGates::default() {
+            continue;
+        }
+        match core
+            .write_own(Body::ChangeGates(due.clone()), LOOK * 8)
+            .await
+        {
+            Ok(_) => due.end.iter().for_each(
+                |id| tracing::warn!(gate = %NodeId(*id), "a gate is silent, and is struck off"),
+            ),
+            Err(error) => tracing::debug!(%error, "gates were not struck off; trying again"),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Gates: who they are (here), what each needs (`scope`), what has changed for them (`trail`), and what one holds (`excerpt`).
+
+mod excerpt;
+mod scope;
+mod trail;
+
+use std::collections::BTreeMap;
+
+use super::State;
+use super::apply::Apply;
+use super::snapshot::append;
+use crate::domain::encoding::{DecodeError, Stored as _};
+use crate::domain::gate::{ChangeGates, RegisteredGate};
+use crate::domain::names::ServiceName;
+use crate::domain::outcome::Reply;
+use crate::domain::refusal::Refusal;
+use crate::limits;
+use crate::proto::persisted::StateHeader;
+
+pub use excerpt::Excerpt;
+pub use trail::Trail;
+
+/// A soft table: gates come and go with every deployment, and the journal is for ever.
+#[derive(Clone, Default)]
+pub struct Gates {
+    registered: BTreeMap<u64, RegisteredGate>,
+    pub lease_ms: Option<u32>,
+    pub ever: bool,
+}
+
+impl Gates {
+    pub fn restore(&mut self, header: &StateHeader) -> Result<(), DecodeError> {
+        self.lease_ms = header.gate_lease_ms;
+        self.ever = header.had_gates;
+        header
+            .gates
+            .iter()
+            .try_for_each(|row| append(&mut self.registered, row.id, RegisteredGate::load(row)?))
+    }
+}
+
+impl State {
+    pub fn gates(&self) -> impl Iterator<Item = &RegisteredGate> {
+        self.gates.registered.values()
+    }
+
+    pub fn gate(&self, id: u64) -> Option<&RegisteredGate> {
+        self.gates.registered.get(&id)
+    }
+
+    pub fn has_gates(&self) -> bool {
+        !self.gates.registered.is_empty()
+    }
+
+    /// Whether the token key was ever handed out.
+    pub fn has_had_gates(&self) -> bool {
+        self.gates.ever
+    }
+
+    /// Of gates that register now.
+    pub fn lease_ms(&self) -> u32 {
+        self.gates.lease_ms.unwrap_or(limits::LEASE_MS)
+    }
+}
+
+impl Apply<'_> {
+    pub fn change_gates(&mut self, change: &ChangeGates) -> Reply {
+        let lease_ms = change.lease_ms.unwrap_or(self.state.lease_ms());
+        let gates = &mut self.state.gates;
+        if let Some(id) = change
+            .register
+            .filter(|id| !gates.registered.contains_key(id))
+        {
+            if gates.registered.len() >= limits::GATES {
+                return Err(Refusal::RegistryFull {
+                    what: "gates",
+                    limit: limits::GATES,
+                });
+            }
+            let (principal, service) = (
+                self.command.principal.clone(),
+                change.service.clone().unwrap_or_else(ServiceName::none),
+            );
+            gates.registered.insert(
+                id,
+                RegisteredGate {
+                    id,
+                    principal,
+                    service,
+                    since: self.state.log_time,
+                    lease_ms,
+                    ending: false,
+                },
+            );
+        }
+        gates.lease_ms = change.lease_ms.or(gates.lease_ms);
+        gates.ever |= change.register.is_some();
+        gates.registered.retain(|id, gate| {
+            gate.ending |= change.end.contains(id) || gate.lease_ms != lease_ms;
+            !(gate.ending && change.strike_off.contains(id))
+        });
+        Ok(self.done())
+    }
+}

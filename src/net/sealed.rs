@@ -1,0 +1,48 @@
+//! A secret for one recipient, by HPKE (RFC 9180): a proxy that ends TLS on the way doesn't learn it by looking.
+
+use rustls::crypto::{
+    aws_lc_rs::hpke::DH_KEM_X25519_HKDF_SHA256_AES_256 as SUITE,
+    hpke::{EncapsulatedSecret, Hpke as _, HpkePrivateKey},
+};
+use zeroize::Zeroizing;
+
+const USE: &[u8] = b"refrain token key for a gate";
+
+pub struct Recipient {
+    pub public_key: Vec<u8>,
+    secret: HpkePrivateKey,
+}
+
+impl Recipient {
+    pub fn new() -> Result<Self, rustls::Error> {
+        SUITE.generate_key_pair().map(|(public, secret)| Self {
+            public_key: public.0,
+            secret,
+        })
+    }
+
+    pub fn open(&self, encapsulated: Vec<u8>, sealed: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+        let opened = Zeroizing::new(
+            SUITE
+                .open(
+                    &EncapsulatedSecret(encapsulated),
+                    USE,
+                    &[],
+                    sealed,
+                    &self.secret,
+                )
+                .ok()?,
+        );
+        opened[..].try_into().ok().map(Zeroizing::new)
+    }
+}
+
+/// What [`Recipient::open`] takes; none for a key that is none.
+#[cfg(feature = "server")]
+pub fn seal(secret: &[u8; 32], public_key: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let to = rustls::crypto::hpke::HpkePublicKey(public_key.to_vec());
+    SUITE
+        .seal(USE, &[], secret, &to)
+        .ok()
+        .map(|(encapsulated, sealed)| (encapsulated.0, sealed))
+}

@@ -1,0 +1,136 @@
+//! Real nodes that can have gates, and `refrain gate` beside them.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::{Child, Command, Stdio};
+
+use refrain::client::{Client, ClientBuilder};
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::support::{Cluster, PATIENCE, REFRAIN, expect, refrain, write_key};
+
+pub struct Gated {
+    /// Its nodes take calls without TLS too.
+    pub cluster: Cluster,
+    keys: TempDir,
+}
+
+/// Killed when dropped.
+pub struct Sidecar {
+    child: Child,
+    pub address: String,
+}
+
+impl Gated {
+    pub async fn start(size: usize) -> Self {
+        Self::with_peer_key(size, "6c").await
+    }
+
+    /// `5b` is the token key.
+    pub async fn with_peer_key(size: usize, byte: &str) -> Self {
+        let keys = tempfile::tempdir().unwrap();
+        let file = |name| keys.path().join(name).display().to_string();
+        expect(
+            &refrain(
+                "",
+                &["cert", "localhost", "127.0.0.1", "--folder", &file("")],
+            ),
+            0,
+        );
+        write_key(file("peer.key").as_ref(), byte);
+        let cluster = Cluster::start(
+            size,
+            &[
+                "--insecure",
+                "--tls-cert",
+                &file("localhost.pem"),
+                "--peer-key-file",
+                &file("peer.key"),
+            ],
+        )
+        .await;
+        Self { cluster, keys }
+    }
+
+    fn endpoints(&self) -> Vec<String> {
+        self.cluster
+            .nodes
+            .iter()
+            .map(|it| format!("https://{}", it.client))
+            .collect()
+    }
+
+    /// By which a command reaches the nodes over TLS.
+    pub fn flags(&self) -> [String; 2] {
+        [
+            format!("--endpoint={}", self.endpoints().join(",")),
+            format!("--ca-file={}/ca.pem", self.keys.path().display()),
+        ]
+    }
+
+    pub fn client(&self) -> ClientBuilder {
+        Client::builder()
+            .endpoints(self.endpoints())
+            .authorities(std::fs::read(self.keys.path().join("ca.pem")).unwrap())
+            .deadline(PATIENCE)
+    }
+
+    pub fn sidecar(&self, more: &[&str]) -> Sidecar {
+        let mut command = Command::new(REFRAIN);
+        command
+            .args(["gate", "--listen=127.0.0.1:0", "--timeout=30s"])
+            .args(self.flags())
+            .args(more);
+        let log = std::fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.keys.path().join("log"))
+            .unwrap();
+        let (mut child, mut said) = (
+            command.stdout(Stdio::piped()).stderr(log).spawn().unwrap(),
+            String::new(),
+        );
+        BufReader::new(child.stdout.take().unwrap())
+            .read_line(&mut said)
+            .unwrap();
+        let address = said
+            .split_whitespace()
+            .find_map(|it| it.strip_prefix("http://"))
+            .unwrap_or_default()
+            .to_owned();
+        assert!(
+            !address.is_empty(),
+            "{:?}",
+            std::fs::read_to_string(self.keys.path().join("log"))
+        );
+        Sidecar { child, address }
+    }
+}
+
+impl Sidecar {
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// How many checks it has decided by itself.
+    pub fn decided(&self) -> u64 {
+        let page = ureq::get(format!("http://{}/metrics", self.address))
+            .call()
+            .unwrap()
+            .body_mut()
+            .read_to_string()
+            .unwrap();
+        page.lines()
+            .find_map(|it| it.strip_prefix("refrain_gate_checks_total{by=\"gate\"} "))
+            .unwrap()
+            .parse()
+            .unwrap()
+    }
+}
+
+impl Drop for Sidecar {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}

@@ -1,0 +1,352 @@
+//! Gates against real nodes: in this process, and as `refrain gate`.
+
+use refrain::client::{
+    Client,
+    gate::{Answer, Gate, GateOptions},
+    identifier,
+};
+use refrain::proto::v1::{
+    self, CheckRequest, Reason, decision_service_client::DecisionServiceClient,
+};
+use rustix::process::Signal;
+
+use crate::gated::Gated;
+use crate::support::{channel, email, eventually, expect, refrain};
+
+fn run(address: &str, line: &str, status: i32) -> String {
+    expect(
+        &refrain(address, &line.split(' ').collect::<Vec<_>>()),
+        status,
+    )
+}
+
+/// With leases that outlast a busy machine.
+async fn start() -> (Gated, String) {
+    let gated = Gated::start(1).await;
+    let node = gated.cluster.nodes[0].client.clone();
+    run(&node, "gates --lease 30s", 0);
+    (gated, node)
+}
+
+fn question(name: &str, purpose: &str) -> CheckRequest {
+    CheckRequest {
+        identifiers: vec![email(&format!("{name}@example.com"))],
+        purpose: purpose.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn says(gate: &Gate, name: &str) -> Answer {
+    gate.check(&question(name, "").identifiers, "marketing.email")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_gate_has_whatever_takes_an_allow_away_when_that_is_acknowledged() {
+    let (gated, node) = start().await;
+    run(&node, "namespace add company", 0);
+    run(
+        &node,
+        "opt-out --namespace company --email eve@example.com --all",
+        0,
+    );
+    let client = gated.client().service("mailer").build().unwrap();
+    let part = GateOptions {
+        purposes: vec!["marketing".to_owned()],
+        exact_up_to: 0,
+        ..Default::default()
+    };
+    let (filter, gate) = (
+        client.gate_with(part).await.unwrap(),
+        client.gate().await.unwrap(),
+    );
+    let account = [identifier::value("account", "7")];
+    let (person, permit) = (
+        gate.person(&account).unwrap(),
+        client.permit(account, "marketing.email").await.unwrap(),
+    );
+    let token = permit.token();
+    assert_eq!(
+        [
+            says(&gate, "ada"),
+            says(&filter, "ada"),
+            gate.check_person(&person, "marketing")
+        ],
+        [Answer::Allow; 3]
+    );
+    assert_eq!(
+        [
+            filter.check(&[email("a@example.com")], "sale"),
+            gate.check(&[email("a")], "sale"),
+            filter.check_person(&person, "marketing")
+        ],
+        [Answer::Ask; 3]
+    );
+
+    run(
+        &node,
+        "identifiers link --email ada@example.com --id account:7",
+        0,
+    );
+    assert!(!token.is_cancelled());
+    run(
+        &node,
+        "opt-out --email Ada@example.com --purpose marketing",
+        0,
+    );
+    assert!(token.is_cancelled());
+    assert_eq!(
+        permit.check().unwrap_err().answer().unwrap().reason(),
+        Reason::OptedOut
+    );
+    assert_eq!(
+        [
+            says(&gate, "ada"),
+            gate.check_person(&person, "marketing"),
+            says(&filter, "ada")
+        ],
+        [Answer::Deny, Answer::Deny, Answer::Ask]
+    );
+    let answers = filter
+        .ask_all(vec![
+            question("bob", "marketing"),
+            question("ada", "marketing"),
+            question("bob", "sale"),
+        ])
+        .await;
+    assert_eq!(
+        answers.iter().map(Result::is_ok).collect::<Vec<_>>(),
+        [true, false, true]
+    );
+
+    // The cluster knows a gate's decision by its id.
+    let report = v1::Processing {
+        identifiers: vec![email("bob@example.com")],
+        purpose: "marketing".to_owned(),
+        decision_id: answers[0].as_ref().unwrap().answer().decision_id.clone(),
+        processed_at: Some(refrain::node::table::now()),
+        ..Default::default()
+    };
+    let judged = client
+        .report_processing(v1::ReportProcessingRequest {
+            service: "mailer".to_owned(),
+            reports: vec![report],
+            ..Default::default()
+        })
+        .await
+        .unwrap();
+    assert!(
+        judged.violations.is_empty() && judged.refused.is_empty(),
+        "{judged:?}"
+    );
+
+    let list = gated.cluster.folder.path().join("list.csv");
+    std::fs::write(&list, "email\nbob@example.com\n").unwrap();
+    run(
+        &node,
+        &format!("import {} --purpose marketing", list.display()),
+        0,
+    );
+    assert_eq!(
+        [says(&gate, "bob"), says(&gate, "eve")],
+        [Answer::Deny, Answer::Allow]
+    );
+    run(
+        &node,
+        "opt-in --email kim@example.com --purpose marketing --evidence yes --valid-for 3",
+        0,
+    );
+    assert_eq!(says(&gate, "kim"), Answer::Ask);
+    gate.ask(question("kim", "marketing")).await.unwrap();
+
+    run(&node, "namespace configure default --phone-country DE", 0);
+    assert_eq!(gate.check_person(&person, "sale"), Answer::Ask);
+
+    // What the parent had before takes a new snapshot.
+    run(&node, "namespace configure default --parent company", 0);
+    assert!(says(&gate, "eve") != Answer::Allow && says(&filter, "eve") != Answer::Allow);
+    eventually("a new snapshot", || async {
+        (says(&gate, "eve") == Answer::Deny && says(&filter, "joe") == Answer::Allow).then_some(())
+    })
+    .await;
+    assert_eq!(says(&filter, "eve"), Answer::Ask);
+    run(&node, "schema floor 1", 0);
+    assert_eq!(
+        gate.ask(question("joe", "sale"))
+            .await
+            .unwrap_err()
+            .error()
+            .unwrap()
+            .reason(),
+        "SCHEMA_TOO_OLD"
+    );
+
+    assert!(run(&node, "gates", 0).contains("mailer"));
+    gate.close().await;
+    assert!(gate.lease().is_err());
+    drop(filter);
+    eventually("both have left", || async {
+        client.gates().await.unwrap().gates.is_empty().then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_work_with_a_sidecar_as_with_a_node() {
+    let (gated, node) = start().await;
+    let socket = gated
+        .cluster
+        .folder
+        .path()
+        .join("gate.sock")
+        .display()
+        .to_string();
+    let sidecar = gated.sidecar(&[
+        "--socket",
+        &socket,
+        "--proxies",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/proxies/rules.toml"),
+    ]);
+    let http: ureq::Agent = ureq::Agent::config_builder()
+        .http_status_as_error(false)
+        .build()
+        .into();
+    let url = |path: &str| format!("http://{}{path}", sidecar.address);
+    let post = |path: &str, body: &str| {
+        http.post(url(path))
+            .content_type("application/json")
+            .send(body)
+            .unwrap()
+            .body_mut()
+            .read_to_string()
+            .unwrap()
+    };
+    let (by_socket, ada) = (
+        Client::builder()
+            .endpoint(format!("unix:{socket}"))
+            .build()
+            .unwrap(),
+        r#""identifiers":[{"type":"email","value":"ada@example.com"}]"#,
+    );
+    for (allows, decision) in [
+        (true, r#""decision":"allow""#),
+        (false, r#""decision":"deny""#),
+    ] {
+        run(
+            &sidecar.address,
+            "check --email ada@example.com --purpose sale",
+            if allows { 0 } else { 3 },
+        );
+        assert_eq!(
+            by_socket.batch_check(vec![question("ada", "sale")]).await[0].is_ok(),
+            allows
+        );
+        let asked = format!(r#"{{{ada},"purpose":"sale"}}"#);
+        assert!(post("/v1/default/check", &asked).contains(decision));
+        assert!(
+            post(
+                "/v1/default/batch-check",
+                &format!(r#"{{"items":[{asked}]}}"#)
+            )
+            .contains(decision)
+        );
+        assert_eq!(
+            http.get(url("/authorize/shop"))
+                .header("x-email", "ada@example.com")
+                .header("x-forwarded-uri", "/")
+                .call()
+                .unwrap()
+                .status(),
+            if allows { 200 } else { 403 }
+        );
+        let asked = tokio_stream::iter([v1::CheckStreamRequest {
+            correlation_id: "1".to_owned(),
+            check: Some(question("ada", "sale")),
+        }]);
+        let answer = DecisionServiceClient::new(channel(&sidecar.address).unwrap())
+            .check_stream(asked)
+            .await
+            .unwrap()
+            .into_inner()
+            .message()
+            .await;
+        assert_eq!(
+            format!("{answer:?}").contains("decision: Allow"),
+            allows,
+            "{answer:?}"
+        );
+        run(&sidecar.address, "opt-out --email ada@example.com --all", 0);
+    }
+    assert_eq!(sidecar.decided(), 12);
+    assert!(post("/v1/default/preferences:query", &format!("{{{ada}}}")).contains("opt_out"));
+    assert!(
+        run(
+            &sidecar.address,
+            "check --email ada@example.com --purpose sal",
+            65
+        )
+        .contains("did you mean `sale`")
+    );
+    let stamped = by_socket
+        .check(CheckRequest {
+            want_stamp: true,
+            ..question("bob", "sale")
+        })
+        .await
+        .unwrap();
+    assert_eq!(
+        (stamped.answer().reason(), sidecar.decided()),
+        (Reason::DefaultAllow, 12)
+    );
+    assert_eq!(
+        ["/readyz", "/console"].map(|it| http.get(url(it)).call().unwrap().status().as_u16()),
+        [200, 404]
+    );
+    sidecar.signal(Signal::TERM);
+    eventually("it has left", || async {
+        run(&node, "gates", 0).contains("no gates").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn nobody_gets_a_token_key_that_makes_a_peer() {
+    let gated = Gated::with_peer_key(1, "5b").await;
+    let refused = gated.client().build().unwrap().gate().await.unwrap_err();
+    assert!(refused.message().contains("peer_key_file"), "{refused}");
+    assert!(
+        run(
+            &gated.cluster.nodes[0].client,
+            "gate --listen 0.0.0.0:0",
+            64
+        )
+        .contains("loopback alone")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn once_a_gate_has_the_token_key_that_signs_only_links_which_opt_out() {
+    let (gated, node) = start().await;
+    let (client, identifiers) = (
+        gated.client().build().unwrap(),
+        vec![email("ada@example.com")],
+    );
+    let page = || {
+        client.create_page_link(v1::CreatePageLinkRequest {
+            identifiers: identifiers.clone(),
+            ..Default::default()
+        })
+    };
+    let link = v1::CreateLinkRequest {
+        identifiers: identifiers.clone(),
+        purposes: vec!["sale".to_owned()],
+        ..Default::default()
+    };
+    let (link, before) = (
+        client.create_link(link).await.unwrap().path,
+        page().await.unwrap().path,
+    );
+    let opens = |path: &str| ureq::get(format!("http://{node}{path}")).call().is_ok();
+    assert!(opens(&before));
+    client.gate().await.unwrap().close().await;
+    assert!(opens(&link) && !opens(&before) && opens(&page().await.unwrap().path));
+}

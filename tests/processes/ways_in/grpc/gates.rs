@@ -1,0 +1,34 @@
+//! The calls of gates, on a cluster that can have none.
+
+use refrain::proto::v1::{self, gate_service_client::GateServiceClient};
+
+use super::Site;
+use crate::ways_in::trio::ADA;
+
+pub async fn get_nothing_without_tls(site: &Site) {
+    let [mut near, mut far] =
+        [site.near, site.far].map(|it| GateServiceClient::new(site.trio.line(it, ADA)));
+    let refused = near
+        .register_gate(v1::RegisterGateRequest::default())
+        .await
+        .unwrap_err();
+    assert!(refused.message().contains("over TLS alone"), "{refused}");
+    near.get_gate_snapshot(v1::GetGateSnapshotRequest::default())
+        .await
+        .unwrap_err();
+    let renewed = near
+        .renew_lease(v1::RenewLeaseRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
+    assert!(renewed.unknown && renewed.lease_ms == 0);
+    near.configure_gates(v1::ConfigureGatesRequest { lease_ms: 700 })
+        .await
+        .unwrap();
+    let listed = far
+        .list_gates(v1::ListGatesRequest {})
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!((listed.gates.len(), listed.lease_ms), (0, 700));
+}

@@ -1,0 +1,166 @@
+//! The gates of a seed: what goes wrong with them, and somebody who asks them the moment that an opt-out is acknowledged.
+
+use std::time::Duration;
+
+use rand::{
+    Rng as _,
+    rngs::StdRng,
+    seq::{IndexedRandom as _, SliceRandom as _},
+};
+use refrain::client::gate::{Answer, GateOptions};
+use refrain::proto::v1::ConfigureGatesRequest;
+use tokio::time::sleep;
+use turmoil::Sim;
+
+use crate::gate_host::{GateHost, client_of};
+use crate::questions::{self, PURPOSES, SUBJECTS};
+use crate::random::{Seeded, stream};
+use crate::record::{Phase, Shared};
+use crate::world::name;
+
+pub const KINDS: [&str; 5] = [
+    "gate_paused",
+    "gate_crash",
+    "gate_deaf",
+    "gate_mute",
+    "gate_isolated",
+];
+
+pub struct Gates {
+    hosts: [GateHost; 2],
+    nodes: usize,
+    record: Shared,
+    random: StdRng,
+    /// When the fault ends, or the next begins.
+    next: Duration,
+    /// Its kind, its gate, and its number in the record.
+    fault: Option<(&'static str, usize, usize)>,
+}
+
+impl Gates {
+    pub fn start(sim: &mut Sim<'static>, seed: u64, nodes: usize, record: Shared) -> Self {
+        let (mut random, hosts) = (stream(seed, "gates"), [0, 1].map(GateHost::new));
+        // The second holds a part, and a filter alone once that has grown.
+        let part = GateOptions {
+            purposes: vec!["marketing.email".to_owned()],
+            exact_up_to: random.random_range(0..30),
+            ..Default::default()
+        };
+        let mut all: Vec<usize> = (0..nodes).collect();
+        for (host, options) in hosts.iter().zip([GateOptions::default(), part]) {
+            all.shuffle(&mut random);
+            host.clock.set(
+                Duration::ZERO,
+                0,
+                *[810, 1_000, 1_200].choose(&mut random).unwrap(),
+            );
+            host.start(sim, random.random(), all.clone(), options);
+        }
+        let (asking, setting) = (
+            ask(
+                hosts.clone(),
+                record.clone(),
+                stream(seed, "asker of gates"),
+            ),
+            set_leases(all, seed),
+        );
+        sim.client("asker", async {
+            tokio::select! {
+                () = asking => Ok(()),
+                () = setting => Ok(()),
+            }
+        });
+        Self {
+            hosts,
+            nodes,
+            record,
+            random,
+            next: Duration::ZERO,
+            fault: None,
+        }
+    }
+
+    /// Begins and ends faults, one at a time.
+    pub fn act(&mut self, sim: &mut Sim<'static>) {
+        if sim.elapsed() < self.next {
+            return;
+        }
+        self.next = sim.elapsed() + Duration::from_millis(self.random.random_range(100..2_500));
+        if let Some((kind, gate, number)) = self.fault.take() {
+            self.set(sim, kind, gate, false);
+            self.record.borrow_mut().mended(kind, number);
+        } else if self.record.borrow().phase == Phase::Faults {
+            let (kind, gate) = (
+                *KINDS.choose(&mut self.random).unwrap(),
+                self.random.random_range(0..2),
+            );
+            self.set(sim, kind, gate, true);
+            self.fault = Some((kind, gate, self.record.borrow_mut().fault(kind, gate)));
+        }
+    }
+
+    fn set(&self, sim: &mut Sim<'static>, kind: &str, gate: usize, begins: bool) {
+        let (gate, nodes) = (&*self.hosts[gate].name, (0..self.nodes).map(name));
+        match (kind, begins) {
+            ("gate_crash", true) => sim.crash(gate),
+            ("gate_crash", false) => sim.bounce(gate),
+            ("gate_paused", true) => nodes.for_each(|node| sim.hold(gate, node)),
+            ("gate_paused", false) => nodes.for_each(|node| sim.release(gate, node)),
+            ("gate_deaf", true) => nodes.for_each(|node| sim.partition_oneway(node, gate)),
+            ("gate_mute", true) => nodes.for_each(|node| sim.partition_oneway(gate, node)),
+            (_, true) => nodes.for_each(|node| sim.partition(gate, node)),
+            (_, false) => nodes.for_each(|node| sim.repair(gate, node)),
+        }
+    }
+}
+
+async fn ask(hosts: [GateHost; 2], record: Shared, mut random: StdRng) {
+    while record.borrow().phase <= Phase::Faults {
+        sleep(Duration::from_millis(2)).await;
+        let mut record = record.borrow_mut();
+        let mut subjects = std::mem::take(&mut record.just_changed);
+        subjects.extend(
+            random
+                .random_bool(0.05)
+                .then(|| format!("s{}", random.random_range(0..SUBJECTS))),
+        );
+        for (subject, purpose) in subjects
+            .iter()
+            .flat_map(|it| PURPOSES.map(|purpose| (it, purpose)))
+        {
+            // Apart from the numbers of nodes and clients.
+            for (number, host) in (100..)
+                .zip(&hosts)
+                .filter(|(_, it)| it.says(Answer::Allow, subject, purpose))
+            {
+                record.note(format_args!("{} allows {subject} {purpose}", host.name));
+                record.history.gate_allows(
+                    number,
+                    questions::check(&(vec![subject.clone()], purpose.to_owned())),
+                );
+            }
+        }
+    }
+}
+
+/// Each new length has the gates register anew with what they hold.
+async fn set_leases(nodes: Vec<usize>, seed: u64) {
+    let (client, mut random) = (
+        client_of(&nodes, Seeded::new(seed, usize::MAX, 0))
+            .build()
+            .unwrap(),
+        stream(seed, "leases"),
+    );
+    loop {
+        let lease_ms = *[300, 600, 600, 2_000].choose(&mut random).unwrap();
+        let set = client
+            .configure_gates(ConfigureGatesRequest { lease_ms })
+            .await;
+        sleep(Duration::from_millis(if set.is_ok() {
+            random.random_range(2_000..12_000)
+        } else {
+            100
+        }))
+        .await;
+    }
+}

@@ -1,0 +1,268 @@
+//! For each rule of `docs/leases.md`, what would go wrong without it, in simulated time.
+
+use std::time::Duration;
+
+use refrain::client::gate::{Answer, GateOptions};
+use refrain::node::domain::FEATURE_LEVEL;
+use refrain::proto::v1::{
+    self, gate_service_client::GateServiceClient,
+    preference_service_client::PreferenceServiceClient,
+};
+use tokio::time::{Instant, sleep};
+
+use super::stage::{Hands, PATIENCE, cut, id, leader, opt_out, tell};
+use crate::calls::identifiers;
+use crate::gate_host::GateHost;
+use crate::operator::{form, until};
+use crate::world::{channel, name};
+
+const GATE: &str = "gate-0";
+
+fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+/// Three nodes, and a gate that knows only the first, which leads. Its lease is new; its clock goes so far in a thousand.
+fn with_a_gate<F: Future<Output = ()>>(
+    rate: i64,
+    story: impl FnOnce(Hands, GateHost) -> F + 'static,
+) {
+    tell(2_100, 3, None, move |hands| async move {
+        form(3).await;
+        assert_eq!(leader(0).await, 0);
+        let gate = GateHost::new(0);
+        gate.clock.set(Duration::ZERO, 0, rate);
+        let started = gate.clone();
+        hands
+            .world(move |sim, _| started.start(sim, 1, vec![0], GateOptions::default()))
+            .await;
+        says(&gate, Answer::Allow, "ada").await;
+        for subject in ["first", "second"] {
+            opt_out(0, subject).await;
+            says(&gate, Answer::Deny, subject).await;
+        }
+        story(hands, gate).await;
+    });
+}
+
+async fn says(gate: &GateHost, answer: Answer, subject: &str) {
+    until("the gate decides", PATIENCE, || async {
+        gate.says(answer, subject, "analytics").then_some(())
+    })
+    .await;
+}
+
+/// Opts somebody out, whom the gate must not allow from then on. Returns how long that took.
+async fn stops(gate: &GateHost, node: usize, subject: &str) -> Duration {
+    let began = Instant::now();
+    opt_out(node, subject).await;
+    assert!(
+        !gate.says(Answer::Allow, subject, "analytics"),
+        "the gate allows after an acknowledged opt-out"
+    );
+    began.elapsed()
+}
+
+async fn send(request_id: &str, subject: &str, return_at_commit: bool) {
+    let request = v1::SetOptOutRequest {
+        request_id: request_id.to_owned(),
+        identifiers: identifiers(&[subject.to_owned()]),
+        purposes: vec!["analytics".to_owned()],
+        return_at_commit,
+        ..Default::default()
+    };
+    let answer = PreferenceServiceClient::new(channel(1))
+        .set_opt_out(request)
+        .await
+        .unwrap()
+        .into_inner();
+    assert!(answer.committed && answer.effective != return_at_commit);
+}
+
+async fn registered(count: usize) {
+    until("so many gates are registered", PATIENCE, || async {
+        let listed = GateServiceClient::new(channel(0))
+            .list_gates(v1::ListGatesRequest {})
+            .await
+            .ok()?;
+        (listed.into_inner().gates.len() == count).then_some(())
+    })
+    .await;
+}
+
+#[test]
+fn changes_wait_once_for_a_gate_that_is_cut_off_and_whose_clock_is_slow() {
+    with_a_gate(810, |_, gate| async move {
+        turmoil::partition(GATE, name(0));
+        assert!(stops(&gate, 0, "ada").await < ms(2_200));
+        assert!(stops(&gate, 0, "bob").await < ms(200));
+        registered(0).await;
+        turmoil::repair(GATE, name(0));
+        says(&gate, Answer::Deny, "bob").await;
+    });
+}
+
+#[test]
+fn retries_and_repeats_wait_too() {
+    for again in ["one", "another"] {
+        with_a_gate(1_000, move |_, gate| async move {
+            turmoil::partition(GATE, name(0));
+            let (first, again) = (id("one"), id(again));
+            send(&first, "ada", true).await;
+            assert!(gate.says(Answer::Allow, "ada", "analytics"));
+            send(&again, "ada", false).await;
+            assert!(
+                !gate.says(Answer::Allow, "ada", "analytics"),
+                "the gate allows after an acknowledged opt-out"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_deposed_leader_grants_no_lease() {
+    with_a_gate(1_000, |_, gate| async move {
+        cut(0, [1, 2]);
+        stops(&gate, 1, "ada").await;
+    });
+}
+
+#[test]
+fn a_first_lease_has_what_was_acknowledged_during_its_round() {
+    with_a_gate(1_000, |hands, gate| async move {
+        let acknowledged = std::cell::RefCell::new(Vec::new());
+        let writers = (0..8).map(async |writer| {
+            for number in 0.. {
+                let subject = format!("w{writer}-{number}");
+                opt_out(0, &subject).await;
+                acknowledged.borrow_mut().push(subject);
+            }
+        });
+        let asker = async {
+            for _ in 0..6 {
+                hands.world(|sim, _| sim.crash(GATE)).await;
+                sleep(ms(2_100)).await;
+                hands.world(|sim, _| sim.bounce(GATE)).await;
+                for _ in 0..150 {
+                    sleep(ms(2)).await;
+                    let allows = acknowledged
+                        .borrow()
+                        .iter()
+                        .rev()
+                        .take(8)
+                        .any(|it| gate.says(Answer::Allow, it, "analytics"));
+                    assert!(!allows, "the gate allows after an acknowledged opt-out");
+                }
+            }
+        };
+        tokio::select! {
+            _ = futures::future::join_all(writers) => {}
+            () = asker => assert!(acknowledged.borrow().len() > 50),
+        }
+    });
+}
+
+#[test]
+fn an_answer_that_was_held_up_lengthens_no_lease() {
+    with_a_gate(1_000, |_, gate| async move {
+        turmoil::hold(GATE, name(0));
+        send("", "bob", true).await;
+        sleep(ms(650)).await;
+        turmoil::release(GATE, name(0));
+        turmoil::partition_oneway(GATE, name(0));
+        says(&gate, Answer::Deny, "bob").await;
+        stops(&gate, 0, "ada").await;
+    });
+}
+
+#[test]
+fn a_lease_ends_while_the_machine_is_suspended() {
+    with_a_gate(1_000, |_, gate| async move {
+        // From within, that is a leap of one clock and not of the timers.
+        gate.clock
+            .set(turmoil::sim_elapsed().unwrap(), 2_000, 1_000);
+        assert!(
+            !gate.says(Answer::Allow, "ada", "analytics"),
+            "the gate allows after its lease"
+        );
+        says(&gate, Answer::Allow, "ada").await;
+    });
+}
+
+#[test]
+fn a_new_leader_waits_for_the_leases_of_the_last() {
+    with_a_gate(810, |hands, gate| async move {
+        hands.crash(0).await;
+        stops(&gate, 1, "ada").await;
+    });
+}
+
+#[test]
+fn a_gate_is_struck_off_after_its_last_lease_though_leases_are_shorter_by_now() {
+    with_a_gate(1_000, |_, gate| async move {
+        turmoil::partition(GATE, name(0));
+        GateServiceClient::new(channel(0))
+            .configure_gates(v1::ConfigureGatesRequest { lease_ms: 200 })
+            .await
+            .unwrap();
+        sleep(ms(700)).await;
+        stops(&gate, 0, "ada").await;
+        registered(0).await;
+    });
+}
+
+#[test]
+fn no_lease_is_for_a_gate_that_is_deaf_unknown_or_of_an_earlier_level() {
+    with_a_gate(1_000, |_, _| async move {
+        let mut calls = GateServiceClient::new(channel(1));
+        let register = |feature_level| v1::RegisterGateRequest {
+            id: 7,
+            feature_level,
+            public_key: vec![9; 32],
+            ..Default::default()
+        };
+        calls
+            .register_gate(register(FEATURE_LEVEL - 1))
+            .await
+            .unwrap_err();
+        calls.register_gate(register(FEATURE_LEVEL)).await.unwrap();
+        let (mut pieces, mut taken) = (
+            calls
+                .get_gate_snapshot(v1::GetGateSnapshotRequest::default())
+                .await
+                .unwrap()
+                .into_inner(),
+            None,
+        );
+        while let Some(piece) = pieces.message().await.unwrap() {
+            taken = piece.changes.unwrap().position;
+        }
+        let mut lease = async |id, feature_level| {
+            let request = v1::RenewLeaseRequest {
+                id,
+                feature_level,
+                taken: taken.clone(),
+                ..Default::default()
+            };
+            calls
+                .renew_lease(request)
+                .await
+                .unwrap()
+                .into_inner()
+                .lease_ms
+        };
+        assert_eq!(lease(8, FEATURE_LEVEL).await, 0, "a lease for a stranger");
+        assert_eq!(
+            lease(7, FEATURE_LEVEL - 1).await,
+            0,
+            "a lease for an earlier level"
+        );
+        opt_out(0, "ada").await;
+        assert_eq!(lease(7, FEATURE_LEVEL).await, 2_000);
+        assert_eq!(
+            lease(7, FEATURE_LEVEL).await,
+            0,
+            "a lease for a gate that hears nothing"
+        );
+    });
+}
