@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use aws_lc_rs::signature::Ed25519KeyPair;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use ed25519_dalek::{Signature, Signer as _};
+use ed25519_dalek::Signature;
 use serde::{Deserialize, Serialize};
 
 use super::{StampError, claims::Claims, jwk::PublicKey};
@@ -24,27 +25,38 @@ struct Header<'a> {
 }
 
 /// The key that a node signs its stamps with.
-pub struct SigningKey(ed25519_dalek::SigningKey);
+pub struct SigningKey {
+    /// Signing is most of what a stamped check costs, and AWS-LC does it in assembly. It has no strict verification, so dalek verifies.
+    secret: Ed25519KeyPair,
+    public: PublicKey,
+}
 
 impl SigningKey {
     /// Makes a key of 32 secret random bytes.
+    #[expect(
+        clippy::expect_used,
+        reason = "only a seed of another length is refused"
+    )]
     pub fn new(secret: &[u8; 32]) -> Self {
-        Self(ed25519_dalek::SigningKey::from_bytes(secret))
+        Self {
+            secret: Ed25519KeyPair::from_seed_unchecked(secret).expect("a seed of 32 bytes"),
+            public: PublicKey::of(ed25519_dalek::SigningKey::from_bytes(secret).verifying_key()),
+        }
     }
 
     /// The public key.
     pub fn public(&self) -> PublicKey {
-        PublicKey::of(self.0.verifying_key())
+        self.public.clone()
     }
 
     /// Makes a stamp. [`StampError::Malformed`] if the claims break a rule or are too long.
     pub fn sign(&self, claims: &Claims) -> Result<String, StampError> {
         claims.check()?;
-        let public = self.public();
+
         let header = Header {
             alg: ALGORITHM,
             typ: TYPE,
-            kid: public.kid(),
+            kid: self.public.kid(),
         };
         let unwritable = |_| StampError::Malformed("it cannot be written as JSON");
         let header = serde_json::to_vec(&header).map_err(unwritable)?;
@@ -61,9 +73,9 @@ impl SigningKey {
         let mut text = URL_SAFE_NO_PAD.encode(header);
         text.push('.');
         URL_SAFE_NO_PAD.encode_string(payload, &mut text);
-        let signature = self.0.sign(text.as_bytes());
+        let signature = self.secret.sign(text.as_bytes());
         text.push('.');
-        URL_SAFE_NO_PAD.encode_string(signature.to_bytes(), &mut text);
+        URL_SAFE_NO_PAD.encode_string(signature, &mut text);
         text
     }
 }
