@@ -1,25 +1,13 @@
-//! Events in words, as several pages show them, and their receipts.
+//! Events in words, as several pages show them.
 
-use axum::{
-    extract::Path,
-    http::header,
-    response::{IntoResponse as _, Response},
-};
 use maud::{Markup, html};
 
-use super::{
-    audit,
-    frame::{Notice, names, table, time},
-    visitor::Visitor,
-};
+use super::frame::{names, table, time};
 use crate::{
-    api::{fields::Fields, middleware::access::Row, status::Failure},
     domain::plain,
-    proto::v1::{Event, EventKind, GetReceiptRequest},
-    receipt, words,
+    proto::v1::{Event, EventKind},
+    words,
 };
-
-const RECEIPT: Row = Row::of("JournalService/GetReceipt");
 
 /// What services did against the rules.
 pub fn violations(events: &[Event]) -> Markup {
@@ -83,29 +71,5 @@ pub fn receipt(revision: u64, namespace: &str, text: &str) -> Markup {
         @if revision > 0 {
             a href={ "/console/receipts/" (revision) "?namespace=" (namespace) } download={ "receipt-" (revision) ".json" } { (text) }
         }
-    }
-}
-
-pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Fields) -> Response {
-    let found = async {
-        let request = GetReceiptRequest {
-            revision,
-            namespace: fields.get("namespace").to_owned(),
-        };
-        let found = visitor.api.get_receipt(visitor.call(RECEIPT)?, request);
-        let receipt = found.await?.receipt.ok_or(Failure::Panicked)?;
-        receipt::to_json(&receipt).map_err(|_| Failure::Panicked)
-    };
-    match found.await {
-        Ok(receipt) => {
-            let name = format!("attachment; filename=\"receipt-{revision}.json\"");
-            let headers = [
-                (header::CONTENT_TYPE, "application/json".to_owned()),
-                (header::CONTENT_DISPOSITION, name),
-                (header::CACHE_CONTROL, "no-store".to_owned()),
-            ];
-            (headers, format!("{receipt:#}\n")).into_response()
-        }
-        Err(failure) => visitor.page(&audit::PLACE, &Notice::None, Err(failure)),
     }
 }

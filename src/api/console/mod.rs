@@ -17,6 +17,7 @@ mod namespaces;
 mod overrides;
 mod person;
 mod purposes;
+mod receipts;
 mod services;
 pub mod session;
 mod sign_in;
@@ -68,7 +69,7 @@ pub fn routes() -> Router<Api> {
             namespaces::PLACE.path,
             get(namespaces::show).post(namespaces::act),
         )
-        .route("/console/receipts/{revision}", get(events::download))
+        .route("/console/receipts/{revision}", get(receipts::download))
         .route(
             approvals::PLACE.path,
             get(approvals::show).post(approvals::decide),

@@ -3,27 +3,22 @@
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::{Markup, html};
 
-use super::{mailer, one_click, reader::Reader, receipts, site, switches::Switches};
+use super::{
+    holder::Holder, mailer, one_click, reader::Reader, receipts, site, switches::Switches,
+};
 use crate::{
-    admission::{Caller, Need, Permission},
+    admission::Caller,
     api::{
-        Api, Call,
+        Call,
         calls::link::of_page,
-        convert::{self, Subject, answers},
+        convert,
         signed::link::{Link, PageLink},
         status::{Failure, Input},
     },
     authority::Taken,
-    domain::{CommandOutcome, PurposeName, Question, ServiceName, Signal, SubjectToken},
-    proto::v1::{Evidence, GetPreferencesResponse, SetOptInRequest},
+    domain::{CommandOutcome, Signal, SubjectToken},
+    proto::v1::{Evidence, SetOptInRequest},
 };
-
-/// Whoever holds a link, and whom it is about.
-pub struct Holder {
-    pub subject: Subject,
-    link: PageLink,
-    call: Call,
-}
 
 pub async fn visit(
     reader: &mut Reader,
@@ -62,39 +57,6 @@ pub async fn visit(
 }
 
 impl Holder {
-    /// Her choices under some of her tokens; none once the link has expired, by the time that ends consents too.
-    pub async fn standing(
-        &self,
-        api: &Api,
-        tokens: &[SubjectToken],
-    ) -> Result<Option<GetPreferencesResponse>, Failure> {
-        let namespace = &self.subject.namespace;
-        let need = Need::over(Permission::Check, Some(namespace));
-        let found = api.read_by(
-            &self.call,
-            self.call.deadline.one_of_many(),
-            need,
-            |state, at| {
-                let question = Question {
-                    namespace,
-                    tokens,
-                    purpose: &PurposeName::root(),
-                    service: &ServiceName::none(),
-                    // The page is made of today's purposes.
-                    schema_version: state.registry().schema_version(),
-                    min_revision: 0,
-                    at,
-                    region: None,
-                };
-                let is_valid = state.judged_at(at) < self.link.until;
-                is_valid
-                    .then(|| state.preferences_of(tokens, &question))
-                    .transpose()
-            },
-        );
-        Ok(found.await?.map(answers::preferences))
-    }
-
     async fn switches(&self, reader: &Reader) -> Result<Option<Switches>, Failure> {
         let api = &reader.api;
         // Of the time at which she looks, so that the form lifts no opt-out that is said again later.

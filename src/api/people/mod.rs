@@ -7,6 +7,7 @@ mod choices;
 mod confirmation;
 mod form;
 mod frame;
+mod holder;
 mod mailer;
 mod one_click;
 mod reader;

@@ -10,7 +10,7 @@ use axum::{
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
-use super::choices::Holder;
+use super::holder::Holder;
 use crate::{api::Api, limits::EVENT_SOURCE_RETRY, proto::v1::Decision};
 
 const SCRIPT: &str = include_str!("refrain.js");

@@ -1,0 +1,40 @@
+//! The receipt of an event, as a file.
+
+use axum::{
+    extract::Path,
+    http::header,
+    response::{IntoResponse as _, Response},
+};
+
+use super::{audit, frame::Notice, visitor::Visitor};
+use crate::{
+    api::{fields::Fields, middleware::access::Row, status::Failure},
+    proto::v1::GetReceiptRequest,
+    receipt,
+};
+
+const RECEIPT: Row = Row::of("JournalService/GetReceipt");
+
+pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Fields) -> Response {
+    let found = async {
+        let request = GetReceiptRequest {
+            revision,
+            namespace: fields.get("namespace").to_owned(),
+        };
+        let found = visitor.api.get_receipt(visitor.call(RECEIPT)?, request);
+        let receipt = found.await?.receipt.ok_or(Failure::Panicked)?;
+        receipt::to_json(&receipt).map_err(|_| Failure::Panicked)
+    };
+    match found.await {
+        Ok(receipt) => {
+            let name = format!("attachment; filename=\"receipt-{revision}.json\"");
+            let headers = [
+                (header::CONTENT_TYPE, "application/json".to_owned()),
+                (header::CONTENT_DISPOSITION, name),
+                (header::CACHE_CONTROL, "no-store".to_owned()),
+            ];
+            (headers, format!("{receipt:#}\n")).into_response()
+        }
+        Err(failure) => visitor.page(&audit::PLACE, &Notice::None, Err(failure)),
+    }
+}
