@@ -44,7 +44,6 @@ use self::{
         deadline::Deadline,
         traced,
     },
-    signed::link::LinkKey,
     status::{Failure, input},
 };
 use crate::{
@@ -58,7 +57,7 @@ use crate::{
     metrics::Meters,
 };
 
-pub use self::edge::Edge;
+pub use self::{edge::Edge, signed::link::LinkKey};
 #[cfg(test)]
 pub use self::middleware::{Middleware, access::Access};
 
@@ -71,9 +70,10 @@ pub struct Parts {
     /// Whether this node takes whoever has it for a peer.
     pub token_key_admits_peers: bool,
     pub decision_key: DecisionKey,
-    pub of_token_key: Signing,
-    /// The same, from a secret that no gate gets.
-    pub of_peer_key: Signing,
+    /// Signs the links that only opt out, which live for ever.
+    pub link_key: LinkKey,
+    /// From the peers' secret, which no gate gets.
+    pub guarded: Guarded,
     pub pages: Pages,
     pub proxies: Rules,
     pub clock: Arc<dyn Clock>,
@@ -91,13 +91,13 @@ pub struct Parts {
     pub drain: CancellationToken,
 }
 
-/// The keys of links and sessions.
-pub struct Signing {
+/// The keys of whatever signs somebody in or opts her in.
+pub struct Guarded {
     link: LinkKey,
     session: SessionKey,
 }
 
-impl Signing {
+impl Guarded {
     pub fn derive(secret: &[u8; 32]) -> Self {
         Self {
             link: LinkKey::derive(secret),
@@ -172,13 +172,8 @@ impl Api {
         &self.0.parts.authority
     }
 
-    /// For what signs somebody in or opts her in: whoever has held a gate has the token key. Links that only opt out live for ever, and keep theirs.
-    fn guarded(&self) -> &Signing {
-        if self.authority().has_had_gates() {
-            &self.parts().of_peer_key
-        } else {
-            &self.parts().of_token_key
-        }
+    fn guarded(&self) -> &Guarded {
+        &self.0.parts.guarded
     }
 
     /// Who calls, as the access check found out, and how long the call may take. A call that came around the access check is refused.

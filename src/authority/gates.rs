@@ -83,11 +83,6 @@ impl Authority {
             .await?)
     }
 
-    /// As far as this node knows.
-    pub fn has_had_gates(&self) -> bool {
-        self.consensus.with_state(State::has_had_gates)
-    }
-
     /// After a read: returns when no gate decides without what that has seen.
     pub async fn await_gates(&self, deadline: Instant) -> Result<(), Unavailable> {
         if self.consensus.with_state(State::has_gates) {

@@ -41,7 +41,7 @@ pub use self::{
 
 use self::{disk::Disk, keys::Keys, reload::InForce};
 use crate::{
-    api::{Edge, Parts, Signing},
+    api::{Edge, Guarded, LinkKey, Parts},
     authority::Authority,
     clock::{Clock, Entropy},
     config::{Config, pages::Pages, proxies},
@@ -174,8 +174,8 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
-        of_token_key: Signing::derive(keys.secret.expose()),
-        of_peer_key: Signing::derive(peer_keys.first().context("there is no key for peers")?),
+        link_key: LinkKey::derive(keys.secret.expose()),
+        guarded: Guarded::derive(peer_keys.first().context("there is no key for peers")?),
         pages: pages.unwrap_or_default(),
         proxies: proxies.unwrap_or_default(),
         clock: injected.clock,

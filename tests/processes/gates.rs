@@ -323,30 +323,28 @@ async fn nobody_gets_a_token_key_that_makes_a_peer() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn once_a_gate_has_the_token_key_that_signs_only_links_which_opt_out() {
-    let (gated, node) = start().await;
-    let (client, identifiers) = (
-        gated.client().build().unwrap(),
-        vec![email("ada@example.com")],
-    );
-    let page = || {
-        client.create_page_link(v1::CreatePageLinkRequest {
+/// Whoever has held a gate can run such a node, and a restored cluster doesn't know that there was one.
+#[tokio::test]
+async fn the_token_key_alone_signs_only_links_which_opt_out() {
+    let (gated, holder) = (Gated::start(1).await, Gated::with_peer_key(1, "5b").await);
+    let identifiers = vec![email("ada@example.com")];
+    let page = async |of: &Gated| {
+        let request = v1::CreatePageLinkRequest {
             identifiers: identifiers.clone(),
             ..Default::default()
-        })
+        };
+        let client = of.client().build().unwrap();
+        client.create_page_link(request).await.unwrap().path
     };
     let link = v1::CreateLinkRequest {
         identifiers: identifiers.clone(),
         purposes: vec!["sale".to_owned()],
         ..Default::default()
     };
-    let (link, before) = (
-        client.create_link(link).await.unwrap().path,
-        page().await.unwrap().path,
-    );
+    let client = holder.client().build().unwrap();
+    let link = client.create_link(link).await.unwrap().path;
+    let node = &gated.cluster.nodes[0].client;
     let opens = |path: &str| ureq::get(format!("http://{node}{path}")).call().is_ok();
-    assert!(opens(&before));
-    client.gate().await.unwrap().close().await;
-    assert!(opens(&link) && !opens(&before) && opens(&page().await.unwrap().path));
+    assert!(opens(&link) && opens(&page(&gated).await));
+    assert!(!opens(&page(&holder).await));
 }

@@ -86,7 +86,7 @@ async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
     }
     let text = link_in(given);
     let api = reader.api.clone();
-    let answer = if let Some(link) = api.parts().of_token_key.link.read(&text) {
+    let answer = if let Some(link) = api.parts().link_key.read(&text) {
         one_click::visit(&mut reader, link, &text).await
     } else if let Some(link) = api.guarded().link.read_page(&text) {
         Box::pin(choices::visit(&mut reader, link, &text, body)).await

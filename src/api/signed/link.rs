@@ -50,8 +50,8 @@ pub struct PageLink {
 pub struct LinkKey(DerivedKey);
 
 impl LinkKey {
-    pub fn derive(token_key: &[u8; 32]) -> Self {
-        Self(DerivedKey::new(token_key, USE_OF_KEY))
+    pub fn derive(secret: &[u8; 32]) -> Self {
+        Self(DerivedKey::new(secret, USE_OF_KEY))
     }
 
     pub fn mac(&self) -> Hmac<Sha256> {

@@ -162,7 +162,6 @@ impl State {
             linked_types: self.namespaces.later_types(),
             gates: self.gates().map(Stored::store).collect(),
             gate_lease_ms: self.gates.lease_ms,
-            had_gates: self.gates.ever,
         }
     }
 

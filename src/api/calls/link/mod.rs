@@ -57,7 +57,7 @@ impl Api {
             tokens: subject.tokens,
             purposes: convert::purposes(&request.purposes)?,
         };
-        let signed = self.parts().of_token_key.link.write(&link);
+        let signed = self.parts().link_key.write(&link);
         let signed = signed.ok_or(Input::LinkTooLarge)?;
         // Whoever follows it years from now cannot correct it, so it must be valid today.
         let offer = self.offer(&call.caller, &link, call.deadline.step());

@@ -25,13 +25,11 @@ pub use trail::Trail;
 pub struct Gates {
     registered: BTreeMap<u64, RegisteredGate>,
     pub lease_ms: Option<u32>,
-    pub ever: bool,
 }
 
 impl Gates {
     pub fn restore(&mut self, header: &StateHeader) -> Result<(), DecodeError> {
         self.lease_ms = header.gate_lease_ms;
-        self.ever = header.had_gates;
         header
             .gates
             .iter()
@@ -50,11 +48,6 @@ impl State {
 
     pub fn has_gates(&self) -> bool {
         !self.gates.registered.is_empty()
-    }
-
-    /// Whether the token key was ever handed out.
-    pub fn has_had_gates(&self) -> bool {
-        self.gates.ever
     }
 
     /// Of gates that register now.
@@ -94,7 +87,6 @@ impl Apply<'_> {
             );
         }
         gates.lease_ms = change.lease_ms.or(gates.lease_ms);
-        gates.ever |= change.register.is_some();
         gates.registered.retain(|id, gate| {
             gate.ending |= change.end.contains(id) || gate.lease_ms != lease_ms;
             !(gate.ending && change.strike_off.contains(id))
