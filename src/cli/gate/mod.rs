@@ -3,7 +3,7 @@
 pub mod listed;
 mod socket;
 
-use std::{net::SocketAddr, path::PathBuf, pin::pin, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, time::Duration};
 
 use clap::Args;
 use futures::{FutureExt as _, stream};
@@ -63,17 +63,52 @@ impl GateArgs {
             .map(proxies::read)
             .transpose()
             .map_err(|why| Failure::usage(why.to_string()))?;
+        if self.listen.is_some_and(|it| !it.ip().is_loopback()) {
+            return Err(Failure::usage(
+                "a gate asks nobody for a token, so it listens on loopback alone",
+            )
+            .advise("use 127.0.0.1, or --socket"));
+        }
+        let flags = &session.flags;
+        let namespaces = flags
+            .namespace
+            .iter()
+            .flat_map(|it| it.split_terminator(','))
+            .map(str::to_owned)
+            .collect();
+        let options = GateOptions {
+            namespaces,
+            purposes: self.purpose.clone(),
+            exact_up_to: self.exact_up_to,
+        };
+        let cluster = Client::builder()
+            .endpoints(flags.endpoints())
+            .authorities(flags.trust()?.authorities)
+            .build()?;
+        // A check that names no namespace means `default`, as at a node.
+        let gate = flags
+            .lasting()?
+            .namespace("")
+            .service(&self.service)
+            .build()?
+            .gate_with(options)
+            .await?;
+        let sidecar = Sidecar::new(gate.clone(), cluster, rules.unwrap_or_default());
+        let ended = tokio::select! {
+            ended = self.serve(sidecar, session) => ended,
+            never = tell_of_the_lease(&gate) => match never {},
+        };
+        gate.close().await;
+        ended
+    }
+
+    /// Listens only now: during a long snapshot, callers are refused at once and go to their next endpoint.
+    async fn serve(&self, sidecar: Sidecar, session: &Session) -> Ended {
         let (mut incoming, mut endpoints) = (Vec::new(), Vec::new());
         if let Some(address) = self
             .listen
             .or(self.socket.is_none().then(|| ([127, 0, 0, 1], 7410).into()))
         {
-            if !address.ip().is_loopback() {
-                return Err(Failure::usage(
-                    "a gate asks nobody for a token, so it listens on loopback alone",
-                )
-                .advise("use 127.0.0.1, or --socket"));
-            }
             let unusable = |why| {
                 Failure::usage(format!("cannot listen on {address}: {why}"))
                     .advise("give another with --listen")
@@ -90,48 +125,21 @@ impl GateArgs {
             );
             endpoints.push(format!("unix:{}", path.display()));
         }
-        let flags = &session.flags;
-        let namespaces = flags
-            .namespace
-            .iter()
-            .flat_map(|it| it.split_terminator(','))
-            .map(str::to_owned)
-            .collect();
-        let options = GateOptions {
-            namespaces,
-            purposes: self.purpose,
-            exact_up_to: self.exact_up_to,
-        };
-        let cluster = Client::builder()
-            .endpoints(flags.endpoints())
-            .authorities(flags.trust()?.authorities)
-            .build()?;
-        // A check that names no namespace means `default`, as at a node.
-        let gate = flags
-            .lasting()?
-            .namespace("")
-            .service(self.service)
-            .build()?
-            .gate_with(options)
-            .await?;
         let stopped = stopped()?.shared();
         session.output.show(
             format_args!("the gate answers at {}", endpoints.join(" and ")),
             json!({ "endpoints": endpoints }),
         )?;
-        let sidecar = Sidecar::new(gate.clone(), cluster, rules.unwrap_or_default());
         let mut served = pin!(sidecar.serve(stream::select_all(incoming), stopped.clone()));
         tokio::select! {
             () = &mut served => {}
-            () = tell_of_the_lease(&gate) => {}
             () = stopped => timeout(DRAIN, served).await.unwrap_or_default(),
         }
-        gate.close().await;
         Ok(exit::OK)
     }
 }
 
-async fn tell_of_the_lease(gate: &Gate) {
+async fn tell_of_the_lease(gate: &Gate) -> Infallible {
     let mut told = None;
     loop {
         sleep(Duration::from_millis(250)).await;

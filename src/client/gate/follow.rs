@@ -124,6 +124,10 @@ impl Follower {
             if let Some(opened) = opened.take_if(|_| self.shared.lease().is_ok()) {
                 // Whoever doesn't wait any more has stopped it.
                 let _ = opened.send(Ok(()));
+            } else if opened.is_some() && asked >= given_up {
+                return Err(Error::broken(
+                    "no lease came in time: leases have to be longer than the way to the leader and back",
+                ));
             }
         }
         Ok(())

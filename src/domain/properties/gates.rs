@@ -110,3 +110,23 @@ fn a_gate_that_is_far_behind_is_told_piece_by_piece_and_one_of_another_history_n
     other.command_id[15] ^= 1;
     assert!(!trail.has(&other) && trail.since(&state, &to, &other).is_none());
 }
+
+#[test]
+fn the_regions_of_another_namespace_take_no_room_in_a_gate() {
+    let (mut driven, mut trail) = (Driven::new(), Trail::default());
+    driven.add_namespace("other").unwrap();
+    let set = SetPreference {
+        region: Some(Region::parse("US").unwrap()),
+        ..driven.preference(Change::OptOut, &[1], &["marketing"])
+    };
+    driven.send(Body::SetPreference(set)).unwrap();
+    let state = register(&mut driven, &mut trail);
+    for (namespace, rows) in [("default", 2), ("other", 0)] {
+        let to = Subscription {
+            namespaces: vec![namespace.parse().unwrap()],
+            purposes: names(&["*"]),
+        };
+        let mut pieces = state.gate_snapshot(&to, 1, trail.end().unwrap());
+        assert_eq!(pieces.next().unwrap().rows, rows);
+    }
+}

@@ -1,5 +1,6 @@
 //! For each rule of `docs/leases.md`, what would go wrong without it, in simulated time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use refrain::client::gate::{Answer, GateOptions};
@@ -12,8 +13,10 @@ use tokio::time::{Instant, sleep};
 
 use super::stage::{Hands, PATIENCE, cut, id, leader, opt_out, tell};
 use crate::calls::identifiers;
-use crate::gate_host::GateHost;
+use crate::clock::{DriftingClock, SimulatedClock};
+use crate::gate_host::{GateHost, client_of};
 use crate::operator::{form, until};
+use crate::random::Seeded;
 use crate::world::{channel, name};
 
 const GATE: &str = "gate-0";
@@ -211,46 +214,68 @@ fn a_gate_is_struck_off_after_its_last_lease_though_leases_are_shorter_by_now() 
     });
 }
 
+/// Registers the gate 7 without running one. Returns where its snapshot ends.
+async fn register(feature_level: u32) -> Result<v1::GatePosition, tonic::Status> {
+    let mut calls = GateServiceClient::new(channel(1));
+    let request = v1::RegisterGateRequest {
+        id: 7,
+        feature_level,
+        public_key: vec![9; 32],
+        ..Default::default()
+    };
+    calls.register_gate(request).await?;
+    let pieces = calls.get_gate_snapshot(v1::GetGateSnapshotRequest::default());
+    let (mut pieces, mut taken) = (pieces.await?.into_inner(), None);
+    while let Some(piece) = pieces.message().await? {
+        taken = piece.changes.unwrap().position;
+    }
+    Ok(taken.unwrap())
+}
+
+async fn renew(id: u64, feature_level: u32, taken: &v1::GatePosition) -> v1::RenewLeaseResponse {
+    let request = v1::RenewLeaseRequest {
+        id,
+        feature_level,
+        taken: Some(taken.clone()),
+        ..Default::default()
+    };
+    let mut calls = GateServiceClient::new(channel(1));
+    calls.renew_lease(request).await.unwrap().into_inner()
+}
+
+#[test]
+fn a_gate_that_is_put_back_to_an_old_snapshot_gets_its_lease_with_all_that_it_lost() {
+    with_a_gate(1_000, |_, _| async move {
+        let old = register(FEATURE_LEVEL).await.unwrap();
+        opt_out(0, "ada").await;
+        let changes = renew(7, FEATURE_LEVEL, &old).await.changes.unwrap();
+        let newer = changes.position.unwrap();
+        assert!(!changes.records.is_empty());
+        assert_eq!(renew(7, FEATURE_LEVEL, &newer).await.lease_ms, 2_000);
+        let again = renew(7, FEATURE_LEVEL, &old).await;
+        assert_eq!(again.changes.unwrap().records, changes.records);
+        registered(1).await;
+        assert!(renew(7, FEATURE_LEVEL, &old).await.unknown);
+    });
+}
+
+#[test]
+fn a_gate_whose_leases_are_over_when_they_arrive_does_not_open_and_says_why() {
+    with_a_gate(1_000, |_, _| async move {
+        let racing = SimulatedClock::default();
+        racing.set(Duration::ZERO, 0, 10_000_000);
+        let client = client_of(&[0], Seeded::new(1, 7, 0)).clock(Arc::new(DriftingClock(racing)));
+        let refused = client.build().unwrap().gate().await.unwrap_err();
+        assert!(refused.message().contains("no lease came in time"), "{refused}");
+    });
+}
+
 #[test]
 fn no_lease_is_for_a_gate_that_is_deaf_unknown_or_of_an_earlier_level() {
     with_a_gate(1_000, |_, _| async move {
-        let mut calls = GateServiceClient::new(channel(1));
-        let register = |feature_level| v1::RegisterGateRequest {
-            id: 7,
-            feature_level,
-            public_key: vec![9; 32],
-            ..Default::default()
-        };
-        calls
-            .register_gate(register(FEATURE_LEVEL - 1))
-            .await
-            .unwrap_err();
-        calls.register_gate(register(FEATURE_LEVEL)).await.unwrap();
-        let (mut pieces, mut taken) = (
-            calls
-                .get_gate_snapshot(v1::GetGateSnapshotRequest::default())
-                .await
-                .unwrap()
-                .into_inner(),
-            None,
-        );
-        while let Some(piece) = pieces.message().await.unwrap() {
-            taken = piece.changes.unwrap().position;
-        }
-        let mut lease = async |id, feature_level| {
-            let request = v1::RenewLeaseRequest {
-                id,
-                feature_level,
-                taken: taken.clone(),
-                ..Default::default()
-            };
-            calls
-                .renew_lease(request)
-                .await
-                .unwrap()
-                .into_inner()
-                .lease_ms
-        };
+        register(FEATURE_LEVEL - 1).await.unwrap_err();
+        let taken = register(FEATURE_LEVEL).await.unwrap();
+        let lease = async |id, feature_level| renew(id, feature_level, &taken).await.lease_ms;
         assert_eq!(lease(8, FEATURE_LEVEL).await, 0, "a lease for a stranger");
         assert_eq!(
             lease(7, FEATURE_LEVEL - 1).await,

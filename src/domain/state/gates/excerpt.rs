@@ -75,29 +75,30 @@ impl Excerpt {
             self.take_rules(State::from_rules(&changes.rules).ok()?)?;
         }
         for fingerprint in changes.fingerprints {
-            self.note(fingerprint)?;
+            self.note(fingerprint);
         }
         for row in read_records(&changes.records) {
             let (key, record) = row?;
-            self.note(fingerprint(&key.token().bytes))?;
+            self.note(fingerprint(&key.token().bytes));
             if let Some(exact) = &mut self.exact {
                 exact.records.put(key, record);
             }
         }
         for row in changes.regions.as_chunks().0 {
             let (key, region) = regions::from_row(row)?;
-            self.note(fingerprint(&key.token().bytes))?;
+            self.note(fingerprint(&key.token().bytes));
             if let Some(exact) = &mut self.exact {
                 exact.records.set_region(key, region);
             }
         }
         self.exact.take_if(|it| {
-            it.records
-                .counts()
-                .flat_map(|(.., counts)| counts)
-                .sum::<u64>()
-                > self.exact_up_to
+            let records: u64 = it.records.counts().flat_map(|(.., counts)| counts).sum();
+            records + it.records.regions_len() > self.exact_up_to
         });
+        // Before the rows, a full filter only costs time. Alone, it would send more and more people to the cluster.
+        if self.room == 0 && self.exact.is_none() {
+            return None;
+        }
         for state in self.exact.iter_mut().chain([&mut self.rules]) {
             state.revision = changes.revision;
         }
@@ -105,10 +106,9 @@ impl Excerpt {
         Some(())
     }
 
-    fn note(&mut self, fingerprint: u64) -> Option<()> {
+    fn note(&mut self, fingerprint: u64) {
         let known = self.filter.insert_hash(fingerprint);
-        self.room = self.room.checked_sub((!known).into())?;
-        Some(())
+        self.room = self.room.saturating_sub((!known).into());
     }
 
     fn take_rules(&mut self, rules: State) -> Option<()> {
@@ -221,7 +221,7 @@ mod tests {
                 .random_iter::<u64>()
                 .take(count as usize)
         };
-        tokens(1).for_each(|it| excerpt.note(it).unwrap());
+        tokens(1).for_each(|it| excerpt.note(it));
         assert!(tokens(1).all(|it| excerpt.filter.contains_hash(it)));
         let wrong = tokens(2)
             .filter(|it| excerpt.filter.contains_hash(*it))
@@ -234,9 +234,18 @@ mod tests {
         assert!(
             bytes * 100_000_000 <= (256 << 20) * count as usize && wrong < count as usize / 1_000
         );
-        assert!(
-            tokens(3).any(|it| excerpt.note(it).is_none()),
-            "it is never full"
-        );
+    }
+
+    #[test]
+    fn a_full_filter_takes_a_new_snapshot_only_if_it_is_all_that_the_gate_has() {
+        for (exact_up_to, goes_on) in [(0, false), (1, true)] {
+            let mut excerpt = Excerpt::new(Subscription::parse(None).unwrap(), 1, exact_up_to);
+            let tokens = SmallRng::seed_from_u64(1).random_iter::<u64>();
+            let changes = GateChanges {
+                fingerprints: tokens.take(2 * ROOM).collect(),
+                ..Default::default()
+            };
+            assert_eq!(excerpt.take(changes).is_some(), goes_on);
+        }
     }
 }

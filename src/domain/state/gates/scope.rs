@@ -115,7 +115,8 @@ impl State {
         let counts = self.records.counts().filter(|(place, purpose, _)| {
             scope.places.contains(place) && scope.purposes.contains(purpose)
         });
-        let rows = counts.flat_map(|(.., counts)| counts).sum::<u64>() + self.records.regions_len();
+        let regions = scope.places.iter().map(|it| self.records.regions_in(*it));
+        let rows: u64 = counts.flat_map(|(.., counts)| counts).chain(regions).sum();
         let records = self
             .records
             .iter()

@@ -36,6 +36,8 @@ pub struct Records {
     counts: Arc<BTreeMap<(NamespaceId, PurposeId), Counts>>,
     /// How many identifiers are linked to others in each namespace.
     linked: Arc<BTreeMap<NamespaceId, u64>>,
+    /// How many identifiers have a region in each namespace.
+    placed: Arc<BTreeMap<NamespaceId, u64>>,
     /// While it is there, the subjects that are written to.
     pub touched: Option<Vec<Key>>,
 }
@@ -99,6 +101,7 @@ impl Records {
             sum: None,
             counts: Arc::default(),
             linked: Arc::default(),
+            placed: Arc::default(),
             touched: None,
         }
     }
@@ -351,6 +354,10 @@ impl Records {
 
     pub fn set_region(&mut self, key: Key, region: Region) {
         let before = self.shard_mut(&key).regions.insert(key, region);
+        if before.is_none() {
+            let placed = Arc::make_mut(&mut self.placed);
+            *placed.entry(key.namespace()).or_default() += 1;
+        }
         if let Some(sum) = &mut self.sum {
             sum.add(region_hash(&key, region));
             if let Some(before) = before {
@@ -360,10 +367,11 @@ impl Records {
     }
 
     pub fn regions_len(&self) -> u64 {
-        self.shards
-            .iter()
-            .map(|shard| shard.regions.len() as u64)
-            .sum()
+        self.placed.values().sum()
+    }
+
+    pub fn regions_in(&self, namespace: NamespaceId) -> u64 {
+        self.placed.get(&namespace).copied().unwrap_or_default()
     }
 
     /// All regions, by shard and key.
