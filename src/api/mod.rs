@@ -57,9 +57,9 @@ use crate::{
     metrics::Meters,
 };
 
-pub use self::{edge::Edge, signed::link::LinkKey};
 #[cfg(test)]
 pub use self::middleware::{Middleware, access::Access};
+pub use self::{edge::Edge, signed::link::LinkKey};
 
 /// What the calls need. All of it is injected.
 pub struct Parts {

@@ -2,11 +2,11 @@
 
 use std::{net::TcpListener, os::fd::OwnedFd, path::Path, process::Command};
 
-use refrain::node::admission::{Permission, TokenHash};
+use refrain::node::admission::Permission;
 
 use crate::python::{live, python};
 use crate::skip::skip;
-use crate::support::{Node, eventually, expect, token_key};
+use crate::support::{Node, eventually, expect, principal, token_key};
 
 /// Whether there is a browser: that of the variable, or one called `chromium`.
 fn has_browser() -> bool {
@@ -51,15 +51,11 @@ async fn browse(script: &str) {
     };
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("refrain.toml");
-    let all = Permission::ALL.map(|one| format!("\"{one}\"")).join(", ");
-    let principals = [("ida", &*all), ("ole", &all), ("guest", "\"check\"")];
-    let principals = principals.map(|(name, permissions)| {
-        let hash = TokenHash::of(name.as_bytes()).to_hex();
-        format!(
-            "[[principal]]\nname = \"{name}\"\ntoken_sha256 = \"{hash}\"\n\
-             [[principal.grant]]\npermissions = [{permissions}]\n"
-        )
-    });
+    let principals = [
+        principal("ida", &Permission::ALL),
+        principal("ole", &Permission::ALL),
+        principal("guest", &[Permission::Check]),
+    ];
     std::fs::write(&settings, principals.concat()).unwrap();
     let key = token_key(folder.path());
     let settings = settings.to_str().unwrap();

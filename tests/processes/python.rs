@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use refrain::node::admission::{Permission, TokenHash};
+use refrain::node::admission::Permission;
 
 use crate::skip::skip;
-use crate::support::{Node, REFRAIN, eventually, expect, token_key};
+use crate::support::{Node, REFRAIN, eventually, expect, principal, token_key};
 
 /// A Python that can import something: that of the variable, of `.ci/run`, or of the system.
 pub fn python(imports: &str) -> Option<PathBuf> {
@@ -70,20 +70,6 @@ async fn a_client_in_python_gets_all_its_answers() {
     );
 }
 
-/// Settings with two principals who have all permissions, so that overrides can be approved.
-fn all_powerful(names: [&str; 2]) -> String {
-    let permissions = Permission::ALL.map(|one| format!("\"{one}\"")).join(", ");
-    names
-        .map(|name| {
-            let hash = TokenHash::of(name.as_bytes()).to_hex();
-            format!(
-                "[[principal]]\nname = \"{name}\"\ntoken_sha256 = \"{hash}\"\n\
-                 [[principal.grant]]\npermissions = [{permissions}]\n"
-            )
-        })
-        .concat()
-}
-
 #[tokio::test]
 async fn the_routes_do_what_their_document_says() {
     let Some(python) = python("import schemathesis") else {
@@ -91,7 +77,9 @@ async fn the_routes_do_what_their_document_says() {
     };
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("refrain.toml");
-    std::fs::write(&settings, all_powerful(["tester", "another"])).unwrap();
+    // Two, so that overrides can be approved.
+    let principals = ["tester", "another"].map(|it| principal(it, &Permission::ALL));
+    std::fs::write(&settings, principals.concat()).unwrap();
     let key = token_key(folder.path());
     let settings = settings.to_str().unwrap();
     let node = Node::start(&folder.path().join("node"), &key, &["--config", settings]).await;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use refrain::node::admission::{Permission, TokenHash};
 use refrain::proto::v1::{
     StatusRequest, StatusResponse, cluster_service_client::ClusterServiceClient,
 };
@@ -283,6 +284,15 @@ impl Node {
 pub fn write_key(path: &Path, byte: &str) {
     std::fs::write(path, byte.repeat(32)).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
+}
+
+/// The settings of a principal whose name is its token.
+pub fn principal(name: &str, permissions: &[Permission]) -> String {
+    let hash = TokenHash::of(name.as_bytes()).to_hex();
+    let permissions: Vec<_> = permissions.iter().map(ToString::to_string).collect();
+    format!(
+        "[[principal]]\nname = \"{name}\"\ntoken_sha256 = \"{hash}\"\n[[principal.grant]]\npermissions = {permissions:?}\n"
+    )
 }
 
 pub fn token_key(folder: &Path) -> PathBuf {

@@ -229,3 +229,18 @@ async fn a_message_that_a_stamp_would_make_too_large_goes_on_without() {
             == body
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_relay_takes_over() {
+    story::a_second_relay_takes_over::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_denied_is_only_counted_if_that_is_wanted() {
+    story::what_is_denied_is_only_counted_if_that_is_wanted::<Nats>().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn answers_that_grew_old_beside_slower_ones_are_asked_for_again() {
+    story::answers_that_grew_old_beside_slower_ones_are_asked_for_again::<Nats>().await;
+}

@@ -246,3 +246,8 @@ async fn nothing_is_lost_reordered_or_let_through() {
 async fn speed() {
     story::speed::<Rabbit>(50_000).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_relay_takes_over() {
+    story::a_second_relay_takes_over::<Rabbit>().await;
+}

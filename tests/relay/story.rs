@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use refrain::node::admission::Permission;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
@@ -14,7 +15,7 @@ use tokio::sync::Mutex;
 use crate::{
     gated::Gated,
     process::Process,
-    support::{Node, PATIENCE, REFRAIN, expect},
+    support::{Node, PATIENCE, REFRAIN, expect, principal, token_key},
 };
 
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
@@ -60,7 +61,9 @@ pub fn relay(server: &impl Server, node: &Node, more: &str) -> Process {
         .args(line.split_whitespace())
         .args(["--broker", &server.url()])
         .env("REFRAIN_ENDPOINT", &node.client);
-    Process::start(&mut command, node.data.with_file_name("relay.log")).unwrap()
+    let logs = (0..).map(|it| node.data.with_file_name(format!("relay-{it}.log")));
+    let log = logs.take(100).find(|it| !it.exists()).unwrap();
+    Process::start(&mut command, log).unwrap()
 }
 
 fn address(person: u64) -> String {
@@ -263,6 +266,70 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
             "PERSON_MISSING"
         ]
     );
+}
+
+pub async fn a_second_relay_takes_over<S: Server>() {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let mut it = Story::new(server, Node::start_single(&folder).await);
+    it.opt_out(3, 0);
+    let first = relay(&it.server, &it.node, "");
+    it.send(100).await;
+    it.arrive(100).await;
+    let _second = relay(&it.server, &it.node, "");
+    it.send(1_000).await;
+    it.arrive(200).await;
+    drop(first);
+    it.send(100).await;
+    it.arrive(it.sent).await;
+}
+
+pub async fn what_is_denied_is_only_counted_if_that_is_wanted<S: Server>() {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let mut it = Story::new(server, Node::start_single(&folder).await);
+    it.opt_out(3, 0);
+    let relay = relay(&it.server, &it.node, "--drop");
+    it.send(PEOPLE).await;
+    it.arrive(PEOPLE - 1).await;
+    relay.signal(Signal::TERM);
+    assert_eq!(
+        relay.says(0, "49 passed on,").await,
+        " 1 denied, 0 unreadable"
+    );
+    assert!(!it.arrived.contains(&3) && it.server.take("aside").await.is_empty());
+}
+
+/// A principal's limit has the calls of one batch end half a second after each other.
+pub async fn answers_that_grew_old_beside_slower_ones_are_asked_for_again<S: Server>() {
+    let (_one, folder) = (ONE.lock().await, tempfile::tempdir().unwrap());
+    let Some(server) = S::start(folder.path()).await else {
+        return;
+    };
+    let [config, token] = ["refrain.toml", "token"].map(|it| folder.path().join(it));
+    let limited =
+        principal("relay", &Permission::ALL) + "[principal.limits]\nitems_per_second = 500\n";
+    std::fs::write(&config, limited).unwrap();
+    std::fs::write(&token, "relay").unwrap();
+    let (data, key) = (folder.path().join("node"), token_key(folder.path()));
+    let node = Node::start(&data, &key, &["--config", config.to_str().unwrap()]).await;
+    let mut it = Story::new(server, node);
+    it.send(2_000).await;
+    let flags = format!("--timeout 30s --token-file {}", token.display());
+    let _relay = relay(&it.server, &it.node, &flags);
+    it.arrive(it.sent).await;
+    let page = ureq::get(format!("http://{}/metrics", it.node.client));
+    let mut page = page.header("authorization", "Bearer relay").call().unwrap();
+    let page = page.body_mut().read_to_string().unwrap();
+    let counts = page
+        .lines()
+        .filter(|it| it.starts_with("refrain_decisions_total"));
+    let counts = counts.map(|it| it.rsplit(' ').next().unwrap().parse::<u64>().unwrap());
+    assert!(counts.sum::<u64>() > it.sent + 250, "{page}");
 }
 
 pub async fn a_gate_decides_in_place_of_the_cluster<S: Server>() {

@@ -10,6 +10,7 @@ use refrain::{
     },
     proto::v1::{CheckRequest, Identifier},
 };
+use tokio::time::Instant;
 
 use super::people::Found;
 use crate::cli::program::Failure;
@@ -79,24 +80,31 @@ impl Asker {
         }
     }
 
-    /// One for each, or why they have to wait.
-    pub async fn fates(&self, found: &[Result<Found, &'static str>]) -> Result<Vec<Fate>> {
+    /// One for each, and when the oldest of them was decided; or why they have to wait.
+    pub async fn fates(
+        &self,
+        found: &[Result<Found, &'static str>],
+    ) -> Result<(Vec<Fate>, Instant)> {
         let named: Vec<&Found> = found.iter().flatten().collect();
         let calls = named.chunks(AT_ONCE).map(async |some| {
             let questions = some.iter().map(|it| self.about(&it.identifiers)).collect();
-            match &self.gate {
-                Some(gate) => gate.ask_all(questions).await,
-                None => self.client.batch_check(questions).await,
+            if let Some(gate) = &self.gate {
+                // What it can tell, it does before it asks the cluster about the rest.
+                return (Instant::now(), gate.ask_all(questions).await);
             }
+            let answers = self.client.batch_check(questions).await;
+            (Instant::now(), answers)
         });
-        let mut answers = join_all(calls).await.into_iter().flatten();
+        let (times, answers): (Vec<_>, Vec<_>) = join_all(calls).await.into_iter().unzip();
+        let decided = times.into_iter().min().unwrap_or_else(Instant::now);
+        let mut answers = answers.into_iter().flatten();
         let fate =
             |found: &Result<Found, &'static str>| match found.as_ref().map(|_| answers.next()) {
                 Err(reason) => Ok(Fate::Unreadable(reason)),
                 Ok(Some(answer)) => self.fate(answer),
                 Ok(None) => bail!("an answer is missing"),
             };
-        found.iter().map(fate).collect()
+        Ok((found.iter().map(fate).collect::<Result<_>>()?, decided))
     }
 
     fn fate(&self, answer: Result<Allowed, Denied>) -> Result<Fate> {

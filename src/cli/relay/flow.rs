@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use futures::FutureExt as _;
 use tokio::{
     task::unconstrained,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -84,7 +84,9 @@ impl Flow<'_> {
                     Ok(()) => {
                         self.tally.goes_on();
                         // About no more than will be sent while the answers are fresh.
-                        most = if done < some.end {
+                        most = if sent == 0 {
+                            some.len() / 2
+                        } else if done < some.end {
                             sent
                         } else {
                             (most * 2).min(BATCH.into())
@@ -110,9 +112,9 @@ impl Flow<'_> {
         found: &[Result<Found, &'static str>],
         sent: &mut usize,
     ) -> Result<()> {
-        let fates = self.asker.fates(found).await?;
-        let decided = Instant::now();
-        while *sent < messages.len() && (*sent == 0 || decided.elapsed() < FRESH) {
+        let (fates, decided) = self.asker.fates(found).await?;
+        // A lone message has waited for no other, and asking again would make its answer no fresher.
+        while *sent < messages.len() && (messages.len() == 1 || decided.elapsed() < FRESH) {
             let run = *sent..*sent + without_a_key_twice(&found[*sent..]);
             let outgoing = run
                 .clone()

@@ -74,7 +74,7 @@ impl Broker for Nats {
         let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
         match (servers[0].username(), servers[0].password()) {
             (Some(user), Some(password)) => {
-                options = options.user_and_password(plain(user), plain(password))
+                options = options.user_and_password(plain(user), plain(password));
             }
             (Some(token), None) => options = options.token(plain(token)),
             _ => {}

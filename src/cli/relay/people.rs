@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use clap::Args;
+use percent_encoding::percent_decode_str;
 use refrain::{
     client::identifier,
     node::{
@@ -144,28 +145,42 @@ impl Place {
             Self::Json(path) => within::find(message.body(), path, &mut found)?,
             Self::Header(name) => found = header(message, name)?,
             Self::Key => found.push(str::from_utf8(message.key()).ok()?.to_owned()),
-            Self::CloudEvent(path) => match (binding(message), &path[..]) {
-                (None, _) => within::find(message.body(), path, &mut found)?,
-                (Some(_), [data, path @ ..]) if data == "data" => {
-                    within::find(message.body(), path, &mut found)?
-                }
-                (Some((prefix, _)), _) => {
-                    for value in header(message, &format!("{prefix}{}", path.join(".")))? {
-                        // One binding has them percent-encoded.
-                        found.push(if prefix == "ce-" {
-                            percent_encoding::percent_decode_str(&value)
-                                .decode_utf8()
-                                .ok()?
-                                .into_owned()
-                        } else {
-                            value
-                        });
-                    }
-                }
-            },
+            Self::CloudEvent(path) => found = of_event(message, path)?,
         }
         Some(found)
     }
+}
+
+/// The values of a `CloudEvent`. A structured one may repeat its attributes as headers, so both forms count where it has both.
+fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
+    let (body, mut found) = (message.body(), Vec::new());
+    let in_data = path.split_first().filter(|(first, _)| *first == "data");
+    let has = |name: &str| {
+        let mut found = Vec::new();
+        within::find(body, &[name.to_owned()], &mut found).is_some() && !found.is_empty()
+    };
+    if let Some((prefix, _)) = binding(message) {
+        if let Some((_, path)) = in_data {
+            within::find(body, path, &mut found)?;
+        } else {
+            for value in header(message, &format!("{prefix}{}", path.join(".")))? {
+                // One binding has them percent-encoded.
+                found.push(if prefix == "ce-" {
+                    percent_decode_str(&value).decode_utf8().ok()?.into_owned()
+                } else {
+                    value
+                });
+            }
+        }
+        if !has("specversion") {
+            return Some(found);
+        }
+    }
+    if in_data.is_some() && has("data_base64") {
+        return None;
+    }
+    within::find(body, path, &mut found)?;
+    Some(found)
 }
 
 fn header(message: &impl Message, wanted: &str) -> Option<Vec<String>> {
@@ -237,6 +252,12 @@ mod tests {
             ("ce:subject", r#"{"subject":"a"}"#, &[], &["a"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &binary, &["1"]),
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &[], &["2"]),
+            (
+                "ce:data.id",
+                r#"{"specversion":"1.0","data":{"id":2}}"#,
+                &binary,
+                &["2"],
+            ),
         ] {
             let wanted = wanted.iter().map(|it| identifier::value("account", *it));
             assert_eq!(
@@ -265,5 +286,7 @@ mod tests {
         ] {
             assert_eq!(found("json:id", body, &[]), Err(reason));
         }
+        let encoded = r#"{"specversion":"1.0","data_base64":"eyJpZCI6Mn0="}"#;
+        assert_eq!(found("ce:data.id", encoded, &[]), Err(UNREADABLE));
     }
 }

@@ -266,7 +266,10 @@ fn a_gate_whose_leases_are_over_when_they_arrive_does_not_open_and_says_why() {
         racing.set(Duration::ZERO, 0, 10_000_000);
         let client = client_of(&[0], Seeded::new(1, 7, 0)).clock(Arc::new(DriftingClock(racing)));
         let refused = client.build().unwrap().gate().await.unwrap_err();
-        assert!(refused.message().contains("no lease came in time"), "{refused}");
+        assert!(
+            refused.message().contains("no lease came in time"),
+            "{refused}"
+        );
     });
 }
 
