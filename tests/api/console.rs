@@ -16,7 +16,7 @@ use super::{
     http::{Answer, ask},
     people::Ahead,
     principals::{ADA, entry, grant, with_principals},
-    rest::wire::{email, json as call},
+    rest::wire::{email, json as call, send},
     support::Node,
 };
 
@@ -294,6 +294,9 @@ async fn what_takes_two_is_proposed_by_one_and_approved_by_the_other() {
     assert!(approved.body.contains("in force"), "{}", approved.body);
     let standing = ida.get("/console/overrides").await.body;
     assert!(standing.contains("Let through so far"), "{standing}");
+    let who = format!("who={ADA}&what=all");
+    let person = ida.post("/console/person/opt-out", &who).await.body;
+    assert!(person.contains("An override lets"), "{person}");
     let ended = ida
         .post("/console/overrides", &format!("id={id}&what=end"))
         .await;
@@ -302,6 +305,8 @@ async fn what_takes_two_is_proposed_by_one_and_approved_by_the_other() {
         "{}",
         ended.body
     );
+    let person = ida.post("/console/person", &who).await.body;
+    assert!(!person.contains("An override lets"), "{person}");
     for kind in ["OVERRIDE_BEGAN", "OVERRIDE_REVOKED"] {
         let table = ida
             .get(&format!("/console/audit/export?kind={kind}"))
@@ -344,6 +349,8 @@ async fn a_purpose_is_shown_before_it_is_saved_and_its_text_stays_text() {
             .body
             .contains("denied by default")
     );
+    let table = browser.get("/console/audit/export").await.body;
+    assert!(table.contains("purpose_rule"), "{table}");
     let widens = "name=marketing.fax&rule=allow&what=save";
     let refused = browser.post("/console/purposes", widens).await;
     assert!(
@@ -520,4 +527,77 @@ async fn who_audits_one_namespace_is_not_told_that_no_service_broke_the_rules() 
     .await;
     let home = Browser::signed_in(&node, "ida").await.get("/console").await;
     assert!(home.code == 200 && !home.body.contains("broke the rules"));
+}
+
+#[tokio::test]
+async fn an_export_about_one_person_does_not_become_everybodys_by_a_new_sign_in() {
+    let node = with_two().await;
+    let (stranger, export) = (Browser::new(&node), "/console/audit/export");
+    let asked = stranger.post(export, &format!("who={ADA}")).await;
+    assert_eq!(asked.code, 401);
+    let form = format!("token=ida&next={export}");
+    let signed_in = stranger.post("/console/sign-in", &form).await;
+    assert!(
+        signed_in.has("location: /console/audit"),
+        "{}",
+        signed_in.head
+    );
+    assert!(!signed_in.head.contains(export), "{}", signed_in.head);
+}
+
+#[tokio::test]
+async fn who_approves_is_told_which_import_and_whose_opt_outs_would_end() {
+    let node = with_two().await;
+    let ida = Browser::signed_in(&node, "ida").await;
+    let headers = [
+        ("authorization", "Bearer ida"),
+        ("content-type", "application/json"),
+    ];
+    let folder = tempfile::tempdir().unwrap();
+    let list = folder.path().join("bounces.csv");
+    std::fs::write(&list, format!("email\n{ADA}\n")).unwrap();
+    let mut import = tokio::process::Command::new(env!("CARGO_BIN_EXE_refrain"));
+    import.args(["import", "--purpose", "sale"]).arg(list);
+    import.env("REFRAIN_TOKEN", "ida");
+    import.env("REFRAIN_ENDPOINT", node.running.client_address.to_string());
+    assert!(import.output().await.unwrap().status.success());
+    let imports = send(&node, "GET", "/v1/default/imports", &headers, "")
+        .await
+        .ok();
+    let id = imports["imports"][0]["import_id"].as_str().unwrap();
+    for (page, form) in [
+        ("lists", &*format!("id={id}&reason=wrong")),
+        ("namespaces", "new=company"),
+        ("namespaces", "name=default&parent=company&what=save"),
+        ("namespaces", "name=default&what=propose&reason=sold"),
+    ] {
+        let done = ida.post(&format!("/console/{page}"), form).await;
+        assert_eq!(done.code, 200, "{form}: {}", done.body);
+    }
+    let page = ida.get("/console/approvals").await.body;
+    for told in [
+        "ida imported 1 row of the list <code>bounces</code>",
+        "<code>company</code> would stop holding here",
+    ] {
+        assert!(page.contains(told), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn who_may_override_in_one_namespace_proposes_and_is_not_told_that_nothing_waits() {
+    let limited = vec![grant(&[Permission::Override], Some(&["default"]), None)];
+    let node = with_principals([("ida".to_owned(), limited), ("ole".to_owned(), all())]).await;
+    let ida = Browser::signed_in(&node, "ida").await;
+    let form = "purposes=marketing&services=newsletter&reason=flood&hours=2&what=propose";
+    let proposed = ida.post("/console/overrides", form).await;
+    assert!(
+        proposed.code == 200 && proposed.body.contains("Propose one"),
+        "{}",
+        proposed.body
+    );
+    let page = ida.get("/console/approvals").await.body;
+    assert!(
+        !page.contains("Nothing waits") && page.contains("shown only to"),
+        "{page}"
+    );
 }

@@ -11,7 +11,7 @@ use refrain::{
         admission::Permission::{Check, OptIn, OptOut},
         storage::{log::MemoryLog, memory::MemoryFiles},
     },
-    proto::v1::{CreatePageLinkRequest, Reason},
+    proto::v1::{CreatePageLinkRequest, ListEventsRequest, Reason},
 };
 use serde_json::{Value, json};
 
@@ -286,4 +286,30 @@ async fn what_is_allowed_by_one_identifier_or_in_one_region_can_be_turned_off() 
     page.press("off=sale").await;
     assert!(!page.shown.text.contains("where you live"));
     assert_eq!(page.press("on=sale").await, 200);
+}
+
+#[tokio::test]
+async fn a_form_of_a_company_leaves_a_record_in_its_brand() {
+    let folder = tempfile::tempdir().unwrap();
+    let pages = folder.path().join("pages.toml");
+    let form = "[forms.all]\nnamespace = \"company\"\npurposes = [\"sale\"]\n";
+    std::fs::write(&pages, form).unwrap();
+    let node = Node::start_with(|config| config.pages = Some(pages)).await;
+    super::company::brand(&node).await;
+    let sent = send(
+        &node,
+        "POST",
+        "/u/form/all",
+        &BROWSER,
+        format!("email={ADA}"),
+    )
+    .await;
+    assert_eq!(sent.status, 200, "{sent:?}");
+    let request = ListEventsRequest {
+        namespace: "brand".to_owned(),
+        identifiers: vec![support::email(ADA)],
+        ..Default::default()
+    };
+    let history = node.preferences().list_events(request).await.unwrap();
+    assert_eq!(history.into_inner().events.len(), 1);
 }

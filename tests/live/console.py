@@ -48,7 +48,7 @@ def support(browser):
     ida.sees("Opted out of sale")
     assert "ada" not in ida.page.url
     ida.press("Opt out of everything")
-    ida.sees("Every node denies it from now on")
+    ida.sees("It is in force on every node")
     (FOLDER / "receipt.json").write_bytes(ida.download("Download the receipt"))
     mails("old-crm", after=10)
     expect(ida.page.get_by_role("row", name="old-crm")).to_contain_text("used the data after the opt-out")

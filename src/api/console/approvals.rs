@@ -53,7 +53,9 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
     Ok(html! {
         h1 { "Approvals" }
         p.soft { "What can turn a no into a yes takes two: whoever proposed it, and somebody else. Without an approval it expires after a day." }
-        @if waiting.is_empty() {
+        @if visitor.may(&[Override]) && !visitor.may_everywhere(Override) {
+            section { p.none { (overrides::UNSEEN) } }
+        } @else if waiting.is_empty() {
             section { p.none { "Nothing waits for a second principal." } }
         }
         @for one in waiting { section { (one) } }
@@ -68,12 +70,14 @@ pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
             .api
             .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
         let listed = known(listed.await)?.unwrap_or_default();
-        waiting.extend(listed.changes.iter().map(|it| change(visitor, it)));
+        for pending in &listed.changes {
+            waiting.push(change(visitor, pending).await?);
+        }
     }
-    if visitor.may(overrides::LIST.permissions) {
+    if visitor.may_everywhere(Override) {
         let call = visitor.call(overrides::LIST)?;
         let listed = visitor.api.list_overrides(call, ListOverridesRequest {});
-        let mut proposed = known(listed.await)?.unwrap_or_default().overrides;
+        let mut proposed = listed.await?.overrides;
         proposed.retain(|it| it.state() == OverrideState::Proposed);
         waiting.extend(proposed.iter().map(|it| {
             html! {
@@ -85,28 +89,31 @@ pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
     Ok(waiting)
 }
 
-fn change(visitor: &Visitor, pending: &Pending) -> Markup {
-    html! {
+async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure> {
+    Ok(html! {
         h2 { (sentence(&words::proposed(pending))) }
         dl {
             @if let Some(change) = pending.change.as_ref().and_then(|it| it.change.as_ref()) {
-                dt { "Effect" } dd { (changes::effect(visitor, change)) }
+                dt { "Effect" } dd { (changes::effect(visitor, change).await?) }
             }
             dt { "Why" } dd { @if pending.reason.is_empty() { "No reason was given." } @else { (plain(&pending.reason)) } }
             dt { "Proposed by" } dd { (pending.proposed_by) ", " (age(pending.proposed_at.as_ref(), visitor.now())) ": " (time(pending.proposed_at.as_ref())) }
             dt { "Expires" } dd { (time(pending.lapses_at.as_ref())) }
         }
         (acts(visitor, "change", &pending.change_id, &pending.proposed_by))
-    }
+    })
 }
 
 fn acts(visitor: &Visitor, kind: &str, id: &str, proposed_by: &str) -> Markup {
     let own = proposed_by == visitor.name();
+    let permission = if kind == "change" { Registry } else { Override };
     html! {
         form.acts method="post" action=(PLACE.path) {
             input type="hidden" name="id" value=(id);
             @if own {
                 p.soft { "You proposed this: somebody else has to approve it." }
+            } @else if !visitor.may_everywhere(permission) {
+                p.soft { "Only somebody whose permission covers all namespaces and purposes can approve it." }
             } @else {
                 button type="submit" name="what" value={ "approve-" (kind) } { "Approve" }
             }

@@ -3,17 +3,33 @@
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, names, sentence},
+    frame::{Notice, names, sentence, time},
     visitor::Visitor,
 };
 use crate::{
-    api::{convert::answers, fields::Fields, middleware::access::Row, status::Failure},
-    domain::PurposeName,
-    proto::v1::{PendingChange, ProposeChangeRequest, pending_change::Change},
+    admission::{Need, Permission, Touches},
+    api::{
+        convert::{self, answers},
+        fields::Fields,
+        middleware::access::Row,
+        status::Failure,
+    },
+    domain::{Namespace, PurposeName, State},
+    proto::v1::{
+        NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, UndoImport,
+        pending_change::Change,
+    },
     words,
 };
 
 pub const PROPOSE: Row = Row::of("RegistryService/ProposeChange");
+
+/// The parent of a namespace that has none.
+pub const NONE: &str = "-";
+
+pub fn has_parent(settings: &NamespaceSettings) -> bool {
+    !["", NONE].contains(&&*settings.parent)
+}
 
 /// What became of a form.
 pub enum Outcome {
@@ -37,7 +53,7 @@ where
     if fields.get("what") == "propose" {
         return propose(visitor, fields, change).await.map(Outcome::Done);
     }
-    let effect = effect(visitor, &change);
+    let effect = effect(visitor, &change).await?;
     if visitor.api.widens(visitor.call(PROPOSE)?, change).await? {
         return Ok(Outcome::Widens(html! {
             p { "Nothing is changed yet. This can turn a no into a yes, so somebody else has to approve it: " a href="#reason" { "say why, and propose it" } "." }
@@ -106,9 +122,9 @@ pub async fn propose(
 }
 
 /// What a change means for people and services.
-pub fn effect(visitor: &Visitor, change: &Change) -> Markup {
+pub async fn effect(visitor: &Visitor, change: &Change) -> Result<Markup, Failure> {
     let registry = visitor.api.authority().registry();
-    html! {
+    Ok(html! {
         @match change {
             Change::Purpose(new) => {
                 @if new.essential {
@@ -126,9 +142,56 @@ pub fn effect(visitor: &Visitor, change: &Change) -> Markup {
                 @else { "Services would have to be built for schema version " (floor.version) " or a later one" }
                 @if !floor.purpose.is_empty() { ", when they ask about " (names([&floor.purpose])) } "."
             }
-            Change::Settings(it) => { (sentence(&words::settings(&it.settings.clone().unwrap_or_default()))) "." }
+            Change::Settings(it) => (of_settings(visitor, it).await?),
             Change::Unlink(_) => "These identifiers would lose the opt-outs that they have only through others of the same person.",
-            Change::UndoImport(_) => "People who are denied by this import alone would be allowed again. Nobody's own opt-out changes.",
+            Change::UndoImport(it) => {
+                (import(visitor, it).await?)
+                "People who are denied by this import alone would be allowed again. Nobody's own opt-out changes."
+            }
         }
-    }
+    })
+}
+
+/// Reads what a change in a namespace is about, for whoever may make it; none if that is gone.
+async fn today<T>(
+    visitor: &Visitor,
+    namespace: &str,
+    read: impl FnOnce(&State, &Namespace) -> Option<T>,
+) -> Result<Option<T>, Failure> {
+    let (namespace, call) = (convert::namespace(namespace)?, visitor.call(PROPOSE)?);
+    let need = Need::within(Permission::Registry, &namespace, Touches::Any);
+    let found = visitor
+        .api
+        .read(&call, need, |state, _| Ok(read(state, &namespace)));
+    found.await
+}
+
+async fn of_settings(visitor: &Visitor, change: &NamespaceChange) -> Result<Markup, Failure> {
+    let new = change.settings.clone().unwrap_or_default();
+    let old = today(visitor, &change.namespace, |state, it| {
+        state.namespace_settings(it).ok()
+    });
+    let old = old.await?.as_ref().map(answers::settings);
+    Ok(html! {
+        @if let Some(old) = old.as_ref().filter(|it| has_parent(it) && ![&*it.parent, ""].contains(&&*new.parent)) {
+            strong { "The opt-outs of " (names([&old.parent])) " would stop holding here." } " "
+        }
+        (sentence(&words::settings(&new))) "."
+        @if let Some(old) = &old { " Today, " (words::settings(old)) "." }
+    })
+}
+
+async fn import(visitor: &Visitor, undo: &UndoImport) -> Result<Markup, Failure> {
+    let found = today(visitor, &undo.namespace, |state, namespace| {
+        let mut all = state.imports_into(namespace).ok()?.into_iter();
+        all.find(|(id, ..)| id.to_string() == undo.import_id)
+    });
+    let found = found.await?;
+    Ok(html! {
+        @if let Some((id, import, _)) = found {
+            (import.principal) " imported " (words::counted(import.next_row, "row"))
+            @if let Some((list, _)) = &import.list { " of the list " (names([list])) }
+            ", " (time(Some(&answers::timestamp(id.timestamp())))) ". "
+        }
+    })
 }

@@ -4,7 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    changes::{self, Outcome},
+    changes::{self, NONE, Outcome, has_parent},
     frame::{Notice, Place, names, sentence, table},
     visitor::Visitor,
 };
@@ -34,9 +34,6 @@ pub const PLACE: Place = Place {
 const LIST: Row = Row::of("RegistryService/ListNamespaces");
 const ADD: Row = Row::of("RegistryService/AddNamespace");
 const CONFIGURE: Row = Row::of("RegistryService/ConfigureNamespace");
-
-/// The parent of a namespace that has none.
-const NONE: &str = "-";
 
 async fn all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
     let listed = visitor
@@ -72,10 +69,6 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
         &Notice::None,
         content(&visitor, &fields, false).await,
     )
-}
-
-fn has_parent(settings: &NamespaceSettings) -> bool {
-    !["", NONE].contains(&&*settings.parent)
 }
 
 async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Markup, Failure> {

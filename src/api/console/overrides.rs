@@ -4,7 +4,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 
 use super::{
-    frame::{Notice, Place, age, at, names, time},
+    frame::{Notice, Place, age, at, known, names, time},
     visitor::Visitor,
 };
 use crate::{
@@ -40,6 +40,9 @@ pub const LIST: Row = Row::of("OverrideService/ListOverrides");
 const PROPOSE: Row = Row::of("OverrideService/ProposeOverride");
 const REVOKE: Row = Row::of("OverrideService/RevokeOverride");
 
+pub const UNSEEN: &str =
+    "Overrides are shown only to those whose permission covers all namespaces and purposes.";
+
 /// For how long an override can be proposed here, in hours.
 const HOURS: [u64; 5] = [1, 2, 4, 8, 24];
 
@@ -52,14 +55,16 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Response
 }
 
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
-    let all = standing(visitor).await?;
+    let all = known(standing(visitor).await)?;
     Ok(html! {
         h1 { "Overrides" }
         p.soft { "An override lets services go on in spite of opt-outs, for a while and on record. It takes two principals." }
-        @if !all.iter().any(|it| it.state() == OverrideState::Active) {
-            section { p.none { "No opt-out is suspended." } }
+        @match &all {
+            None => section { p.none { (UNSEEN) } },
+            Some(all) if all.iter().any(|it| it.state() == OverrideState::Active) => {}
+            Some(_) => section { p.none { "No opt-out is suspended." } },
         }
-        @for one in &all {
+        @for one in all.iter().flatten() {
             section {
                 (facts(one, visitor.now()))
                 @if one.state() == OverrideState::Active {

@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use zeroize::Zeroizing;
 
 use super::{
+    audit,
     frame::{self, bare, prose},
     session::{self, Held, SESSION},
     sign_on,
@@ -96,10 +97,11 @@ pub fn welcome(
     encrypted: bool,
 ) -> Response {
     let parts = api.parts();
-    let next = if next.starts_with("/console") && next != "/console/sign-out" {
-        next
-    } else {
-        "/console"
+    let next = match next {
+        // Whom and what it was for is lost, and without that it has everybody's events.
+        audit::EXPORT_PATH => audit::PLACE.path,
+        _ if next.starts_with("/console") && next != "/console/sign-out" => next,
+        _ => "/console",
     };
     let shown = Shown::by(Bearer::Token(token));
     if let Err(why) = parts.principals.authenticate(&shown, false) {

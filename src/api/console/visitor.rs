@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{session, sign_in};
 use crate::{
-    admission::{Bearer, Caller, Permission, Unauthenticated},
+    admission::{Bearer, Caller, Need, Permission, Unauthenticated},
     api::{
         Api, Call,
         fields::Fields,
@@ -37,6 +37,15 @@ impl Visitor {
     /// Whether the visitor has one of these permissions at all: what one can't do isn't shown.
     pub fn may(&self, permissions: &[Permission]) -> bool {
         access::has_one(&self.call.caller, permissions).is_ok()
+    }
+
+    /// Whether that is so for all namespaces and purposes, as approving takes it.
+    pub fn may_everywhere(&self, permission: Permission) -> bool {
+        let needs = Need::everywhere(permission).into();
+        self.api
+            .authority()
+            .admit(&self.call.caller, &needs)
+            .is_ok()
     }
 
     pub fn name(&self) -> &str {

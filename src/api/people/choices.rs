@@ -94,7 +94,7 @@ impl Holder {
             purposes: convert::purposes(&reader.form.all("off"))?,
         };
         let (purposes, taken) = api
-            .opt_out_by(link, Signal::User, reader.deadline.step())
+            .opt_out_by(link, Vec::new(), Signal::User, reader.deadline.step())
             .await?;
         // That it was taken is said also if her choices can't be shown.
         if let Taken::InForce(CommandOutcome::Preference(done)) = &taken

@@ -70,14 +70,18 @@ async fn fill(reader: &mut Reader, name: &str, body: Body) -> Result<Response, F
     let deadline = reader.deadline.step();
     if reader.posts() {
         reader.read_form(body).await?;
-        let address = Identifier {
+        let address = vec![Identifier {
             r#type: "email".to_owned(),
             form: Some(Form::Value(reader.form.get("email").to_owned())),
-        };
-        if let Ok(subject) = reader.api.changed_subject(&reader.namespace, vec![address]) {
+        }];
+        let children = reader.api.in_children(&reader.namespace, &address);
+        if let Ok(subject) = reader.api.changed_subject(&reader.namespace, address) {
             reader.api.0.public.forms.count()?;
             link.tokens = subject.tokens;
-            let (purposes, taken) = reader.api.opt_out_by(link, Signal::User, deadline).await?;
+            let (purposes, taken) = reader
+                .api
+                .opt_out_by(link, children, Signal::User, deadline)
+                .await?;
             // Without a receipt: it would tell a stranger whether the address is known.
             return Ok(one_click::done(reader, &purposes, &taken, &html! {}));
         }

@@ -26,7 +26,7 @@ pub async fn visit(reader: &mut Reader, link: Link, text: &str) -> Result<Respon
     // so the node keeps what it can't record now.
     if reader.posts() {
         let (purposes, taken) = api
-            .opt_out_by(link, Signal::ListUnsubscribe, deadline)
+            .opt_out_by(link, Vec::new(), Signal::ListUnsubscribe, deadline)
             .await?;
         return Ok(done(reader, &purposes, &taken, &mailer::offer(reader)));
     }

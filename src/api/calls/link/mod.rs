@@ -12,7 +12,7 @@ use crate::{
         status::{Failure, Input},
     },
     authority::Taken,
-    domain::{Body, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal},
+    domain::{Body, Elsewhere, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal},
     limits,
     proto::v1::{
         CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
@@ -160,6 +160,7 @@ impl Api {
     pub async fn opt_out_by(
         &self,
         link: Link,
+        children: Elsewhere,
         signal: Signal,
         deadline: Instant,
     ) -> Result<(Vec<(PurposeName, String)>, Taken), Failure> {
@@ -173,6 +174,7 @@ impl Api {
         let set = Body::SetPreference(SetPreference {
             // A mail that was sent long ago has no schema version: the person means what is meant today.
             schema_version: offer.schema_version,
+            children,
             ..SetPreference::out_of(
                 self.request_id("")?,
                 link.namespace,

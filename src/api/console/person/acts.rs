@@ -145,7 +145,7 @@ pub async fn stop(visitor: Visitor, fields: Fields) -> Response {
             p {
                 @if done.changed { "Opted out of " } @else { "Already opted out of " }
                 @if purposes == ["*"] { "everything that isn't essential" } @else { (names(&purposes)) }
-                ". Every node denies it from now on."
+                ". It is in force on every node."
             }
             (proof(done.revision, done.receipt.as_ref()))
         }

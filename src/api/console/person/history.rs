@@ -80,7 +80,8 @@ fn evidence(who: &Who, event: &Event) -> Markup {
                     input type="hidden" name="named_type" value=(named.r#type);
                     input type="hidden" name="named" value=(named.token);
                 }
-                label { "Why you read it, for audits"
+                label { "Why you read it"
+                    small { "For audits, and kept for ever. No personal data." }
                     input name="reason" required maxlength="1024" autocomplete="off";
                 }
                 button.quiet type="submit" { "Show it" }

@@ -20,9 +20,9 @@ use super::{
     visitor::Visitor,
 };
 use crate::{
-    admission::Permission::Check,
-    api::{Api, fields::Fields, middleware::access::Row, status::Failure},
-    domain::plain,
+    admission::{Need, Permission::Check},
+    api::{Api, convert::answers, fields::Fields, middleware::access::Row, status::Failure},
+    domain::{SubjectToken, plain},
     proto::v1::{
         Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,
         PurposeDecision, Reason,
@@ -107,16 +107,44 @@ async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fail
     let part = |found| known(found).map_or_else(|it| failed(&it), Option::unwrap_or_default);
     let history = part(history::of(visitor, who, before).await);
     let reported = part(reported::of(visitor, who, &standing).await);
+    let suspended = part(suspended(visitor, who).await);
     Ok(html! {
         (reported)
         section aria-labelledby="decisions" {
             h2 #decisions { (summary(&standing.decisions)) }
+            (suspended)
             (decisions(visitor, who, &standing, &purposes))
             (records(&standing.preferences))
         }
         @if visitor.may(OPT_IN.permissions) { (opt_in(visitor, who, &standing, &purposes)) }
         (history)
         @if visitor.may(ERASE.permissions) { (erase(who)) }
+    })
+}
+
+/// The overrides that can turn a no below into a yes: decisions are shown without them.
+async fn suspended(visitor: &Visitor, who: &Who) -> Result<Markup, Failure> {
+    let (api, call) = (&visitor.api, visitor.call(LOOK_UP)?);
+    let subject = api.subject(&who.namespace, who.identifiers())?;
+    let need = Need::over(Check, Some(&subject.namespace));
+    let found = api.read(&call, need, |state, at| {
+        let is_hers = |one: &SubjectToken| subject.tokens.iter().any(|it| it.token == one.token);
+        let all = state.overrides().filter(|it| {
+            it.is_active(state.judged_at(at))
+                && it.terms.namespace == subject.namespace
+                && it.terms.subject.as_ref().is_none_or(is_hers)
+        });
+        Ok(all.map(|it| it.terms.clone()).collect::<Vec<_>>())
+    });
+    let all = found.await?;
+    Ok(html! {
+        @for terms in &all {
+            p.notice {
+                "An override lets " (names(&terms.services)) " go on with " (names(&terms.purposes)) " in spite of "
+                @if terms.subject.is_some() { "this person's earlier opt-outs" } @else { "any opt-out" }
+                ", until " (time(Some(&answers::timestamp(terms.expires_at)))) "."
+            }
+        }
     })
 }
 
