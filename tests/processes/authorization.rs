@@ -6,14 +6,15 @@ use std::sync::{
 };
 
 use axum::{Router, http::HeaderMap};
+use refrain::node::admission::Permission;
 use rustix::process::{Signal, kill_process};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
-use crate::proxy::Proxy;
-use crate::support::{Node, eventually, expect, token_key};
+use crate::proxy::{Proxy, TOKEN};
+use crate::support::{Node, eventually, expect, principal, token_key};
 
 async fn get(address: &str, path: &str, headers: &str) -> Option<String> {
     let mut stream = TcpStream::connect(address).await.ok()?;
@@ -25,16 +26,31 @@ async fn get(address: &str, path: &str, headers: &str) -> Option<String> {
     Some(answer)
 }
 
-async fn passes_on_only_what_is_allowed(program: &str, example: &str) {
+/// `unanswered` is the status that it gives when no node answers.
+async fn passes_on_only_what_is_allowed(program: &str, example: &str, unanswered: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/proxies/rules.toml");
+    let file = |name| folder.path().join(name).display().to_string();
+    let mut rules = include_str!("../../deploy/proxies/rules.toml").to_owned();
+    let mut settings = String::new();
+    // These tell where a visitor comes from, so that they are never `local`.
+    let has_token = ["caddy", "traefik"].contains(&program);
+    if has_token {
+        rules = rules.replace("\"local\"", &format!("{TOKEN:?}"));
+        settings = principal(TOKEN, &[Permission::Check, Permission::OptOut]);
+    }
+    for (name, text) in [
+        ("rules", &*rules),
+        ("settings", &settings),
+        ("token", TOKEN),
+    ] {
+        std::fs::write(file(name), text).unwrap();
+    }
     let mut node = Node::start(
         &folder.path().join("node"),
         &token_key(folder.path()),
-        &["--proxies", rules],
+        &["--proxies", &file("rules"), "--config", &file("settings")],
     )
     .await;
-    node.until_ready().await;
     let (listener, served) = (
         TcpListener::bind("127.0.0.1:0").await.unwrap(),
         Arc::new(AtomicUsize::new(0)),
@@ -62,17 +78,15 @@ async fn passes_on_only_what_is_allowed(program: &str, example: &str) {
     };
     let ada = "X-Email: Ada@example.com\r\nAuthorization: Bearer her-own\r\nRefrain-Decision-Id: forged\r\n";
     assert!(!says("/", ada, "served under").await.contains("forged"));
-    expect(
-        &node.run(&[
-            "opt-out",
-            "--email",
-            "ada@example.com",
-            "--id",
-            "account:7",
-            "--all",
-        ]),
-        0,
-    );
+    let token = format!("--token-file={}", file("token"));
+    let mut opt_out = vec![
+        "opt-out",
+        "--email=ada@example.com",
+        "--id=account:7",
+        "--all",
+    ];
+    opt_out.extend(has_token.then_some(&*token));
+    expect(&node.run(&opt_out), 0);
     says("/users/8", "", "served under").await;
     let before = served.load(SeqCst);
     for (path, headers, reason) in [
@@ -89,7 +103,16 @@ async fn passes_on_only_what_is_allowed(program: &str, example: &str) {
             "X-Email: bob@example.com\r\nX-Email: ada@example.com\r\n",
             "REQUEST_UNCLEAR",
         ),
-        ("/users/8/../7", "", "REQUEST_UNCLEAR"),
+        // Traefik asks about the path as the service will get it.
+        (
+            "/users/8/../7",
+            "",
+            if program == "traefik" {
+                "OPTED_OUT"
+            } else {
+                "REQUEST_UNCLEAR"
+            },
+        ),
     ] {
         let answer = says(path, headers, reason).await;
         assert!(
@@ -103,19 +126,29 @@ async fn passes_on_only_what_is_allowed(program: &str, example: &str) {
         .unwrap();
     assert!(answer.starts_with("HTTP/1.1 40"), "{answer}");
     kill_process(node.pid().unwrap(), Signal::STOP).unwrap();
-    says("/users/8", "", "HTTP/1.1 403").await;
+    says("/users/8", "", unanswered).await;
     node.kill();
-    says("/users/8", "", "HTTP/1.1 403").await;
+    says("/users/8", "", unanswered).await;
     assert_eq!(served.load(SeqCst), before);
     assert!(!node.log().contains("example.com"));
 }
 
 #[tokio::test]
 async fn nginx_passes_on_only_what_is_allowed() {
-    passes_on_only_what_is_allowed("nginx", "proxies/nginx.conf").await;
+    passes_on_only_what_is_allowed("nginx", "proxies/nginx.conf", "HTTP/1.1 403").await;
 }
 
 #[tokio::test]
 async fn envoy_passes_on_only_what_is_allowed() {
-    passes_on_only_what_is_allowed("envoy", "proxies/envoy.yaml").await;
+    passes_on_only_what_is_allowed("envoy", "proxies/envoy.yaml", "HTTP/1.1 403").await;
+}
+
+#[tokio::test]
+async fn caddy_passes_on_only_what_is_allowed() {
+    passes_on_only_what_is_allowed("caddy", "proxies/Caddyfile", "HTTP/1.1 50").await;
+}
+
+#[tokio::test]
+async fn traefik_passes_on_only_what_is_allowed() {
+    passes_on_only_what_is_allowed("traefik", "proxies/traefik.yaml", "HTTP/1.1 500").await;
 }

@@ -6,6 +6,9 @@ use std::process::{Child, Command, Stdio};
 
 use crate::skip::skip;
 
+/// Of the proxies that take theirs from the environment.
+pub const TOKEN: &str = "proxy";
+
 pub struct Proxy {
     child: Child,
     pub address: String,
@@ -49,38 +52,42 @@ impl Proxy {
             text.replace(&format!("<{port}>"), address.rsplit_once(':').unwrap().1)
         });
         let envoy = std::env::var("TEST_ENVOY").unwrap_or_else(|_| "envoy".to_owned());
-        let (program, args): (_, &[_]) = match program {
-            "envoy" => (
-                &*envoy,
-                &["--disable-hot-restart", "--log-level", "warning", "-c"],
-            ),
+        let (program, args) = match program {
+            "envoy" => (&*envoy, "--disable-hot-restart|--log-level|warning|-c"),
             // One process, so that none is left when it is killed.
             "nginx" => (
                 program,
-                &[
-                    "-g",
-                    "daemon off; master_process off; pid nginx.pid;",
-                    "-p",
-                    ".",
-                    "-c",
-                ],
+                "-g|daemon off; master_process off; pid nginx.pid;|-p|.|-c",
             ),
-            _ => (program, &["-db", "-f"]),
+            "caddy" => (program, "run|--config"),
+            "traefik" => (
+                program,
+                &*format!(
+                    "--global.checknewversion=false|--entrypoints.shop.address={address}|--providers.file.filename"
+                ),
+            ),
+            _ => (program, "-db|-f"),
         };
         let file = folder.join(path.file_name().unwrap());
         std::fs::write(&file, text).unwrap();
         let log = folder.join("balancer.log");
         let output = std::fs::File::create(&log).unwrap();
         let started = Command::new(program)
-            .args(args)
+            .args(args.split('|'))
             .arg(&file)
+            .envs([("HOME", folder), ("REFRAIN_TOKEN", TOKEN.as_ref())])
             .current_dir(folder)
             .stdin(Stdio::null())
             .stdout(output.try_clone().unwrap())
             .stderr(output)
             .spawn();
         let Ok(child) = started else {
-            skip("balancers", &format!("{program} is not installed"));
+            let needed = if program == "traefik" {
+                program
+            } else {
+                "balancers"
+            };
+            skip(needed, &format!("{program} is not installed"));
             return None;
         };
         Some(Self {
