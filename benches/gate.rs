@@ -163,7 +163,8 @@ fn nanoseconds(threads: usize, check: impl Fn(usize) -> Answer + Sync) -> f64 {
     std::thread::scope(|scope| {
         for thread in 0..threads {
             scope.spawn(move || {
-                (thread * each..(thread + 1) * each).for_each(|it| assert_eq!(check(it), right(it)))
+                (thread * each..(thread + 1) * each)
+                    .for_each(|it| assert_eq!(check(it), right(it)));
             });
         }
     });

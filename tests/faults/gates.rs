@@ -91,13 +91,13 @@ async fn no_gate_allows_after_an_acknowledged_opt_out() {
         crate::ONE.lock().await,
         StdRng::seed_from_u64(crate::seed()),
     );
-    let mut gated = Gated::start(3).await;
+    let mut rig = Gated::start(3).await;
     let sockets: Vec<String> = (0..10)
-        .map(|it| format!("{}/{it}.sock", gated.cluster.folder.path().display()))
+        .map(|it| format!("{}/{it}.sock", rig.cluster.folder.path().display()))
         .collect();
     let mut gates: Vec<_> = sockets
         .iter()
-        .map(|it| gated.sidecar(&["--socket", it]))
+        .map(|it| rig.sidecar(&["--socket", it]))
         .collect();
     let asked: Vec<_> = sockets
         .iter()
@@ -115,7 +115,7 @@ async fn no_gate_allows_after_an_acknowledged_opt_out() {
         acknowledged: Mutex::new(vec![0; WRITERS]),
         ..Seen::default()
     });
-    let cluster = gated
+    let cluster = rig
         .client()
         .attempt_timeout(Duration::from_millis(2_500))
         .build()
@@ -134,15 +134,15 @@ async fn no_gate_allows_after_an_acknowledged_opt_out() {
         .take_while(|(round, _)| *round < FAULTS.len() || Instant::now() < ends)
     {
         let (leader, gate) = (
-            gated.cluster.leader().await,
+            rig.cluster.leader().await,
             random.random_range(0..gates.len()),
         );
         let node = (leader + usize::from(fault.contains("follower"))) % 3;
         let signal = |signal| {
             if fault.contains("gate") {
-                gates[gate].signal(signal)
+                gates[gate].signal(signal);
             } else {
-                kill_process(gated.cluster.nodes[node].pid().unwrap(), signal).unwrap()
+                kill_process(rig.cluster.nodes[node].pid().unwrap(), signal).unwrap();
             }
         };
         signal(if fault.contains("killed") {
@@ -152,11 +152,11 @@ async fn no_gate_allows_after_an_acknowledged_opt_out() {
         });
         sleep(LASTS).await;
         match fault {
-            "a gate is killed" => gates[gate] = gated.sidecar(&["--socket", &sockets[gate]]),
-            "the leader is killed" => gated.cluster.nodes[node].restart().await,
+            "a gate is killed" => gates[gate] = rig.sidecar(&["--socket", &sockets[gate]]),
+            "the leader is killed" => rig.cluster.nodes[node].restart().await,
             _ => signal(Signal::CONT),
         }
-        gated.cluster.nodes[node].until_ready().await;
+        rig.cluster.nodes[node].until_ready().await;
         let (decided, written): (Vec<u64>, _) = (
             gates.iter().map(crate::gated::Sidecar::decided).collect(),
             seen.acknowledged.lock().unwrap().clone(),

@@ -85,11 +85,11 @@ impl RelayArgs {
         };
         match feature {
             #[cfg(feature = "nats")]
-            "nats" => self.through::<nats::Nats>(session).await,
+            "nats" => Box::pin(self.through::<nats::Nats>(session)).await,
             #[cfg(feature = "rabbitmq")]
-            "rabbitmq" => self.through::<rabbitmq::Rabbit>(session).await,
+            "rabbitmq" => Box::pin(self.through::<rabbitmq::Rabbit>(session)).await,
             #[cfg(feature = "kafka")]
-            "kafka" => self.through::<kafka::Kafka>(session).await,
+            "kafka" => Box::pin(self.through::<kafka::Kafka>(session)).await,
             _ => Err(built_without(feature)),
         }
     }

@@ -272,7 +272,7 @@ mod tests {
     fn what_is_unclear_names_nobody() {
         let (deep, many) = (
             "[".repeat(100_000),
-            format!(r#"{{"id":{:?}}}"#, Vec::from_iter(0..17)),
+            format!(r#"{{"id":{:?}}}"#, (0..17).collect::<Vec<_>>()),
         );
         for (body, reason) in [
             (r#"{"id":1}{"id":2}"#, UNREADABLE),
