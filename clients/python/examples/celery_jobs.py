@@ -10,6 +10,7 @@ from refrain.celery import guarded
 
 client = refrain.Client(os.environ.get("REFRAIN_ENDPOINT", "127.0.0.1:7400"), service="jobs")
 app = Celery("celery_jobs", broker=os.environ.get("CELERY_BROKER_URL", "redis://127.0.0.1:6379"))
+app.conf.broker_channel_error_retry = True  # or the worker ends when Redis is full
 
 
 @app.task(base=guarded(client, "analytics", lambda account: refrain.account(account)))

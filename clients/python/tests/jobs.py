@@ -8,7 +8,7 @@ from celery import Celery
 from celery.signals import task_postrun
 from support import PATIENCE, patient, somebody, until
 
-from refrain import account
+from refrain import account, email
 from refrain.celery import current_permit, guarded
 
 folder = Path(os.environ["JOBS_FOLDER"])
@@ -16,6 +16,13 @@ app = Celery("jobs", broker=f"redis+socket://{folder}/redis", backend=f"file://{
 # No second message is fetched while a task runs, so the tests know which ones Redis holds.
 app.conf.worker_prefetch_multiplier = 1
 app.conf.worker_proc_alive_timeout = PATIENCE
+app.conf.broker_channel_error_retry = True
+# Messages past their visibility timeout are looked for every second.
+app.conf.broker_transport_options = {
+    "unacked_restore_interval": 1,
+    "unacked_restore_throttle": 1,
+    "unacked_mutex_expire": 5,
+}
 client = patient(os.environ["JOBS_NODE"])
 hasty = patient(os.environ["JOBS_STAND_IN"], deadline=1, permit_life=3)
 # The pool is forked from a process whose client is at work.
@@ -40,6 +47,8 @@ def work(who: str) -> None:
 
 
 app.task(name="plain", base=guarded(client, "sale", account))(work)
+app.task(name="twice", base=guarded(client, "sale", lambda who: [email(f"{who}@{it}.example") for it in "aAa"]))(work)
+app.task(name="steady", base=guarded(patient(os.environ["JOBS_STAND_IN"]), "sale", account, retry_after=0.1))(work)
 app.task(name="hasty", base=guarded(hasty, "sale", account, retry_after=0.1), max_retries=0)(work)
 
 

@@ -12,13 +12,17 @@ from refrain.v1.decision_pb2 import BatchCheckItem, BatchCheckRequest, BatchChec
 from refrain.v1.preference_pb2 import SetOptOutRequest, SetOptOutResponse
 from refrain.v1.types_pb2 import DECISION_ALLOW
 
-ALLOW = CheckResponse(decision=DECISION_ALLOW)
+
+def answering(verdict: CheckResponse) -> Callable[[object], object]:
+    def answer(request: object) -> object:
+        if isinstance(request, BatchCheckRequest):
+            return BatchCheckResponse(results=[BatchCheckItem(ok=verdict) for _ in request.items])
+        return verdict
+
+    return answer
 
 
-def allow(request: object) -> object:
-    if isinstance(request, BatchCheckRequest):
-        return BatchCheckResponse(results=[BatchCheckItem(ok=ALLOW) for _ in request.items])
-    return ALLOW
+allow = answering(CheckResponse(decision=DECISION_ALLOW))
 
 
 def unavailable(_: object) -> object:

@@ -39,9 +39,44 @@ def test_a_hash_names_the_same_person(client: Client) -> None:
     assert client.check(hashed, "sale").reason == "OPTED_OUT"
 
 
+def test_an_identifier_that_is_named_twice_counts_once(client: Client) -> None:
+    ada = somebody()
+    client.opt_out([ada, ada], "sale")
+    assert client.check([ada] * 17, "sale").reason == "OPTED_OUT"
+    client.opt_in([ada, ada], "sale", evidence="a form")
+    assert client.check([ada, ada], "sale").reason == "OPTED_IN"
+
+
+def test_two_spellings_are_allowed_only_if_every_identifier_is(client: Client) -> None:
+    twice, other = [email("Twice@example.com"), email("twice@example.com")], somebody()
+    assert client.check([*twice, other], "sale")
+    assert client.check(twice, "nonsense").reason == "PURPOSE_UNKNOWN"
+    assert client.check([*twice, email("no address")], "sale").reason == "IDENTIFIER_INVALID"
+    with client.permit([*twice, other], "sale") as permit:
+        client.opt_out(other, "sale")
+        assert permit.wait(PATIENCE).reason == "OPTED_OUT"
+    # Asked for one by one, these are more than a batch.
+    people = [twice, [other, *twice], [somebody()], [*twice, other]] * 130
+    assert [it.reason for it in client.check_many(people, "sale")] == ["DEFAULT_ALLOW", "OPTED_OUT"] * 260
+
+
+def test_a_stamp_for_a_part_of_the_person_is_not_handed_out(client: Client) -> None:
+    person = [somebody(), email("Stamp@example.com"), email("stamp@example.com")]
+    decision = client.check(person, "sale", want_stamp=True)
+    assert decision and decision.answer and not decision.answer.stamp
+
+
+def test_an_opt_out_with_two_spellings_is_taken(client: Client) -> None:
+    person = [email("Spelt@example.com"), email("spelt@example.com"), somebody()]
+    with pytest.raises(Error, match="DUPLICATE_IDENTIFIER") as raised:
+        client.opt_out(person, "sale")
+    assert raised.value.outcome == "opt_outs_taken"
+    assert [it.reason for it in client.check_many(person, "sale")] == ["OPTED_OUT"] * 3
+
+
 def test_bad_people_are_denied_and_their_neighbors_answered(client: Client) -> None:
     values: list[Any] = [None, 4711.0, float("nan"), True, b"x", "", " ", "\ud800", "x" * 5_000_000]
-    bad: list[Any] = [*map(account, values), None, "ada", [], [somebody()] * 5000, [somebody(), None]]
+    bad: list[Any] = [*map(account, values), None, "ada", [], [*map(account, range(5000))], [somebody(), None]]
     *refused, good = client.check_many([*bad, somebody()], "sale")
     assert good and not any(refused)
     assert all(it.error and it.error.bad_identifier for it in refused)

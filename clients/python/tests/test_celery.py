@@ -1,30 +1,37 @@
+import os
 import shutil
 import sys
 import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
+import redis
 from celery import Celery
 from celery.exceptions import Reject
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
-from stand_in import StandIn, allow, unavailable
+from kombu.exceptions import OperationalError
+from stand_in import StandIn, allow, answering, unavailable
 from support import PATIENCE, Node, running, until
 
 from refrain import Client, account
 from refrain._background import run
 from refrain.celery import guarded
-
-pytestmark = pytest.mark.skipif(shutil.which("redis-server") is None, reason="redis-server is not installed")
+from refrain.v1.decision_pb2 import CheckResponse
+from refrain.v1.types_pb2 import DECISION_DENY, REASON_UNCONFIRMED
 
 
 class Jobs:
-    """Redis, and a worker with one forked process."""
+    """Redis, and a worker that runs one task at a time."""
 
-    def __init__(self, stack: ExitStack, node: Node) -> None:
+    def __init__(self, stack: ExitStack, node: Node, *flags: str) -> None:
+        if shutil.which("redis-server") is None:
+            required = "redis" in map(str.strip, os.environ.get("TEST_REQUIRE", "").split(","))
+            (pytest.fail if required else pytest.skip)("redis-server is not installed")
         self._stack = stack
         # The path of a Unix socket must be short.
         self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -38,6 +45,7 @@ class Jobs:
             running(
                 sys.executable,
                 *words,
+                *flags,
                 PYTHONPATH=str(Path(__file__).parent),
                 JOBS_FOLDER=str(self.folder),
                 JOBS_NODE=node.address,
@@ -54,8 +62,8 @@ class Jobs:
         )
         until(path.exists)
 
-    def send(self, task: str, who: object) -> Any:
-        return self.app.send_task(task, [who])
+    def send(self, task: str, who: object, **options: Any) -> Any:
+        return self.app.send_task(task, [who], **options)
 
     def let_finish(self, who: str) -> None:
         (self.folder / f"{who}.go").touch()
@@ -72,6 +80,12 @@ def jobs(node: Node) -> Iterator[Jobs]:
         yield Jobs(stack, node)
 
 
+@pytest.fixture(scope="module", params=["prefork", "threads"])
+def prefetching(node: Node, request: pytest.FixtureRequest) -> Iterator[Jobs]:
+    with ExitStack() as stack:
+        yield Jobs(stack, node, "--prefetch-multiplier", "4", "--pool", request.param)
+
+
 def test_opt_outs_stop_a_running_task_and_drop_a_waiting_one(jobs: Jobs, client: Client) -> None:
     results = [jobs.send("plain", who) for who in ("runs", "waits", "stays")]
     jobs.let_finish("stays")
@@ -82,6 +96,57 @@ def test_opt_outs_stop_a_running_task_and_drop_a_waiting_one(jobs: Jobs, client:
     assert jobs.reaches("waits", "IGNORED") == ["IGNORED"]
     jobs.reaches("stays", "SUCCESS")
     assert [it.state for it in results] == ["REVOKED", "REVOKED", "SUCCESS"]
+
+
+def test_a_task_is_revoked_long_before_its_time(jobs: Jobs, client: Client) -> None:
+    jobs.app.send_task("plain", ["too", "many"], countdown=3000)
+    other, hers = (jobs.send("plain", who, countdown=3000) for who in ("patient", "scheduled"))
+    client.opt_out(account("scheduled"), "sale")
+    until(lambda: hers.state == "REVOKED")
+    assert other.state == "PENDING"
+
+
+def test_a_prefetched_task_is_revoked_for_good_and_no_other(prefetching: Jobs, client: Client) -> None:
+    jobs, who = prefetching, uuid4().hex
+    _, hers, other = (jobs.send("plain", it) for it in ("busy", who, "other"))
+    client.opt_out(account(who), "sale")
+    until(lambda: hers.state == "REVOKED")
+    client.opt_in(account(who), "sale", evidence="a form")
+    for it in (who, "other", "busy"):
+        jobs.let_finish(it)
+    assert jobs.reaches(who, "IGNORED") == ["IGNORED"]
+    until(lambda: other.state == "SUCCESS")
+    jobs.send("plain", who, task_id=hers.id)
+    jobs.reaches(who, "SUCCESS")
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [unavailable, answering(CheckResponse(decision=DECISION_DENY, reason=REASON_UNCONFIRMED))],
+    ids=["no answer", "unconfirmed"],
+)
+def test_only_an_opt_out_revokes_a_waiting_task(prefetching: Jobs, answer: Callable[[object], object]) -> None:
+    jobs, busy, who = prefetching, uuid4().hex, uuid4().hex
+    jobs.send("plain", busy)
+    jobs.reaches(busy, "began")
+    jobs.stand_in.answer = answer
+    first = jobs.send("hasty", who)
+    until(lambda: who in str(jobs.stand_in.requests[-1:]))
+    # A question about a later task shows that the round before is over.
+    jobs.send("hasty", later := uuid4().hex)
+    until(lambda: later in str(jobs.stand_in.requests[-1:]))
+    assert first.state == "PENDING"
+    jobs.stand_in.answer = allow
+    for it in (who, later, busy):
+        jobs.let_finish(it)
+    for it in (who, later):
+        jobs.reaches(it, "SUCCESS")
+
+
+def test_a_task_may_name_an_address_twice(jobs: Jobs) -> None:
+    jobs.let_finish("twice")
+    jobs.send("twice", "twice")
+    assert jobs.reaches("twice", "SUCCESS") == ["began", "done", "SUCCESS"]
 
 
 def test_a_task_may_choose_where_it_stops(jobs: Jobs, client: Client) -> None:
@@ -137,3 +202,49 @@ def test_a_killed_redis_loses_no_task_and_lets_none_through(jobs: Jobs, client: 
     jobs.start_redis()
     jobs.reaches("remains", "SUCCESS")
     assert "began" not in jobs.reaches("leaves", "IGNORED")
+
+
+@contextmanager
+def full_memory(server: Any, _: Path) -> Iterator[None]:
+    server.config_set("maxmemory", 1)
+    yield
+    server.config_set("maxmemory", 0)
+
+
+@contextmanager
+def full_disk(server: Any, folder: Path) -> Iterator[None]:
+    """A save fails, after which Redis refuses all writes."""
+    (folder / "dump.rdb").mkdir()
+    server.bgsave()
+    until(lambda: server.info()["rdb_last_bgsave_status"] == "err")
+    yield
+    (folder / "dump.rdb").rmdir()
+    server.config_set("stop-writes-on-bgsave-error", "no")
+
+
+@pytest.mark.parametrize("full", [full_memory, full_disk])
+def test_a_full_redis_loses_no_task_and_lets_none_through(node: Node, client: Client, full: Any) -> None:
+    leaves = uuid4().hex
+    with ExitStack() as stack:
+        jobs = Jobs(stack, node)
+        server: Any = stack.enter_context(redis.Redis(unix_socket_path=str(jobs.folder / "redis")))
+        jobs.send("steady", "stopped")
+        jobs.reaches("stopped", "began")
+        for who in (leaves, "remains"):
+            jobs.let_finish(who)
+            jobs.send("plain", who)
+        with full(server, jobs.folder):
+            with pytest.raises((OperationalError, redis.ResponseError)):
+                jobs.send("plain", "refused", retry=False)
+            client.opt_out(account(leaves), "sale")
+            # The running task stops, and can be neither queued again nor handed back.
+            jobs.stand_in.answer = lambda _: GRPCError(Status.UNAUTHENTICATED)
+            assert "done" not in jobs.reaches("stopped", "REJECTED")
+        jobs.stand_in.answer = allow
+        jobs.let_finish("stopped")
+        # As if the visibility timeout had passed for what the worker had fetched.
+        for tag in server.zrange("unacked_index", 0, -1):
+            server.zadd("unacked_index", {tag: 0}, xx=True)
+        jobs.reaches("stopped", "SUCCESS")
+        jobs.reaches("remains", "SUCCESS")
+        assert "began" not in jobs.reaches(leaves, "IGNORED")

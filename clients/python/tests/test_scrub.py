@@ -5,7 +5,7 @@ import pandas
 import polars
 import pytest
 
-from refrain import AsyncClient, Client, Error, account
+from refrain import AsyncClient, Client, Error, account, email
 
 pytestmark = pytest.mark.parametrize("frame", [pandas.DataFrame, polars.DataFrame], ids=["pandas", "polars"])
 
@@ -22,6 +22,14 @@ def test_each_row_is_allowed_denied_or_unreadable(client: Client, frame: Any) ->
     done = client.scrub(rows, "sale", {"id": "account", "mail": "email"})
     assert [it["row"].to_list() for it in (done.allowed, done.denied, done.unreadable)] == [[0, 2, 5], [1], [3, 4]]
     assert repr(done) == "Scrubbed(allowed=3, denied=1, unreadable=2)"
+
+
+def test_a_row_may_hold_one_address_twice(client: Client, frame: Any) -> None:
+    client.opt_out(email("out@example.com"), "sale")
+    billing = ["in@example.com", "In@example.com", "out@example.com", " Out@example.com"]
+    rows = frame({"email": [it.strip().lower() for it in billing], "billing": billing})
+    done = client.scrub(rows, "sale", {"email": "email", "billing": "email"})
+    assert [it["billing"].to_list() for it in (done.allowed, done.denied)] == [billing[:2], billing[2:]]
 
 
 @pytest.mark.parametrize("ids", [["4711.0", "1e+17", "1.2E17", "nan", "None", "<NA>", "b'1'"], [float("nan")], []])

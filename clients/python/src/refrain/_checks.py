@@ -1,6 +1,8 @@
 """Questions, in batches that a node takes."""
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
+from time import monotonic
 from typing import TypedDict
 
 from ._decision import Decision, Decisions
@@ -14,6 +16,7 @@ from .v1.types_pb2 import DECISION_ALLOW, DECISION_DENY
 _ITEMS_MAX = 1000
 _BYTES_MAX = 1 << 20
 _IDENTIFIERS_MAX = 16
+_SAME_TWICE = "DUPLICATE_IDENTIFIER"
 
 
 class CheckOptions(TypedDict, total=False):
@@ -54,14 +57,55 @@ async def check(nodes: Nodes, asked: CheckRequest) -> tuple[Decision, float]:
     """The decision, and when its question was sent."""
     try:
         answer, sent = await nodes.call("DecisionService/Check", asked, CheckResponse)
+        return _decision(asked, answer), sent
+    except Error as error:
+        if error.reason != _SAME_TWICE:
+            return Decision(error=error), 0
+    sent = monotonic()
+    try:
+        return (await _one_by_one(nodes, [asked], None))[0], sent
     except Error as error:
         return Decision(error=error), 0
-    return _decision(asked, answer), sent
 
 
 async def check_batch(
     nodes: Nodes, batch: list[CheckRequest], attempt_timeout: float | None = None
 ) -> tuple[list[Decision], float]:
+    decisions, sent = await _ask(nodes, batch, attempt_timeout)
+    refused = [at for at, it in enumerate(decisions) if it.error and it.error.reason == _SAME_TWICE]
+    again = await _one_by_one(nodes, [batch[at] for at in refused], attempt_timeout)
+    for at, decision in zip(refused, again, strict=True):
+        decisions[at] = decision
+    return decisions, sent
+
+
+async def _one_by_one(nodes: Nodes, questions: list[CheckRequest], attempt_timeout: float | None) -> list[Decision]:
+    """For people with two spellings of one identifier. Only a node knows which, so each is asked for alone."""
+    decisions: list[Decision] = []
+    for batch in batches(part for asked in questions for part in _parts(asked)):
+        decisions += (await _ask(nodes, batch, attempt_timeout))[0]
+    each = iter(decisions)
+    return [max(islice(each, len(asked.identifiers)), key=_strictness) for asked in questions]
+
+
+def _parts(asked: CheckRequest) -> Iterator[CheckRequest]:
+    for identifier in asked.identifiers:
+        part = CheckRequest()
+        part.CopyFrom(asked)
+        del part.identifiers[:]
+        part.identifiers.append(identifier)
+        # It would vouch for one identifier, and be taken for all.
+        part.want_stamp = False
+        yield part
+
+
+def _strictness(decision: Decision) -> tuple[bool, ...]:
+    """The least permissive answer counts, as on a node."""
+    reason = decision.reason
+    return decision.error is not None, not decision, reason == "OPTED_OUT", reason == "OVERRIDDEN"
+
+
+async def _ask(nodes: Nodes, batch: list[CheckRequest], attempt_timeout: float | None) -> tuple[list[Decision], float]:
     request = BatchCheckRequest(items=batch)
     answer, sent = await nodes.call("DecisionService/BatchCheck", request, BatchCheckResponse, attempt_timeout)
     if len(answer.results) != len(batch):

@@ -48,7 +48,8 @@ def device(value: str | UUID) -> Identifier:
 def messages(person: Person) -> list[types_pb2.Identifier]:
     """What is no identifier becomes an empty one: a node refuses that, and still takes an opt-out for the others."""
     if isinstance(person, Sequence) and not isinstance(person, str | bytes):
-        return [_message(identifier) for identifier in person]
+        # A node refuses an identifier that is named twice.
+        return list({it.SerializeToString(): it for it in map(_message, person)}.values())
     return [_message(person)]
 
 

@@ -7,6 +7,7 @@ from typing import Any, NoReturn, Unpack
 
 from celery import Task
 from celery.exceptions import Ignore, Reject, Retry
+from celery.signals import task_received
 
 from ._background import log
 from ._checks import CheckOptions
@@ -16,10 +17,12 @@ from ._error import Error
 from ._identifier import Person
 from ._interrupt import run_while
 from ._permit import Permit
+from ._waiting import REVOKED, Guard, Waiting
 
 __all__ = ["current_permit", "guarded"]
 
 _current: ContextVar[Permit] = ContextVar("the permit of a guarded task")
+_waiting = Waiting()
 
 
 def current_permit() -> Permit:
@@ -38,6 +41,7 @@ def guarded(
 ) -> type[Any]:
     """A class for `@app.task(base=...)`. `person` gets the task's arguments.
 
+    `person` is also called in the worker's main process, for tasks that wait there: an opt-out revokes them early.
     A DENY revokes the task. Without an answer it is queued again, to run after `retry_after` seconds.
     With `interrupt=False`, a running task stops only where it calls `current_permit().require()`.
     """
@@ -55,10 +59,13 @@ def guarded(
         acks_late = True
         reject_on_worker_lost = True
         dont_autoretry_for = (Denied, Error)
+        refrain_guard = Guard(person, partial(client.check_many, purpose=purpose, **options))
 
         def __call__(self, *args: Any, **kwargs: Any) -> Any:
             direct = self.request.called_directly
             work = partial(super().__call__ if direct else self.run, *args, **kwargs)
+            if reason := self.request.get(REVOKED):
+                _drop(self, Denied(reason))
             who = person(*args, **kwargs)
             if direct or self.request.is_eager:
                 return run(client.permit(who, purpose, **options), work)
@@ -78,6 +85,14 @@ def guarded(
                 raise
 
     return Guarded
+
+
+def _received(request: Any, **_: object) -> None:
+    if guard := getattr(request.task, "refrain_guard", None):
+        _waiting.add(request, guard)
+
+
+task_received.connect(_received)
 
 
 def _drop(task: Any, denied: Denied) -> NoReturn:
