@@ -16,5 +16,5 @@ app.conf.broker_channel_error_retry = True  # or the worker ends when Redis is f
 @app.task(base=guarded(client, "analytics", lambda account: refrain.account(account)))
 def analyze(account: str) -> None:
     for step in range(60):
-        print("step", step)
+        print(f"step {step}")
         time.sleep(1)

@@ -48,6 +48,7 @@ def test_the_manual_runs_as_typed(node: Node) -> None:
     manual = (Path(__file__).parents[3] / "docs/python.md").read_text()
     code = "".join(re.findall(r"```python\n(.*?)```", manual, re.DOTALL))
     code = code.replace('"127.0.0.1:7400"', f'"{node.address}", deadline={PATIENCE}, permit_life=600')
-    shown = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=PATIENCE)
+    shown = subprocess.check_output([sys.executable, "-c", code], text=True, stderr=subprocess.STDOUT, timeout=PATIENCE)
+    assert "Unclosed" not in shown
     for promised in ["ended: OPTED_OUT", *re.findall(r"print\(.*\)  # (.*)", code)]:
         assert promised in shown

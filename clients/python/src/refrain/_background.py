@@ -37,12 +37,19 @@ class _Threads(ThreadPoolExecutor):
         return future
 
 
+def _report(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    # A program may end without closing its client. grpclib then closes the connection, and would call that an error.
+    if not context["message"].startswith("Unclosed connection"):
+        loop.default_exception_handler(context)
+
+
 def loop() -> asyncio.AbstractEventLoop:
     pid = os.getpid()
     if pid not in _loops:
         # Not epoll, whose state in the kernel a child would share. No lock, which a child could inherit locked.
         new = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
         new.set_default_executor(_Threads())
+        new.set_exception_handler(_report)
         if _loops.setdefault(pid, new) is not new:
             new.close()
         else:
