@@ -83,6 +83,11 @@ impl Authority {
             .await?)
     }
 
+    /// As far as this node knows.
+    pub fn admits_gates(&self) -> bool {
+        self.consensus.with_state(State::admits_gates)
+    }
+
     /// After a read: returns when no gate decides without what that has seen.
     pub async fn await_gates(&self, deadline: Instant) -> Result<(), Unavailable> {
         if self.consensus.with_state(State::has_gates) {

@@ -45,6 +45,9 @@ pub const FEATURE_LEVEL: u32 = 8;
 /// The feature level from which on events tell whom violations are about, and what an override lets go on.
 pub const TELLS_ALL: u32 = 7;
 
+/// The feature level from which on there can be gates.
+pub const GATES: u32 = 8;
+
 /// What happens to a preference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
 #[repr(i32)]
@@ -161,7 +164,7 @@ impl Body {
     /// The feature level that it takes. Members of a lower one would read something else in it.
     pub fn needs_level(&self) -> u32 {
         match self {
-            Self::ChangeGates(_) => 8,
+            Self::ChangeGates(_) => GATES,
             Self::ReadEvidence(_) => 7,
             Self::Propose(propose) if !propose.reason.is_empty() => 7,
             Self::SetPreference(set) if set.list.is_some() => 4,

@@ -4,19 +4,13 @@ use axum::{body::Body, http::StatusCode, response::Response};
 use maud::html;
 
 use super::reader::Reader;
-use crate::{
-    api::status::{Failure, Input},
-    domain::SetPreference,
-};
+use crate::api::status::{Failure, Input};
 
 /// What the page's button sends, and no mail program.
 const CONFIRM: (&str, &str) = ("Confirm", "Yes");
 
-pub async fn visit(
-    reader: &mut Reader,
-    opt_in: SetPreference,
-    body: Body,
-) -> Result<Response, Failure> {
+pub async fn visit(reader: &mut Reader, text: &str, body: Body) -> Result<Response, Failure> {
+    let opt_in = reader.api.to_confirm(text, reader.deadline.step()).await?;
     reader.namespace = opt_in.namespace.to_string();
     let purposes = reader.list(&reader.api.described(&opt_in.opt_in));
     if !reader.posts() {

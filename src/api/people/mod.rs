@@ -90,10 +90,8 @@ async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
         one_click::visit(&mut reader, link, &text).await
     } else if let Some(link) = api.guarded().link.read_page(&text) {
         Box::pin(choices::visit(&mut reader, link, &text, body)).await
-    } else if let Some(opt_in) = api.to_confirm(&text) {
-        confirmation::visit(&mut reader, opt_in, body).await
     } else {
-        Err(Input::LinkUnknown.into())
+        confirmation::visit(&mut reader, &text, body).await
     };
     reader.answer(answer)
 }

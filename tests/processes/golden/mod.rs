@@ -19,7 +19,7 @@ use expected::Expected;
 use refrain::node::domain::FEATURE_LEVEL;
 use tempfile::TempDir;
 
-use crate::support::{Node, REFRAIN, eventually, expect};
+use crate::support::{Node, REFRAIN, eventually, expect, write_key};
 use story::ADA;
 
 /// Arguments of a node that changes nothing by itself during the test.
@@ -109,4 +109,40 @@ async fn keep_a_data_folder_of_this_version() {
     std::fs::write(kept.join("expected.json"), text + "\n").unwrap();
     // A copy of the folder gives the answers that the node gave before it stopped.
     holds(&kept).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_that_the_token_key_has_signed_confirms_until_there_can_be_gates() {
+    let keys = tempfile::tempdir().unwrap();
+    let peer_key = keys.path().join("peer.key");
+    write_key(&peer_key, "6c");
+    let (_copy, mut node, _) = opened(&kept::root().join("0.1.0-level-7")).await;
+    let run = |node: &Node, line: &str| {
+        let mut command = Command::new(REFRAIN);
+        command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
+        expect(
+            &command
+                .env("REFRAIN_ENDPOINT", &node.client)
+                .output()
+                .unwrap(),
+            0,
+        )
+    };
+    let ask = |node: &Node| {
+        let line = "opt-in --email new@example.com --purpose sale --evidence form --confirm";
+        let said = run(node, line);
+        let link = said.split_whitespace().find_map(|it| it.split_once("/u/"));
+        format!("http://{}/u/{}", node.client, link.expect(&said).1)
+    };
+    let opens = |link: &str| ureq::get(link).call().is_ok();
+    let earlier = ask(&node);
+    node.env.push((
+        "REFRAIN_PEER_KEY_FILE".to_owned(),
+        peer_key.display().to_string(),
+    ));
+    node.restart().await;
+    until_ready(&node).await;
+    assert!(opens(&earlier));
+    run(&node, "cluster upgrade");
+    assert!(!opens(&earlier) && opens(&ask(&node)));
 }

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Caller, Permission},
+    admission::{Caller, Need, Permission},
     api::{
         Api, Call, convert,
         status::{Failure, Input},
@@ -68,7 +68,13 @@ impl Api {
             tokens: asked.named().to_vec(),
             ..asked.clone()
         };
-        let signed = self.guarded().link.write_confirmation(&Proposal {
+        // Members of earlier versions know the token key's alone.
+        let key = if self.authority().admits_gates() {
+            &self.guarded().link
+        } else {
+            &self.parts().link_key
+        };
+        let signed = key.write_confirmation(&Proposal {
             principal: Principal::parse("link")?,
             body: Body::SetPreference(confirmed),
         });
@@ -86,11 +92,27 @@ impl Api {
         })
     }
 
-    /// The opt-in that a link is for, if a person confirms one by it.
-    pub fn to_confirm(&self, text: &str) -> Option<SetPreference> {
-        match self.guarded().link.read_confirmation(text)?.body {
-            Body::SetPreference(set) => Some(set),
-            _ => None,
+    /// The opt-in that a person confirms by a link. The token key's signature counts until a gate can have got that key.
+    pub async fn to_confirm(
+        &self,
+        text: &str,
+        deadline: Instant,
+    ) -> Result<SetPreference, Failure> {
+        let mut signed = self.guarded().link.read_confirmation(text);
+        if signed.is_none()
+            && let Some(earlier) = self.parts().link_key.read_confirmation(text)
+        {
+            // By a read: a node that replays its log knows an earlier level.
+            let caller = Caller::link(&[Permission::OptIn])?;
+            let need = Need::anywhere(Permission::OptIn);
+            let read = self
+                .authority()
+                .read(&caller, need, deadline, |state, _| Ok(state.admits_gates()));
+            signed = (!read.await?).then_some(earlier);
+        }
+        match signed.map(|it| it.body) {
+            Some(Body::SetPreference(set)) => Ok(set),
+            _ => Err(Input::LinkUnknown.into()),
         }
     }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::State;
 use super::apply::Apply;
 use super::snapshot::append;
+use crate::domain::command::GATES;
 use crate::domain::encoding::{DecodeError, Stored as _};
 use crate::domain::gate::{ChangeGates, RegisteredGate};
 use crate::domain::names::ServiceName;
@@ -48,6 +49,11 @@ impl State {
 
     pub fn has_gates(&self) -> bool {
         !self.gates.registered.is_empty()
+    }
+
+    /// Whether the token key can have been handed out.
+    pub fn admits_gates(&self) -> bool {
+        self.feature_level() >= GATES
     }
 
     /// Of gates that register now.
