@@ -557,7 +557,9 @@ async fn who_approves_is_told_which_import_and_whose_opt_outs_would_end() {
     let list = folder.path().join("bounces.csv");
     std::fs::write(&list, format!("email\n{ADA}\n")).unwrap();
     let mut import = tokio::process::Command::new(env!("CARGO_BIN_EXE_refrain"));
-    import.args(["import", "--purpose", "sale"]).arg(list);
+    import
+        .args(["import", "--purpose=sale", "--list=bounces"])
+        .arg(list);
     import.env("REFRAIN_TOKEN", "ida");
     import.env("REFRAIN_ENDPOINT", node.running.client_address.to_string());
     assert!(import.output().await.unwrap().status.success());

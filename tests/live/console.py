@@ -21,7 +21,12 @@ def signing_in(browser):
     stranger.sees("You can't sign in with that")
     everybody_can_use(stranger, "sign in")
     guest = Window(browser, "guest")
-    expect(guest.page.get_by_role("link", name="Cluster")).to_have_count(0)
+    expect(guest.page.get_by_role("navigation").get_by_role("link")).to_have_text(["Today", "Person", "Lists", "Purposes", "Namespaces"])
+    guest.look_up(ADA)
+    expect(guest.page.get_by_role("button", name="Opt out")).to_have_count(0)
+    for path in ("/overrides", "/services", "/anomalies", "/audit"):
+        guest.open(path)
+        guest.sees("lacks the permission")
     guest.open("/cluster")
     guest.sees("lacks the permission")
     guest.press("Sign out")
@@ -132,6 +137,22 @@ def purposes(ida, ole):
     ida.page.get_by_label("Version").fill("1")
     ida.page.get_by_label("Version").press("Enter")
     ida.sees("built for schema version 1")
+    floor = ida.page.get_by_role("region", name="Schema floor")
+    for version, said in (("1", "The floor is set"), ("0", "can turn a no into a yes")):
+        floor.get_by_label("Version").fill(version)
+        floor.get_by_role("button", name="Save").click()
+        ida.sees(said)
+    propose(ida, "Set too early")
+    ida.open("/approvals")
+    ida.press("Withdraw")
+    ida.sees("The change is withdrawn")
+    ida.open("/purposes")
+    floor.get_by_label("Version").fill("0")
+    floor.get_by_role("button", name="Save").click()
+    propose(ida, "Set too early after all")
+    ole.open("/approvals")
+    ole.press("Approve")
+    ole.sees("The change is approved")
 
 
 def propose(window, reason):

@@ -8,6 +8,7 @@ import queue
 import signal
 import socket
 import threading
+import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from browser import ADA, FOLDER, HOSTILE, PID, URL, Window, call, chromium, email, expect, is_sound
@@ -112,6 +113,29 @@ def in_her_language_without_script(browser):
     window.sees("Dieser Link funktioniert nicht")
 
 
+def confirming(window):
+    wish = {"identifiers": email("eve@example.com"), "preferences": {"surveys": "in"}, "evidence": {"statement": "a form"}, "confirm": True}
+    window.page.goto(URL + call("PATCH", "/v1/default/preferences", wish)["confirmation_path"])
+    window.sees(HOSTILE)
+    is_sound(window, "confirming")
+    assert reason("eve@example.com", "surveys") == "unconfirmed"
+    window.press("Yes, I want this")
+    window.sees("You have agreed")
+    assert reason("eve@example.com", "surveys") == "opted_in"
+
+
+def too_late(window, link):
+    deadline = time.monotonic() + 120
+    while "This link has expired" not in window.page.goto(URL + link).text():
+        assert time.monotonic() < deadline, "the link doesn't expire"
+        window.page.wait_for_timeout(1_000)
+    expect(window.page.get_by_role("switch")).to_have_count(0)
+    is_sound(window, "an expired link")
+    window.press("Turn everything off")
+    window.sees("You are unsubscribed")
+    assert reason("kim@example.com", "sale") == "opted_out"
+
+
 def on_the_site(bob, site):
     page = bob.page
     page.goto(URL + "/u/form/do-not-sell")
@@ -141,9 +165,11 @@ server = ThreadingHTTPServer(("127.0.0.1", 0), Company, bind_and_activate=False)
 server.socket = socket.socket(fileno=0)
 threading.Thread(target=server.serve_forever, daemon=True).start()
 with chromium() as browser:
-    window = Window(browser)
+    window, short_lived = Window(browser), page_link("kim@example.com", minutes=1)
     from_a_mail(window)
     her_choices(window)
     assert all("status of" in it for it in window.complaints), window.complaints
     in_her_language_without_script(browser)
+    confirming(window)
+    too_late(window, short_lived)
     on_the_site(window, "http://127.0.0.1:%d" % server.socket.getsockname()[1])
