@@ -37,7 +37,8 @@ async fn a_check_takes_no_more_instructions_than_it_did() {
     node.until_ready().await;
     for person in 0..CHECKS {
         let address = format!("person{person}@example.com");
-        check(&node.client, &address).await.unwrap();
+        let answer = check(&node.client, &address).await;
+        assert!(answer.is_ok(), "{answer:?}\n{}", node.log());
     }
     node.terminate().await;
     let log = node.log();
