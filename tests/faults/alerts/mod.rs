@@ -118,6 +118,13 @@ impl Watched {
         self.busy.at.lock().await.retain(|it| *it != away);
     }
 
+    /// On the same ports: Prometheus can take longer to find new ones than a node may be down.
+    async fn restart_in_place(&mut self, place: Node) {
+        let node = self.stage.node_mut(place);
+        assert!(node.terminate().await.success());
+        node.restart().await;
+    }
+
     /// Holds that an alert comes, and that it is the only one.
     async fn alone(&self, alert: &str) {
         let wanted = BTreeSet::from([alert.to_owned()]);
@@ -203,14 +210,12 @@ async fn each_fault_raises_its_alert_and_no_other() {
     watched.spare(VICTIM).await;
     let other = ("REFRAIN_MAX_CALLS".to_owned(), "64".to_owned());
     watched.stage.node_mut(VICTIM).env.push(other);
-    watched.stage.stop(VICTIM).await;
-    watched.stage.restart(VICTIM).await;
+    watched.restart_in_place(VICTIM).await;
     watched.all_at_work().await;
     watched.alone("RefrainConfigDrift").await;
     watched.spare(VICTIM).await;
     watched.stage.node_mut(VICTIM).env.pop();
-    watched.stage.stop(VICTIM).await;
-    watched.stage.restart(VICTIM).await;
+    watched.restart_in_place(VICTIM).await;
     watched.quiet("RefrainConfigDrift").await;
 
     // Nearly full, and then so full that the node ends: one fault all the while.
