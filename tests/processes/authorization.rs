@@ -1,5 +1,7 @@
 //! Real proxies that ask a node before they pass a request on.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering::SeqCst},
@@ -78,6 +80,7 @@ async fn passes_on_only_what_is_allowed(program: &str, example: &str, unanswered
     };
     let ada = "X-Email: Ada@example.com\r\nAuthorization: Bearer her-own\r\nRefrain-Decision-Id: forged\r\n";
     assert!(!says("/", ada, "served under").await.contains("forged"));
+    std::fs::set_permissions(file("token"), Permissions::from_mode(0o600)).unwrap();
     let token = format!("--token-file={}", file("token"));
     let mut opt_out = vec![
         "opt-out",
@@ -150,5 +153,5 @@ async fn caddy_passes_on_only_what_is_allowed() {
 
 #[tokio::test]
 async fn traefik_passes_on_only_what_is_allowed() {
-    passes_on_only_what_is_allowed("traefik", "proxies/traefik.yaml", "HTTP/1.1 500").await;
+    passes_on_only_what_is_allowed("traefik", "proxies/traefik-routes.yaml", "HTTP/1.1 500").await;
 }

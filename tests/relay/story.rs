@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    os::unix::fs::PermissionsExt,
     path::Path,
     process::Command,
     time::{Duration, Instant},
@@ -315,6 +316,7 @@ pub async fn answers_that_grew_old_beside_slower_ones_are_asked_for_again<S: Ser
         principal("relay", &Permission::ALL) + "[principal.limits]\nitems_per_second = 500\n";
     std::fs::write(&config, limited).unwrap();
     std::fs::write(&token, "relay").unwrap();
+    std::fs::set_permissions(&token, PermissionsExt::from_mode(0o600)).unwrap();
     let (data, key) = (folder.path().join("node"), token_key(folder.path()));
     let node = Node::start(&data, &key, &["--config", config.to_str().unwrap()]).await;
     let mut it = Story::new(server, node);
