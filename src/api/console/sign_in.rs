@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use zeroize::Zeroizing;
 
 use super::{
-    audit,
+    PLACES,
     frame::{self, bare, prose},
     session::{self, Held, SESSION},
     sign_on,
@@ -97,12 +97,12 @@ pub fn welcome(
     encrypted: bool,
 ) -> Response {
     let parts = api.parts();
-    let next = match next {
-        // Whom and what it was for is lost, and without that it has everybody's events.
-        audit::EXPORT_PATH => audit::PLACE.path,
-        _ if next.starts_with("/console") && next != "/console/sign-out" => next,
-        _ => "/console",
-    };
+    // To the page, never to an act of it, whose fields are lost: an export without them has everybody's events.
+    let pages = PLACES.iter().map(|it| it.path);
+    let page = pages
+        .filter(|it| next.starts_with(it))
+        .max_by_key(|it| it.len());
+    let next = page.unwrap_or("/console");
     let shown = Shown::by(Bearer::Token(token));
     if let Err(why) = parts.principals.authenticate(&shown, false) {
         let why = Failure::from(why).to_string();

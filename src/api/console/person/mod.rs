@@ -48,7 +48,7 @@ pub const PLACE: Place = Place {
 const LOOK_UP: Row = Row::of("PreferenceService/GetPreferences");
 const PURPOSES: Row = Row::of("RegistryService/ListPurposes");
 
-/// After a new sign-in, the address of an act leads to the page.
+/// The address of an act, opened anew, shows the page.
 pub fn routes() -> Router<Api> {
     Router::new()
         .route(PLACE.path, get(show).post(show))
