@@ -9,20 +9,21 @@ use std::{
 };
 
 use refrain::node::admission::Permission;
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use crate::{
     gated::Gated,
     process::Process,
-    support::{Node, PATIENCE, REFRAIN, expect, principal, token_key},
+    support::{Node, PATIENCE, REFRAIN, eventually, expect, principal, token_key},
 };
 
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
 /// Every message is sent with these.
 pub const HEADERS: [(&str, &str); 2] = [("Trace", "kept"), ("refrain-stamp", "forged")];
 const PEOPLE: u64 = 50;
+const UNDECIDED: &str = "the cluster doesn't decide";
 
 /// Brokers notice by their clocks who is gone.
 pub static ONE: Mutex<()> = Mutex::const_new(());
@@ -216,7 +217,7 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
     println!("a dead cluster, and a relay that is killed with what it holds");
     it.node.kill();
     it.send(2_500).await;
-    relay.says(0, "the cluster doesn't decide").await;
+    relay.says(0, UNDECIDED).await;
     it.arrive(1).await;
     assert_eq!(it.arrived.len(), 1);
     drop(relay);
@@ -231,13 +232,18 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
     for trouble in [Trouble::Killed, Trouble::CutOff] {
         println!("a broker that is {trouble:?}");
         it.send(1_500).await;
-        // So that some are left, however fast it is.
-        relay.signal(Signal::STOP);
+        // So that it has some in hand, however fast it is.
+        let (node, told) = (it.node.pid().unwrap(), relay.log().len());
+        kill_process(node, Signal::STOP).unwrap();
         it.send(100).await;
-        let told = relay.log().len();
+        relay.says(told, UNDECIDED).await;
         it.server.begin(trouble).await;
-        relay.signal(Signal::CONT);
-        relay.says(told, "messages wait").await;
+        kill_process(node, Signal::CONT).unwrap();
+        eventually("messages wait for the broker", || async {
+            let waits = |it: &str| it.starts_with("messages wait") && !it.contains(UNDECIDED);
+            relay.log()[told..].lines().any(waits).then_some(())
+        })
+        .await;
         it.server.end(trouble).await;
         it.arrive(it.sent).await;
     }
@@ -373,7 +379,7 @@ pub async fn speed<S: Server>(count: u32) {
     let metrics = relay.says(0, "metrics at ").await;
     let reached = |count: u32| {
         let metrics = &metrics;
-        crate::support::eventually("messages are passed on", move || async move {
+        eventually("messages are passed on", move || async move {
             let page = ureq::get(metrics)
                 .call()
                 .ok()?

@@ -28,10 +28,7 @@ use axum::{
 use tokio::sync::Semaphore;
 
 use self::reader::Reader;
-use super::{
-    Api,
-    status::{Input, Transport},
-};
+use super::{Api, status::Transport};
 use crate::limits;
 
 /// What the public has this node do at the moment.
