@@ -132,7 +132,14 @@ impl Shared {
             {
                 askers.insert(service.clone(), version);
             }
-        } else if !self.own_asked.load(Relaxed) {
+        } else {
+            self.note_own();
+        }
+    }
+
+    /// Writes only once: threads would fight over the cache line.
+    fn note_own(&self) {
+        if !self.own_asked.load(Relaxed) {
             self.own_asked.store(true, Relaxed);
         }
     }
@@ -179,20 +186,19 @@ impl Shared {
         &self,
         purpose: &str,
         tokens: impl FnOnce(&Naming<'_>) -> Option<T>,
-    ) -> Option<Verdict> {
-        self.note_asker(&self.service, self.client.0.settings.schema_version);
+    ) -> Option<Decision> {
+        self.note_own();
+        let version = self.client.0.settings.schema_version;
         self.leased(|excerpt, _| {
             let naming = self.naming(excerpt, "")?;
-            excerpt.decide(&Question {
-                namespace: naming.namespace,
-                tokens: tokens(&naming)?.as_ref(),
-                purpose: excerpt.purpose(purpose)?,
-                service: &self.service,
-                schema_version: self.client.0.settings.schema_version,
-                min_revision: 0,
-                at: Millis(0),
-                region: None,
-            })
+            let tokens = tokens(&naming)?;
+            excerpt.decision(
+                naming.namespace,
+                tokens.as_ref(),
+                purpose,
+                &self.service,
+                version,
+            )
         })
     }
 

@@ -18,7 +18,7 @@ pub(super) use self::held::Asked;
 use self::{follow::Follower, held::Shared};
 use super::{Allowed, Client, Denied, Error, check::judge};
 use crate::{
-    domain::{Decision, Region, SubjectToken, Verdict},
+    domain::{Decision, Region, SubjectToken},
     proto::v1::{CheckRequest, CheckResponse, Identifier},
 };
 
@@ -199,8 +199,8 @@ impl Gate {
     }
 }
 
-fn answer(verdict: Option<Verdict>) -> Answer {
-    match verdict.map(|it| it.decision) {
+fn answer(decision: Option<Decision>) -> Answer {
+    match decision {
         Some(Decision::Allow) => Answer::Allow,
         Some(Decision::Deny) => Answer::Deny,
         None => Answer::Ask,

@@ -53,19 +53,17 @@ fn thorough(trimmed: &str) -> Result<String, Refusal> {
 }
 
 /// Whether small letters are all that an address needs, as most do: the rest of this file takes ten times as long.
-fn is_plain(trimmed: &str) -> bool {
+pub fn is_plain(trimmed: &str) -> bool {
     let Some((user, domain)) = trimmed.split_once('@') else {
         return false;
     };
-    let fits = |text: &str, signs: &[u8]| {
-        text.bytes()
-            .all(|it| it.is_ascii_alphanumeric() || signs.contains(&it))
-    };
+    let of_domain = |it: u8| it.is_ascii_alphanumeric() || matches!(it, b'.' | b'-');
+    let of_user = |it: u8| of_domain(it) || matches!(it, b'+' | b'_');
     let ends = |text: &str| text.ends_with(|it: char| it.is_ascii_alphanumeric());
     let mut fours = domain.as_bytes().windows(4);
     !user.is_empty()
-        && fits(user, b".+_-")
-        && fits(domain, b".-")
+        && user.bytes().all(of_user)
+        && domain.bytes().all(of_domain)
         && ends(domain)
         && !fours.any(|it| it.eq_ignore_ascii_case(b"xn--"))
 }
@@ -182,13 +180,6 @@ fn alone(text: &str) -> &str {
 
 /// Before domains were hashed in ASCII, they were as people write them; and what stands around an address was taken for a part of it.
 pub fn others(value: &str, trimmed: &str) -> Vec<String> {
-    if is_plain(trimmed) {
-        return Vec::new();
-    }
-    earlier(value, trimmed)
-}
-
-fn earlier(value: &str, trimmed: &str) -> Vec<String> {
     let mut others = Vec::new();
     if let Some((user, domain)) = value.split_once('@').filter(|(_, it)| it.contains("xn--")) {
         let (domain, read) = idna::domain_to_unicode(domain);
@@ -220,7 +211,7 @@ mod tests {
         fn a_plain_address_is_read_as_all_others_are(text in "[A-Za-z0-9.+_-]{0,4}@[A-Za-z0-9.-]{0,6}(xn--b|[a-zB])?") {
             if is_plain(&text) {
                 let plain = text.to_ascii_lowercase();
-                prop_assert!(earlier(&plain, &text).iter().all(|it| *it == plain));
+                prop_assert!(others(&plain, &text).iter().all(|it| *it == plain));
                 prop_assert_eq!(thorough(&text), Ok(plain));
             }
         }

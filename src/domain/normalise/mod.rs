@@ -55,8 +55,15 @@ pub fn spellings(
     raw: &str,
     country: Option<Region>,
 ) -> Result<Spellings, Refusal> {
+    let trimmed = shown(raw)?;
+    if identifier_type.as_str() == "email" && email::is_plain(trimmed) {
+        return Ok(Spellings {
+            value: Zeroizing::new(trimmed.to_ascii_lowercase()),
+            others: Vec::new(),
+            end: None,
+        });
+    }
     let value = normalise(identifier_type, raw, country)?;
-    let trimmed = raw.trim();
     let (mut others, end) = match identifier_type.as_str() {
         "email" => (email::others(&value, trimmed), None),
         "phone" => (phone::others(&value, trimmed), phone::end(&value)),
@@ -76,16 +83,17 @@ pub fn spellings(
 
 /// An identifier without white space around it; refused where it holds what doesn't show.
 fn shown(raw: &str) -> Result<&str, Refusal> {
+    let trimmed = raw.trim();
     let why = if raw.len() > limits::IDENTIFIER_BYTES {
         "it is longer than 512 bytes"
-    } else if raw.trim().is_empty() {
+    } else if trimmed.is_empty() {
         "it is empty"
-    } else if raw.trim().chars().any(char::is_control) {
+    } else if trimmed.chars().any(char::is_control) {
         "it holds control characters"
-    } else if !raw.is_ascii() && raw.trim().chars().any(is_invisible) {
+    } else if !raw.is_ascii() && trimmed.chars().any(is_invisible) {
         "it holds an invisible character, such as a zero-width space: leave that out"
     } else {
-        return Ok(raw.trim());
+        return Ok(trimmed);
     };
     Err(Refusal::IdentifierInvalid { why })
 }

@@ -48,6 +48,18 @@ fn agrees(excerpt: &Excerpt, state: &State, to: &Subscription) {
                 region: None,
             };
             let (own, right) = (excerpt.decide(&question), state.decide(&question).ok());
+            let (tokens, version) = (question.tokens, question.schema_version);
+            assert_eq!(
+                excerpt.decision(
+                    namespace,
+                    tokens,
+                    purpose.as_str(),
+                    question.service,
+                    version
+                ),
+                own.as_ref().map(|it| it.decision),
+                "{question:?}"
+            );
             if own.is_some() || number == SUBJECTS {
                 // A node also tells the end of consents to other purposes.
                 assert_eq!(

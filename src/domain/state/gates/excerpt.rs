@@ -1,14 +1,18 @@
 //! What a gate holds of the state, and which questions that can answer.
 
+use std::sync::OnceLock;
+
 use fastbloom::BloomFilter;
-use hashbrown::HashSet;
+use hashbrown::HashMap;
 
 use super::super::State;
 use super::super::preferences::{Question, Reason, Records, Verdict, regions};
+use super::super::registry::NamespaceId;
 use super::scope::{Scope, fingerprint, read_records};
+use crate::domain::command::Decision;
 use crate::domain::gate::Subscription;
 use crate::domain::ids::Millis;
-use crate::domain::names::{Namespace, PurposeName};
+use crate::domain::names::{Namespace, PurposeName, ServiceName};
 use crate::domain::naming::Naming;
 use crate::domain::region::Region;
 use crate::domain::token::{SubjectToken, TokenKey};
@@ -34,12 +38,16 @@ pub struct Excerpt {
     position: Option<GatePosition>,
     // What follows from the rules.
     scope: Scope,
-    purposes: HashSet<PurposeName>,
+    purposes: HashMap<PurposeName, OnceLock<Usual>>,
     namespaces: Vec<Subscribed>,
 }
 
+/// What the rules say about a purpose for everybody of whom nothing stands, in a namespace and at a schema version.
+type Usual = ((NamespaceId, u32), Option<Decision>);
+
 struct Subscribed {
     name: Namespace,
+    id: Option<NamespaceId>,
     parent: Option<(u16, Namespace)>,
     country: Option<Region>,
 }
@@ -58,7 +66,7 @@ impl Excerpt {
             overrides: false,
             position: None,
             scope: Scope::default(),
-            purposes: HashSet::new(),
+            purposes: HashMap::new(),
             namespaces: Vec::new(),
         }
     }
@@ -134,12 +142,13 @@ impl Excerpt {
                     .id(it)
                     .is_some_and(|id| scope.asked.contains(&id))
             })
-            .cloned()
+            .map(|it| (it.clone(), OnceLock::new()))
             .collect();
         let namespaces = self.to.namespaces.iter();
         self.namespaces = namespaces
             .map(|it| Subscribed {
                 name: it.clone(),
+                id: rules.namespaces.id(it).ok(),
                 parent: rules.parent(it),
                 country: rules.phone_country(it),
             })
@@ -176,17 +185,58 @@ impl Excerpt {
 
     /// A purpose that it holds.
     pub fn purpose(&self, name: &str) -> Option<&PurposeName> {
-        self.purposes.get(name)
+        self.purposes.get_key_value(name).map(|(name, _)| name)
+    }
+
+    fn may_know(&self, tokens: &[SubjectToken]) -> bool {
+        let stands = |token: &[u8]| self.filter.contains_hash(fingerprint(token));
+        tokens
+            .iter()
+            .any(|it| stands(&it.token.bytes) || it.above.is_some_and(|above| stands(&above)))
+    }
+
+    /// The decision of [`Self::decide`] for valid tokens and no region. Most people are strangers, for whom it is worked out once.
+    pub fn decision(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        purpose: &str,
+        service: &ServiceName,
+        schema_version: u32,
+    ) -> Option<Decision> {
+        let (purpose, usual) = self.purposes.get_key_value(purpose)?;
+        let decide = || {
+            let verdict = self.decide(&Question {
+                namespace,
+                tokens,
+                purpose,
+                service,
+                schema_version,
+                min_revision: 0,
+                at: Millis(0),
+                region: None,
+            });
+            verdict.map(|it| it.decision)
+        };
+        let id = self
+            .namespaces
+            .iter()
+            .find(|it| it.name == *namespace)?
+            .id?;
+        if self.may_know(tokens) || self.rules.check_tokens_above(id, tokens).is_err() {
+            return decide();
+        }
+        let (asked, decision) = usual.get_or_init(|| ((id, schema_version), decide()));
+        if *asked == (id, schema_version) {
+            *decision
+        } else {
+            decide()
+        }
     }
 
     /// What a node would say at any time, about a namespace and a purpose that it holds. None where only a node can tell, or would refuse.
     pub fn decide(&self, question: &Question<'_>) -> Option<Verdict> {
-        let stands = |token: &[u8]| self.filter.contains_hash(fingerprint(token));
-        if !question
-            .tokens
-            .iter()
-            .any(|it| stands(&it.token.bytes) || it.above.is_some_and(|above| stands(&above)))
-        {
+        if !self.may_know(question.tokens) {
             return self.rules.decide(question).ok();
         }
         let exact = self.exact.as_ref()?;

@@ -136,7 +136,7 @@ impl Key {
         }
     }
 
-    /// A number that spreads keys evenly: tokens are the output of a keyed hash.
+    /// 16 bits that spread keys evenly, and in their order: tokens are the output of a keyed hash.
     pub fn spread(&self) -> usize {
         usize::from(u16::from_be_bytes([self.token[0], self.token[1]]))
     }
