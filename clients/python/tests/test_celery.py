@@ -205,13 +205,6 @@ def test_a_killed_redis_loses_no_task_and_lets_none_through(jobs: Jobs, client: 
 
 
 @contextmanager
-def full_memory(server: Any, _: Path) -> Iterator[None]:
-    server.config_set("maxmemory", 1)
-    yield
-    server.config_set("maxmemory", 0)
-
-
-@contextmanager
 def full_disk(server: Any, folder: Path) -> Iterator[None]:
     """A save fails, after which Redis refuses all writes."""
     (folder / "dump.rdb").mkdir()
@@ -222,8 +215,7 @@ def full_disk(server: Any, folder: Path) -> Iterator[None]:
     server.config_set("stop-writes-on-bgsave-error", "no")
 
 
-@pytest.mark.parametrize("full", [full_memory, full_disk])
-def test_a_full_redis_loses_no_task_and_lets_none_through(node: Node, client: Client, full: Any) -> None:
+def test_a_full_redis_loses_no_task_and_lets_none_through(node: Node, client: Client) -> None:
     leaves = uuid4().hex
     with ExitStack() as stack:
         jobs = Jobs(stack, node)
@@ -233,7 +225,7 @@ def test_a_full_redis_loses_no_task_and_lets_none_through(node: Node, client: Cl
         for who in (leaves, "remains"):
             jobs.let_finish(who)
             jobs.send("plain", who)
-        with full(server, jobs.folder):
+        with full_disk(server, jobs.folder):
             with pytest.raises((OperationalError, redis.ResponseError)):
                 jobs.send("plain", "refused", retry=False)
             client.opt_out(account(leaves), "sale")

@@ -73,7 +73,11 @@ async def check_batch(
 ) -> tuple[list[Decision], float]:
     decisions, sent = await _ask(nodes, batch, attempt_timeout)
     refused = [at for at, it in enumerate(decisions) if it.error and it.error.reason == _SAME_TWICE]
-    again = await _one_by_one(nodes, [batch[at] for at in refused], attempt_timeout)
+    try:
+        again = await _one_by_one(nodes, [batch[at] for at in refused], attempt_timeout)
+    except Error as error:
+        # The others have their answers, and a no among them must not wait.
+        again = [Decision(error=error)] * len(refused)
     for at, decision in zip(refused, again, strict=True):
         decisions[at] = decision
     return decisions, sent
