@@ -1,5 +1,7 @@
 //! What becomes of each message of a batch, by the cluster's answers.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail, ensure};
 use futures::future::join_all;
 use refrain::{
@@ -14,6 +16,9 @@ use tokio::time::Instant;
 
 use super::people::Found;
 use crate::cli::program::Failure;
+
+/// For how long after a decision sending may begin.
+pub const FRESH: Duration = Duration::from_millis(100);
 
 /// Questions in one call: several calls keep several of a node's threads signing.
 const AT_ONCE: usize = 250;
@@ -87,12 +92,15 @@ impl Asker {
     ) -> Result<(Vec<Fate>, Instant)> {
         let named: Vec<&Found> = found.iter().flatten().collect();
         let calls = named.chunks(AT_ONCE).map(async |some| {
-            let questions = some.iter().map(|it| self.about(&it.identifiers)).collect();
+            let questions = || some.iter().map(|it| self.about(&it.identifiers)).collect();
             if let Some(gate) = &self.gate {
-                // What it can tell, it does before it asks the cluster about the rest.
-                return (Instant::now(), gate.ask_all(questions).await);
+                // Its own answers grow old while it asks about the rest. If that is slow, the cluster is asked about all.
+                let (asked, answers) = (Instant::now(), gate.ask_all(questions()).await);
+                if asked.elapsed() < FRESH / 2 {
+                    return (asked, answers);
+                }
             }
-            let answers = self.client.batch_check(questions).await;
+            let answers = self.client.batch_check(questions()).await;
             (Instant::now(), answers)
         });
         let (times, answers): (Vec<_>, Vec<_>) = join_all(calls).await.into_iter().unzip();

@@ -11,7 +11,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    asking::{Asker, Fate},
+    asking::{Asker, FRESH, Fate},
     broker::{BATCH, Broker, DECISION_ID, Message, Outgoing, REASON, Route, STAMP},
     people::{Found, People, binding},
     tally::Tally,
@@ -19,8 +19,6 @@ use super::{
 use crate::cli::program::say;
 
 const BATCH_BYTES: usize = 16 << 20;
-/// For how long after a decision sending may begin.
-const FRESH: Duration = Duration::from_millis(100);
 /// How long a broker may take for anything but the next message.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// After so long without a message or an error, nothing is taken to be held.

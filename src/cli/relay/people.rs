@@ -151,7 +151,7 @@ impl Place {
     }
 }
 
-/// The values of a `CloudEvent`. A structured one may repeat its attributes as headers, so both forms count where it has both.
+/// The values of a `CloudEvent`. A structured one may repeat its attributes as headers, and then both count.
 fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
     let (body, mut found) = (message.body(), Vec::new());
     let in_data = path.split_first().filter(|(first, _)| *first == "data");
@@ -160,8 +160,11 @@ fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
         within::find(body, &[name.to_owned()], &mut found).is_some() && !found.is_empty()
     };
     if let Some((prefix, _)) = binding(message) {
+        let is_structured = has("specversion");
         if let Some((_, path)) = in_data {
-            within::find(body, path, &mut found)?;
+            if !is_structured {
+                within::find(body, path, &mut found)?;
+            }
         } else {
             for value in header(message, &format!("{prefix}{}", path.join(".")))? {
                 // One binding has them percent-encoded.
@@ -172,7 +175,7 @@ fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
                 });
             }
         }
-        if !has("specversion") {
+        if !is_structured {
             return Some(found);
         }
     }
@@ -254,7 +257,7 @@ mod tests {
             ("ce:data.id", r#"{"id":1,"data":{"id":2}}"#, &[], &["2"]),
             (
                 "ce:data.id",
-                r#"{"specversion":"1.0","data":{"id":2}}"#,
+                r#"{"specversion":"1.0","id":"1","data":{"id":2}}"#,
                 &binary,
                 &["2"],
             ),
