@@ -6,7 +6,7 @@ use std::time::Duration;
 use refrain::client::gate::{Answer, GateOptions};
 use refrain::node::domain::FEATURE_LEVEL;
 use refrain::proto::v1::{
-    self, gate_service_client::GateServiceClient,
+    self, cluster_service_client::ClusterServiceClient, gate_service_client::GateServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
 use tokio::time::{Instant, sleep};
@@ -194,8 +194,13 @@ fn a_lease_ends_while_the_machine_is_suspended() {
 
 #[test]
 fn a_new_leader_waits_for_the_leases_of_the_last() {
-    with_a_gate(810, |hands, gate| async move {
-        hands.crash(0).await;
+    with_a_gate(810, |_, gate| async move {
+        // By a hand-over: an election can take as long as the lease.
+        turmoil::partition(GATE, name(0));
+        let handed = ClusterServiceClient::new(channel(0))
+            .transfer_leader(v1::TransferLeaderRequest::default())
+            .await;
+        handed.unwrap();
         stops(&gate, 1, "ada").await;
     });
 }
