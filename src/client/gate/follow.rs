@@ -107,6 +107,8 @@ impl Follower {
             let asked = self.shared.now();
             let answer = self.renew(false).await;
             *lock(&self.shared.trouble) = answer.as_ref().err().cloned();
+            // None is granted while it catches up.
+            let granted = answer.as_ref().is_ok_and(|it| it.lease_ms > 0);
             match answer {
                 Ok(answer) if answer.unknown => break,
                 Ok(answer) if answer.changes.is_none() && self.renewal.taken == of_snapshot => {
@@ -124,7 +126,7 @@ impl Follower {
             if let Some(opened) = opened.take_if(|_| self.shared.lease().is_ok()) {
                 // Whoever doesn't wait any more has stopped it.
                 let _ = opened.send(Ok(()));
-            } else if opened.is_some() && asked >= given_up {
+            } else if opened.is_some() && granted && asked >= given_up {
                 return Err(Error::broken(
                     "no lease came in time: leases have to be longer than the way to the leader and back",
                 ));

@@ -68,8 +68,9 @@ impl Api {
             tokens: asked.named().to_vec(),
             ..asked.clone()
         };
+        let deadline = call.deadline.step();
         // Members of earlier versions know the token key's alone.
-        let key = if self.authority().admits_gates() {
+        let key = if self.admits_gates(deadline).await? {
             &self.guarded().link
         } else {
             &self.parts().link_key
@@ -80,7 +81,6 @@ impl Api {
         });
         let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);
         let (namespace, service) = (asked.namespace.clone(), asked.service.clone());
-        let deadline = call.deadline.step();
         let written = self
             .write_preference(call, deadline, asked, Until::Effective)
             .await;
@@ -102,18 +102,20 @@ impl Api {
         if signed.is_none()
             && let Some(earlier) = self.parts().link_key.read_confirmation(text)
         {
-            // By a read: a node that replays its log knows an earlier level.
-            let caller = Caller::link(&[Permission::OptIn])?;
-            let need = Need::anywhere(Permission::OptIn);
-            let read = self
-                .authority()
-                .read(&caller, need, deadline, |state, _| Ok(state.admits_gates()));
-            signed = (!read.await?).then_some(earlier);
+            signed = (!self.admits_gates(deadline).await?).then_some(earlier);
         }
         match signed.map(|it| it.body) {
             Some(Body::SetPreference(set)) => Ok(set),
             _ => Err(Input::LinkUnknown.into()),
         }
+    }
+
+    /// A no takes a read: a node that lags or replays its log knows an earlier level.
+    async fn admits_gates(&self, deadline: Instant) -> Result<bool, Failure> {
+        let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptIn])?);
+        let need = Need::anywhere(Permission::OptIn);
+        let read = authority.read(&caller, need, deadline, |state, _| Ok(state.admits_gates()));
+        Ok(authority.admits_gates() || read.await?)
     }
 
     /// Purposes, each with its description as far as this node knows it.
