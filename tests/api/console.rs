@@ -143,7 +143,12 @@ async fn each_sees_the_pages_that_its_principal_may_use() {
     let mailer = Browser::signed_in(&node, "mailer").await;
     let home = mailer.get("/console").await;
     assert!(home.code == 200 && !home.body.contains("/console/cluster"));
-    for page in ["/console/cluster", "/console/audit", "/console/approvals"] {
+    for page in [
+        "/console/cluster",
+        "/console/audit",
+        "/console/approvals",
+        "/console/overrides",
+    ] {
         let answer = mailer.get(page).await;
         assert!(
             answer.code == 403 || answer.body.contains("Nothing waits"),

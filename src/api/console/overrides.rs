@@ -55,6 +55,8 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Response
 }
 
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
+    // Whoever may propose one has this page, also without the list.
+    visitor.call(PROPOSE)?;
     let all = known(standing(visitor).await)?;
     Ok(html! {
         h1 { "Overrides" }
