@@ -9,7 +9,6 @@ use std::sync::{
 
 use axum::{Router, http::HeaderMap};
 use refrain::node::admission::Permission;
-use rustix::process::{Signal, kill_process};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -128,7 +127,7 @@ async fn passes_on_only_what_is_allowed(program: &str, example: &str, unanswered
         .await
         .unwrap();
     assert!(answer.starts_with("HTTP/1.1 40"), "{answer}");
-    kill_process(node.pid().unwrap(), Signal::STOP).unwrap();
+    node.pause();
     says("/users/8", "", unanswered).await;
     node.kill();
     says("/users/8", "", unanswered).await;

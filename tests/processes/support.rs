@@ -223,6 +223,14 @@ impl Node {
         }
     }
 
+    /// Has the process stand still until SIGCONT, and returns when all its threads do: the signal alone lets some go on for a while.
+    pub fn pause(&self) {
+        use rustix::process::{Signal, WaitId, WaitIdOptions, kill_process, waitid};
+        let pid = self.pid().expect("the node runs");
+        kill_process(pid, Signal::STOP).unwrap();
+        waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED).unwrap();
+    }
+
     /// Asks the process to stop, and waits until it has.
     pub async fn terminate(&mut self) -> ExitStatus {
         let pid = self.pid().expect("the node runs");

@@ -234,7 +234,7 @@ pub async fn nothing_is_lost_reordered_or_let_through<S: Server>() {
         it.send(1_500).await;
         // So that it has some in hand, however fast it is.
         let (node, told) = (it.node.pid().unwrap(), relay.log().len());
-        kill_process(node, Signal::STOP).unwrap();
+        it.node.pause();
         it.send(100).await;
         relay.says(told, UNDECIDED).await;
         it.server.begin(trouble).await;
