@@ -155,9 +155,15 @@ impl Stage {
 
     /// Starts a node's process again, on other ports: somebody else may have got the ones it had.
     pub async fn restart(&mut self, place: Node) {
+        self.node_mut(place).client = self.links.home(place).client;
+        self.restart_for_the_same_clients(place).await;
+    }
+
+    /// The same on the port for clients that it had.
+    pub async fn restart_for_the_same_clients(&mut self, place: Node) {
         let home = self.links.home(place);
         let node = self.node_mut(place);
-        (node.client, node.peer) = (home.client, home.peer);
+        node.peer = home.peer;
         node.restart().await;
         self.up(place);
     }

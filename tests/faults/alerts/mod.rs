@@ -118,11 +118,10 @@ impl Watched {
         self.busy.at.lock().await.retain(|it| *it != away);
     }
 
-    /// On the same ports: Prometheus can take longer to find new ones than a node may be down.
+    /// Prometheus can take longer to find a new port than a node may be down.
     async fn restart_in_place(&mut self, place: Node) {
-        let node = self.stage.node_mut(place);
-        assert!(node.terminate().await.success());
-        node.restart().await;
+        self.stage.stop(place).await;
+        self.stage.restart_for_the_same_clients(place).await;
     }
 
     /// Holds that an alert comes, and that it is the only one.
