@@ -131,8 +131,8 @@ async fn a_link_that_the_token_key_has_signed_confirms_until_there_can_be_gates(
     let ask = |node: &Node| {
         let line = "opt-in --email new@example.com --purpose sale --evidence form --confirm";
         let said = run(node, line);
-        let link = said.split_whitespace().find_map(|it| it.split_once("/u/"));
-        format!("http://{}/u/{}", node.client, link.expect(&said).1)
+        let path = said.split_whitespace().find_map(|it| it.split_once("/u/"));
+        format!("http://{}/u/{}", node.client, path.expect(&said).1)
     };
     let opens = |link: &str| ureq::get(link).call().is_ok();
     let earlier = ask(&node);
