@@ -119,7 +119,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "MS")]
     pub election_timeout_min_ms: Option<String>,
 
-    /// The most milliseconds without heartbeats before an election [default: 1000]
+    /// The most milliseconds that a node waits before it stands, where the first election fails [default: 1000]
     #[arg(long, value_name = "MS")]
     pub election_timeout_max_ms: Option<String>,
 

@@ -133,7 +133,7 @@ pub struct Timing {
     pub heartbeat: Duration,
     /// The least time without heartbeats before an election; at least three heartbeats.
     pub election_min: Duration,
-    /// The most time without heartbeats before an election; each node draws a time between the two.
+    /// Where no voter could succeed the leader by then, each draws a time up to this one before it stands.
     pub election_max: Duration,
 }
 

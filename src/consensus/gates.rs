@@ -42,7 +42,9 @@ impl Core {
                 principal: principal.to_string(),
                 request: Some(request),
             };
-            match client.renew_lease(request).await {
+            let answer = client.renew_lease(request);
+            let answer = self.unless_replaced(leader, Duration::ZERO, answer).await;
+            match answer.ok_or(Unavailable::NoQuorum)? {
                 Ok(answer) => Ok(answer.into_inner()),
                 Err(status) => {
                     Err(Unavailable::from_reason(status.message()).unwrap_or(Unavailable::NoQuorum))

@@ -191,8 +191,9 @@ async fn round(core: &Core, majority: &mut Majority) -> Result<ReadPoint, Unavai
     let mut client = client.map_err(|_| Unavailable::NoQuorum)?;
     let term = core.recall.term_for_reads();
     let (request, span) = traced(ReadIndexRequest { envelope, term }, "ReadIndex");
-    match client.read_index(request).instrument(span.clone()).await {
-        Ok(reply) => {
+    let answer = client.read_index(request).instrument(span.clone());
+    match core.unless_replaced(leader, Duration::ZERO, answer).await {
+        Some(Ok(reply)) => {
             let reply = reply.into_inner();
             Ok(ReadPoint {
                 leader,
@@ -200,9 +201,10 @@ async fn round(core: &Core, majority: &mut Majority) -> Result<ReadPoint, Unavai
                 leader_clock: Millis(reply.leader_clock_ms).min(Millis::MAX),
             })
         }
-        Err(status) => {
+        failed => {
             traces::fail(&span);
-            Err(Unavailable::from_reason(status.message()).unwrap_or(Unavailable::NoQuorum))
+            let why = failed.and_then(|it| Unavailable::from_reason(it.err()?.message()));
+            Err(why.unwrap_or(Unavailable::NoQuorum))
         }
     }
 }

@@ -11,7 +11,7 @@ use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, numbers};
-use crate::domain::{Body, CommandOutcome, Proposal, Refusal, State, decode_reply};
+use crate::domain::{Body, CommandOutcome, Proposal, Refusal, RegisteredGate, State, decode_reply};
 use crate::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
 use crate::proto::peer::{ProposeRequest, propose_reply};
 use crate::traces;
@@ -36,8 +36,8 @@ impl Until {
 }
 
 impl Core {
-    /// Has a proposal committed and applied, and returns its outcome. Tries again while the deadline allows: a change is known by
-    /// its request id, so that a second try cannot have a second effect.
+    /// Has a proposal committed and applied, and returns its outcome. Tries again while the deadline allows: a second try has no second
+    /// effect, since a change is known by its request id or its number, or only says what is to stand.
     pub async fn write(
         &self,
         proposal: Proposal,
@@ -115,10 +115,18 @@ impl Core {
                 self.propose_until(until, proposal).await
             }
             Some((leader, peer)) => {
-                self.forward(until, leader, &peer.peer_address, proposal)
-                    .await
+                let answer = self.forward(until, leader, &peer.peer_address, proposal);
+                let answer = self.unless_replaced(leader, self.grace(), answer).await;
+                answer.unwrap_or(Err(WriteError::unknown(Unavailable::LeaderLost)))
             }
         }
+    }
+
+    /// How long a leader that has handed over may still take to answer: it waits for gates. Its answer is better than that to a second
+    /// try, after which a refusal would leave the outcome unknown.
+    fn grace(&self) -> Duration {
+        let lease = self.with_state(|state| state.gates().map(RegisteredGate::lease).max());
+        Duration::from_millis(self.parts.timing.heartbeat_ms) + lease.unwrap_or_default()
     }
 
     /// On the leader: has the proposal committed, and returns its outcome.

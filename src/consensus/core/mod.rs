@@ -14,9 +14,10 @@ pub mod violations;
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
+use std::time::Duration;
 
 use openraft::{Raft, async_runtime::WatchReceiver as _};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 
 use self::{
     clocks::Clocks,
@@ -137,6 +138,28 @@ impl Core {
 
     pub(super) fn leader(&self) -> Option<(u64, Peer)> {
         self.with_leader(|leader, peer| (leader, peer.clone()))
+    }
+
+    /// What a leader answers; none once another has been leading for `grace`. A silent leader's connection stays open for seconds.
+    pub(super) async fn unless_replaced<T>(
+        &self,
+        leader: u64,
+        grace: Duration,
+        answer: impl Future<Output = T>,
+    ) -> Option<T> {
+        let replaced = async {
+            let mut metrics = self.raft.server_metrics();
+            while (metrics.borrow_watched().current_leader).is_none_or(|it| it == leader) {
+                metrics.changed().await.ok()?;
+            }
+            sleep(grace).await;
+            Some(())
+        };
+        tokio::select! {
+            biased;
+            answer = answer => Some(answer),
+            Some(()) = replaced => None,
+        }
     }
 
     pub fn leads(&self) -> bool {

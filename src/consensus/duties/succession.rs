@@ -3,7 +3,8 @@
 //! By these, a voter gives no vote before the longest election timeout has passed since it last heard its leader, and stands for election
 //! later still. A majority that hears nothing need not wait so long: each voter is asked how long it has heard nothing, as the pre-vote of
 //! Raft asks (dissertation, section 9.6), and whoever then stands is elected as after a hand-over. If the leader's port refuses
-//! connections, its process has ended, and two missed heartbeats are enough.
+//! connections, its process has ended, and two missed heartbeats are enough. A silent one gets the shortest election timeout, counted
+//! from when its next heartbeat was due.
 
 use std::{collections::BTreeSet, io::ErrorKind, sync::Arc, time::Duration};
 
@@ -22,7 +23,7 @@ use crate::domain::State;
 pub async fn succeed(core: Arc<Core>) {
     let timing = core.parts.timing;
     let heartbeat = Duration::from_millis(timing.heartbeat_ms);
-    let longest = Duration::from_millis(timing.election_timeout_ms.1);
+    let shortest = Duration::from_millis(timing.election_timeout_ms.0);
     let mut ticks = ticks(heartbeat / 2);
     loop {
         ticks.tick().await;
@@ -37,7 +38,7 @@ pub async fn succeed(core: Arc<Core>) {
         let patience = if has_ended(&core, address, heartbeat).await {
             heartbeat * (2 + turn)
         } else {
-            longest + heartbeat * turn
+            shortest + heartbeat * (1 + turn)
         };
         let gone = silent >= patience && would_be_elected(&core, vote, heartbeat * 2).await;
         // Asking took a while.

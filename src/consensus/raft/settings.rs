@@ -7,7 +7,8 @@ use crate::limits::APPEND_ENTRIES;
 pub struct Timing {
     /// Between two heartbeats of a leader.
     pub heartbeat_ms: u64,
-    /// The shortest and the longest time without a leader before a node stands for election; each is drawn between them.
+    /// The shortest and the longest time without a leader before a node stands for election. Raft draws between them;
+    /// `duties::succession` mostly comes first, and goes by the shortest.
     pub election_timeout_ms: (u64, u64),
     /// Bytes of commands after which a snapshot is made at once, unless the last one is more than four times as large.
     pub snapshot_log_bytes: u64,

@@ -12,9 +12,10 @@ use refrain::proto::v1::{
 use tokio::time::{Instant, sleep};
 
 use super::stage::{Hands, PATIENCE, cut, id, leader, opt_out, tell};
-use crate::calls::identifiers;
+use crate::calls::{self, identifiers};
 use crate::clock::{DriftingClock, SimulatedClock};
 use crate::gate_host::{GateHost, client_of};
+use crate::invariants::history::Change;
 use crate::operator::{form, until};
 use crate::random::Seeded;
 use crate::world::{channel, name};
@@ -202,6 +203,24 @@ fn a_new_leader_waits_for_the_leases_of_the_last() {
             .await;
         handed.unwrap();
         stops(&gate, 1, "ada").await;
+    });
+}
+
+#[test]
+fn a_hand_over_does_not_have_a_change_wait_for_a_second_lease() {
+    with_a_gate(811, |_, _gate| async move {
+        turmoil::partition(GATE, name(0));
+        let (id, purposes) = (id("waits"), ["analytics".to_owned()]);
+        let change = calls::set(channel(1), ms(2_800), &id, Change::OptOut, "ada", &purposes);
+        let hand_over = async {
+            sleep(ms(1_200)).await;
+            let mut cluster = ClusterServiceClient::new(channel(0));
+            let to_any = v1::TransferLeaderRequest::default();
+            cluster.transfer_leader(to_any).await
+        };
+        let (changed, handed) = tokio::join!(change, hand_over);
+        handed.unwrap();
+        changed.unwrap();
     });
 }
 

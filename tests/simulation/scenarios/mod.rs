@@ -17,6 +17,7 @@ mod read_before_first_commit;
 mod reads_during_replay;
 mod removed_voter;
 mod retried_opt_in;
+mod silent_leader;
 mod single_node;
 mod snapshots_close_together;
 mod stage;
