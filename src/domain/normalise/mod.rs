@@ -34,7 +34,14 @@ pub fn normalise(
     raw: &str,
     country: Option<Region>,
 ) -> Result<Zeroizing<String>, Refusal> {
-    let trimmed = shown(raw)?;
+    of_trimmed(identifier_type, shown(raw)?, country)
+}
+
+fn of_trimmed(
+    identifier_type: &IdentifierType,
+    trimmed: &str,
+    country: Option<Region>,
+) -> Result<Zeroizing<String>, Refusal> {
     let normalised = match identifier_type.as_str() {
         "email" => email::normalise(trimmed)?,
         "phone" => phone::normalise(trimmed, country)?,
@@ -63,7 +70,7 @@ pub fn spellings(
             end: None,
         });
     }
-    let value = normalise(identifier_type, raw, country)?;
+    let value = of_trimmed(identifier_type, trimmed, country)?;
     let (mut others, end) = match identifier_type.as_str() {
         "email" => (email::others(&value, trimmed), None),
         "phone" => (phone::others(&value, trimmed), phone::end(&value)),
