@@ -160,22 +160,12 @@ fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
         within::find(body, &[name.to_owned()], &mut found).is_some() && !found.is_empty()
     };
     if let Some((prefix, _)) = binding(message) {
-        let is_structured = has("specversion");
-        if let Some((_, path)) = in_data {
-            if !is_structured {
-                within::find(body, path, &mut found)?;
-            }
-        } else {
-            for value in header(message, &format!("{prefix}{}", path.join(".")))? {
-                // One binding has them percent-encoded.
-                found.push(if prefix == "ce-" {
-                    percent_decode_str(&value).decode_utf8().ok()?.into_owned()
-                } else {
-                    value
-                });
-            }
+        if in_data.is_none() {
+            found = attribute(message, prefix, &path.join("."))?;
         }
-        if !is_structured {
+        // In the binary mode, the body is the data.
+        if !has("specversion") {
+            in_data.map_or(Some(()), |(_, path)| within::find(body, path, &mut found))?;
             return Some(found);
         }
     }
@@ -184,6 +174,17 @@ fn of_event(message: &impl Message, path: &[String]) -> Option<Vec<String>> {
     }
     within::find(body, path, &mut found)?;
     Some(found)
+}
+
+/// An attribute of a `CloudEvent` among the headers.
+fn attribute(message: &impl Message, prefix: &str, name: &str) -> Option<Vec<String>> {
+    let values = header(message, &format!("{prefix}{name}"))?;
+    // One binding has them percent-encoded.
+    if prefix != "ce-" {
+        return Some(values);
+    }
+    let decoded = |it: &String| Some(percent_decode_str(it).decode_utf8().ok()?.into_owned());
+    values.iter().map(decoded).collect()
 }
 
 fn header(message: &impl Message, wanted: &str) -> Option<Vec<String>> {
