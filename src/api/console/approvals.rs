@@ -14,7 +14,7 @@ use crate::{
     api::{fields::Fields, middleware::access::Row, status::Failure},
     domain::plain,
     proto::v1::{
-        ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
+        self, ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
         ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
         WithdrawChangeRequest,
     },
@@ -49,7 +49,17 @@ async fn answer(visitor: &Visitor, notice: &Notice) -> Response {
 }
 
 async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
-    let waiting = waiting(visitor).await?;
+    let (changes, proposed) = waiting(visitor).await?;
+    let mut waiting = Vec::new();
+    for pending in &changes {
+        waiting.push(change(visitor, pending).await?);
+    }
+    waiting.extend(proposed.iter().map(|it| {
+        html! {
+            (overrides::facts(it, visitor.now()))
+            (acts(visitor, "override", &it.override_id, &it.proposed_by))
+        }
+    }));
     Ok(html! {
         h1 { "Approvals" }
         p.soft { "What can turn a no into a yes takes two: whoever proposed it, and somebody else. Without an approval it expires after a day." }
@@ -62,31 +72,22 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
     })
 }
 
-/// Each change that waits, as far as the visitor may know of it.
-pub async fn waiting(visitor: &Visitor) -> Result<Vec<Markup>, Failure> {
-    let mut waiting = Vec::new();
+/// The changes and the overrides that wait, as far as the visitor may know of them.
+pub async fn waiting(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Override>), Failure> {
+    let (mut changes, mut proposed) = (Vec::new(), Vec::new());
     if visitor.may(LIST.permissions) {
         let listed = visitor
             .api
             .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
-        let listed = known(listed.await)?.unwrap_or_default();
-        for pending in &listed.changes {
-            waiting.push(change(visitor, pending).await?);
-        }
+        changes = known(listed.await)?.unwrap_or_default().changes;
     }
     if visitor.may_everywhere(Override) {
         let call = visitor.call(overrides::LIST)?;
         let listed = visitor.api.list_overrides(call, ListOverridesRequest {});
-        let mut proposed = listed.await?.overrides;
+        proposed = listed.await?.overrides;
         proposed.retain(|it| it.state() == OverrideState::Proposed);
-        waiting.extend(proposed.iter().map(|it| {
-            html! {
-                (overrides::facts(it, visitor.now()))
-                (acts(visitor, "override", &it.override_id, &it.proposed_by))
-            }
-        }));
     }
-    Ok(waiting)
+    Ok((changes, proposed))
 }
 
 async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure> {

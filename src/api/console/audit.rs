@@ -41,7 +41,7 @@ const EXPORT: Row = Row::of("AuditService/Export");
 pub const EXPORT_PATH: &str = "/console/audit/export";
 
 /// Events that a page shows: the newest of those that match.
-const SHOWN: usize = 50;
+const SHOWN: usize = 20;
 
 /// What is looked for.
 struct Wanted {

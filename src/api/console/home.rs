@@ -52,7 +52,8 @@ async fn content(visitor: &Visitor) -> Markup {
         alarms = part(cluster::status(visitor).await, &mut failure).alarms;
     }
     if may(&approvals::PLACE) {
-        waiting = part(approvals::waiting(visitor).await, &mut failure).len();
+        let (changes, proposed) = part(approvals::waiting(visitor).await, &mut failure);
+        waiting = changes.len() + proposed.len();
     }
     if may(&overrides::PLACE) {
         lifted = part(overrides::standing(visitor).await, &mut failure);
