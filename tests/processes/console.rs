@@ -21,6 +21,11 @@ async fn an_officer_finds_out_opts_out_and_proves_it_in_a_browser() {
 }
 
 #[tokio::test]
+async fn somebody_signs_in_with_the_company_in_a_browser() {
+    browse("sign_on.py").await;
+}
+
+#[tokio::test]
 async fn a_person_sees_and_changes_her_choices_in_a_browser() {
     browse("people.py").await;
 }
@@ -46,7 +51,7 @@ async fn browse(script: &str) {
     if !has_browser() {
         return skip("browser", "there is no `chromium` for the console");
     }
-    let Some(python) = python("import playwright, axe_playwright_python") else {
+    let Some(python) = python("import jwt, cryptography, playwright, axe_playwright_python") else {
         return;
     };
     let folder = tempfile::tempdir().unwrap();

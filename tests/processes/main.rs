@@ -4,12 +4,14 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod anomalies;
 mod authorization;
 mod backup;
 mod bench;
 mod collector;
 mod console;
 mod damage;
+mod demo;
 mod docker;
 mod doctor;
 mod encryption;

@@ -1,0 +1,22 @@
+//! Anomalies in a node's own log.
+
+use crate::support::{Node, expect};
+
+#[tokio::test]
+async fn a_restarted_node_tells_of_new_anomalies_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut node = Node::start_single(&folder).await;
+    let settings = ["anomalies", "settings", "--subject-changes", "2"];
+    expect(&node.run(&settings), 0);
+    let changes_twice = |node: &Node, who| {
+        for purpose in ["sale", "analytics"] {
+            let opt_out = ["opt-out", "--email", who, "--purpose", purpose];
+            expect(&node.run(&opt_out), 0);
+        }
+        node.log().matches("something out of the ordinary").count()
+    };
+    assert_eq!(changes_twice(&node, "ada@example.com"), 1);
+    node.restart().await;
+    node.until_ready().await;
+    assert_eq!(changes_twice(&node, "bob@example.com"), 2);
+}
