@@ -50,7 +50,7 @@ async fn what_is_streamed_while_the_leader_stands_still_is_answered() {
     let mut decisions = DecisionServiceClient::new(channel.clone());
     let mut preferences = PreferenceServiceClient::new(channel);
 
-    kill_process(leader_pid, Signal::STOP).unwrap();
+    cluster.nodes[leader].pause();
     let stands_still = async {
         sleep(STILL).await;
         kill_process(leader_pid, Signal::CONT).unwrap();
@@ -99,7 +99,7 @@ async fn what_nobody_can_answer_is_refused_one_by_one_and_in_time() {
     let channel = channel(&cluster.nodes[0].client).unwrap();
     let mut decisions = DecisionServiceClient::new(channel);
     for node in &cluster.nodes[1..] {
-        kill_process(node.pid().unwrap(), Signal::STOP).unwrap();
+        node.pause();
     }
     let began = Instant::now();
     let answers = decisions.check_stream(one_by_one(questions())).await;

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-use rustix::process::{Signal, kill_process};
 use tokio::sync::Mutex;
 
 use crate::support::{Cluster, PATIENCE, channel, eventually, not_denied, opt_out};
@@ -98,7 +97,7 @@ async fn lose_leaders(silent: bool) {
         let leader = cluster.leader().await;
         kills.push(Instant::now());
         if silent {
-            kill_process(cluster.nodes[leader].pid().unwrap(), Signal::STOP).unwrap();
+            cluster.nodes[leader].pause();
         } else {
             cluster.nodes[leader].kill();
         }

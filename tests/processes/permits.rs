@@ -84,7 +84,7 @@ async fn a_silent_cluster_ends_a_permit_for_good() {
     let client = client(&node);
     let ask = || client.permit([email("ada@example.com")], "sale");
     let permit = ask().await.unwrap();
-    kill_process(node.pid().unwrap(), Signal::STOP).unwrap();
+    node.pause();
     timeout(PATIENCE, permit.token().cancelled()).await.unwrap();
     kill_process(node.pid().unwrap(), Signal::CONT).unwrap();
     let next = eventually("another permit", || async { ask().await.ok() }).await;

@@ -6,22 +6,17 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use refrain::node::admission::TokenHash;
+use refrain::node::admission::Permission;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::{
     skip::skip,
-    support::{Node, REFRAIN, eventually, expect, token_key},
+    support::{self, Node, REFRAIN, eventually, expect, token_key},
 };
 
-/// The configuration of a principal that may do everything, with its name for a token.
 fn principal(name: &str) -> String {
-    let hash = TokenHash::of(name.as_bytes()).to_hex();
-    format!(
-        "[[principal]]\nname = \"{name}\"\ntoken_sha256 = \"{hash}\"\n\
-         [[principal.grant]]\npermissions = [\"check\", \"cluster\"]\n"
-    )
+    support::principal(name, &[Permission::Check, Permission::Cluster])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,12 +7,12 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::join_all;
-use refrain::node::admission::{Permission, TokenHash};
+use refrain::node::admission::Permission;
 use serde_json::{Value, json};
 
 use super::expected::{Asked, Expected, call, cluster};
 use super::until_ready;
-use crate::support::{Node, PATIENCE, REFRAIN, eventually, expect, token_key};
+use crate::support::{Node, PATIENCE, REFRAIN, eventually, expect, principal, token_key};
 
 /// Has all permissions, and proposes.
 pub const ADA: &str = "ada";
@@ -89,13 +89,7 @@ pub async fn happens(folder: &Path) -> Expected {
 
 /// Settings with two principals, whose names are their tokens.
 fn principals() -> String {
-    let all = Permission::ALL.map(|one| format!("\"{one}\"")).join(", ");
-    let one = |name: &str| {
-        let hash = TokenHash::of(name.as_bytes()).to_hex();
-        format!(
-            "[[principal]]\nname = \"{name}\"\ntoken_sha256 = \"{hash}\"\n[[principal.grant]]\npermissions = [{all}]\n"
-        )
-    };
+    let one = |name| principal(name, &Permission::ALL);
     format!(
         "# Two principals, each with its name for a token.\n{}{}",
         one(ADA),
