@@ -1,4 +1,4 @@
-//! A leader that falls silent with its connections open holds no call for long, and one that is only late stays. Time is simulated.
+//! A leader that falls silent with its connections open holds no call for long, and one that is only late stays.
 
 use std::time::Duration;
 
