@@ -28,8 +28,8 @@ fn the_links_of_the_demo_open_the_console_and_a_persons_page() {
     let said: Vec<_> = lines.take_while(|it| !it.starts_with("Ctrl-C")).collect();
     let said = said.join("\n");
     let opened = |path: &str| {
-        let mut links = said.split_whitespace();
-        let link = links.find(|it| it.starts_with("http://") && it.contains(path));
+        let mut words = said.split_whitespace();
+        let link = words.find(|it| it.starts_with("http://") && it.contains(path));
         let link = link.unwrap_or_else(|| panic!("no link to {path}:\n{said}"));
         let mut page = ureq::get(link).call().unwrap();
         page.body_mut().read_to_string().unwrap()
