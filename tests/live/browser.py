@@ -10,8 +10,11 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import sys
+import threading
 import urllib.request
+from http.server import ThreadingHTTPServer
 from pathlib import Path
 
 from axe_playwright_python.sync_playwright import Axe
@@ -124,6 +127,14 @@ def call(method, path, body=None):
 
 def email(address):
     return [{"type": "email", "value": address}]
+
+
+def serve(handler):
+    """Serves on the socket that is standard input, and returns its port."""
+    server = ThreadingHTTPServer(("127.0.0.1", 0), handler, bind_and_activate=False)
+    server.socket = socket.socket(fileno=0)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server.socket.getsockname()[1]
 
 
 @contextlib.contextmanager

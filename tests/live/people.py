@@ -6,12 +6,10 @@ import json
 import os
 import queue
 import signal
-import socket
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 
-from browser import ADA, FOLDER, HOSTILE, PID, URL, Window, call, chromium, email, expect, is_sound
+from browser import ADA, FOLDER, HOSTILE, PID, URL, Window, call, chromium, email, expect, is_sound, serve
 
 BOB = "bob@example.com"
 told = queue.Queue()
@@ -161,9 +159,7 @@ def on_the_site(bob, site):
     expect(page.get_by_text("fitted")).to_be_hidden()
 
 
-server = ThreadingHTTPServer(("127.0.0.1", 0), Company, bind_and_activate=False)
-server.socket = socket.socket(fileno=0)
-threading.Thread(target=server.serve_forever, daemon=True).start()
+site = f"http://127.0.0.1:{serve(Company)}"
 with chromium() as browser:
     window, short_lived = Window(browser), page_link("kim@example.com", minutes=1)
     from_a_mail(window)
@@ -172,4 +168,4 @@ with chromium() as browser:
     in_her_language_without_script(browser)
     confirming(window)
     too_late(window, short_lived)
-    on_the_site(window, "http://127.0.0.1:%d" % server.socket.getsockname()[1])
+    on_the_site(window, site)

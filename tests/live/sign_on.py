@@ -6,19 +6,15 @@ import html
 import json
 import os
 import signal
-import socket
-import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from browser import ADA, FOLDER, HOSTILE, PATIENCE, PID, URL, Window, chromium, everybody_can_use, expect
+from browser import ADA, FOLDER, HOSTILE, PATIENCE, PID, URL, Window, chromium, everybody_can_use, expect, serve
 
-LISTENER = socket.socket(fileno=0)
-ISSUER = f"http://localhost:{LISTENER.getsockname()[1]}"
 KEY = ec.generate_private_key(ec.SECP256R1())
 
 
@@ -98,9 +94,7 @@ def signing_on(window):
     expect(there).to_be_visible()
 
 
-server = ThreadingHTTPServer(LISTENER.getsockname(), Issuer, bind_and_activate=False)
-server.socket = LISTENER
-threading.Thread(target=server.serve_forever, daemon=True).start()
+ISSUER = f"http://localhost:{serve(Issuer)}"
 tell_the_node()
 with chromium() as browser:
     signing_on(Window(browser))
