@@ -42,7 +42,7 @@ impl Core {
                 principal: principal.to_string(),
                 request: Some(request),
             };
-            let answer = Box::pin(client.renew_lease(request));
+            let answer = client.renew_lease(request);
             let answer = self.unless_replaced(leader, Duration::ZERO, answer).await;
             match answer.ok_or(Unavailable::NoQuorum)? {
                 Ok(answer) => Ok(answer.into_inner()),

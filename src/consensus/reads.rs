@@ -191,7 +191,7 @@ async fn round(core: &Core, majority: &mut Majority) -> Result<ReadPoint, Unavai
     let mut client = client.map_err(|_| Unavailable::NoQuorum)?;
     let term = core.recall.term_for_reads();
     let (request, span) = traced(ReadIndexRequest { envelope, term }, "ReadIndex");
-    let answer = Box::pin(client.read_index(request).instrument(span.clone()));
+    let answer = client.read_index(request).instrument(span.clone());
     match core.unless_replaced(leader, Duration::ZERO, answer).await {
         Some(Ok(reply)) => {
             let reply = reply.into_inner();

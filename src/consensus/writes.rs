@@ -115,7 +115,7 @@ impl Core {
                 self.propose_until(until, proposal).await
             }
             Some((leader, peer)) => {
-                let answer = Box::pin(self.forward(until, leader, &peer.peer_address, proposal));
+                let answer = self.forward(until, leader, &peer.peer_address, proposal);
                 let answer = self.unless_replaced(leader, self.grace(), answer).await;
                 answer.unwrap_or(Err(WriteError::unknown(Unavailable::LeaderLost)))
             }

@@ -141,13 +141,15 @@ impl Core {
     }
 
     /// What a leader answers; none once another has been leading for `grace`. A silent leader's connection stays open for seconds.
-    pub(super) async fn unless_replaced<T>(
+    pub(super) fn unless_replaced<T>(
         &self,
         leader: u64,
         grace: Duration,
         answer: impl Future<Output = T>,
-    ) -> Option<T> {
-        let replaced = async {
+    ) -> impl Future<Output = Option<T>> {
+        // On the heap, since a call to a peer is large, and the leader makes none.
+        let answer = Box::pin(answer);
+        let replaced = async move {
             let mut metrics = self.raft.server_metrics();
             while (metrics.borrow_watched().current_leader).is_none_or(|it| it == leader) {
                 metrics.changed().await.ok()?;
@@ -155,10 +157,12 @@ impl Core {
             sleep(grace).await;
             Some(())
         };
-        tokio::select! {
-            biased;
-            answer = answer => Some(answer),
-            Some(()) = replaced => None,
+        async {
+            tokio::select! {
+                biased;
+                answer = answer => Some(answer),
+                Some(()) = replaced => None,
+            }
         }
     }
 
