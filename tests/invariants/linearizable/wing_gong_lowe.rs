@@ -92,6 +92,15 @@ fn acts(history: &History) -> Vec<Act<'_>> {
             }
         }
     }
+    // An attempt of which nobody heard may have had the effect that a later one was told of, and another such attempt one more.
+    for ((id, _), at) in &first {
+        if let Some(unheard) = first.get(&(id, ""))
+            && acts[*unheard].ended.is_none()
+            && acts[*unheard].operation.call == acts[*at].operation.call
+        {
+            acts[*at].begun = acts[*at].begun.min(acts[*unheard].begun);
+        }
+    }
     acts.extend(origins(history).again.into_iter().map(|operation| Act {
         begun: operation.begun,
         ended: None,

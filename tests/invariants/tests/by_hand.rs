@@ -347,6 +347,23 @@ fn an_opt_out_that_is_sent_again_may_stand_again() {
 }
 
 #[test]
+fn an_opt_out_may_be_seen_before_its_answered_attempt_and_arrive_once_more() {
+    let mut tale = Tale::new();
+    let out = tale.out("ada/p");
+    tale.call(0, &out, Outcome::Unknown);
+    tale.commit(&out);
+    tale.check(1, "ada/p", false, 1);
+    tale.call(1, &out, Outcome::Unknown);
+    tale.call(2, &out, done(1));
+    let opted_in = tale.in_("ada/p");
+    tale.set(&opted_in);
+    // The second attempt was held up on its way to the leader.
+    let revision = tale.commit(&out);
+    tale.check(1, "ada/p", false, revision);
+    tale.holds();
+}
+
+#[test]
 fn no_event_without_a_request() {
     let mut tale = Tale::new();
     let out = tale.out("ada/p");
