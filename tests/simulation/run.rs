@@ -29,6 +29,8 @@ const CLIENTS: usize = 5;
 /// Seconds of faults for each change that has to be acknowledged at the least; fewer, and the run has shown nothing. A seed
 /// may be a hard one: what many seeds acknowledge on average is held beside it.
 const SECONDS_EACH: u64 = 4;
+/// Faults may follow each other so closely that no change gets through: they go on then, for up to so many times as long.
+const LONGEST: u32 = 3;
 
 /// What a run came to.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -63,7 +65,7 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
         (5, 5)
     };
     let compaction = (random.random_range(512..4_096), random.random_range(0..20));
-    let mut sim = network(seed, faults + Duration::from_secs(300));
+    let mut sim = network(seed, faults * LONGEST + Duration::from_secs(300));
     let record = Record::new(told);
     record.borrow_mut().note(format_args!(
         "seed {seed}: {members} members of {nodes} hosts, compaction {compaction:?}"
@@ -108,7 +110,8 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
     let mut nemesis = Nemesis::new(hosts, members, record.clone(), stream(seed, "nemesis"));
     let mut gates = (wanted().len() == KINDS.len())
         .then(|| Gates::start(&mut sim, seed, nodes, record.clone()));
-    let mut over_at = None;
+    let needed = needed(faults);
+    let (mut over_at, mut times) = (None, 1);
     loop {
         let done = sim
             .step()
@@ -124,6 +127,8 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
             let over = *over_at.get_or_insert(now + faults);
             if now < over {
                 nemesis.act(&mut sim, over);
+            } else if times < LONGEST && Tally::of(&record.borrow().history).acknowledged < needed {
+                (over_at, times) = (None, times + 1);
             } else {
                 nemesis.heal(&mut sim);
                 let mut record = record.borrow_mut();
@@ -155,19 +160,22 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
             .served_after
             .map_or(0, |it| u64::try_from(it.as_millis()).unwrap()),
     };
-    let acknowledged = usize::try_from(faults.as_secs() / SECONDS_EACH).unwrap();
     let needs = Needs {
         faults: Vec::new(),
-        // Where only the worst goes wrong, all the time, next to nothing may be left.
-        acknowledged: if wanted().len() < KINDS.len() {
-            0
-        } else {
-            acknowledged
-        },
+        acknowledged: needed,
         compared: 1,
         gave_up: 0,
     };
     let short = shortfalls(&record.history, &report, &needs);
     assert!(short.is_empty(), "the run has shown too little: {short:#?}");
     summary
+}
+
+/// How many changes a run has to acknowledge.
+fn needed(faults: Duration) -> usize {
+    // Where only the worst goes wrong, all the time, next to nothing may be left.
+    if wanted().len() < KINDS.len() {
+        return 0;
+    }
+    usize::try_from(faults.as_secs() / SECONDS_EACH).unwrap()
 }
