@@ -1,6 +1,8 @@
 //! The names that callers choose: namespaces, purposes, types of identifiers, services, principals.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
+
+use smol_str::SmolStr;
 
 use super::refusal::Refusal;
 use crate::{limits, purpose_tree};
@@ -14,12 +16,12 @@ const PROBE_NAMESPACE: &str = "refrain-probe";
 /// The root of all purposes that are not essential.
 const ROOT: &str = "*";
 
-/// Declares a name: shared text that was checked once, when it was parsed.
+/// Declares a name: text that was checked once, when it was parsed. Up to 23 bytes take no allocation, and a check has five names.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(SmolStr);
 
         impl $name {
             pub fn as_str(&self) -> &str {
