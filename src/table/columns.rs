@@ -233,6 +233,12 @@ pub fn is_nothing(text: &str) -> bool {
 
 /// Letters without their accents and digits, in small letters.
 pub fn plain(text: &str) -> String {
+    // Every cell of a list comes by here, and taking letters apart is slow.
+    if text.is_ascii() {
+        let mut plain = text.to_ascii_lowercase();
+        plain.retain(|it| it.is_ascii_alphanumeric());
+        return plain;
+    }
     let kept = text.nfd().filter(|it| it.is_alphanumeric());
     kept.flat_map(char::to_lowercase).collect()
 }
