@@ -16,7 +16,7 @@ use super::{
 };
 use crate::storage::files::Files;
 
-/// How many threads verify at most: past that the disk is what is slow.
+/// How many threads verify at most. Also on fewer cores: after a reboot they wait for the disk, two small files for each bundle.
 const MAX_THREADS: u64 = 8;
 
 /// A thread is not worth its start for fewer bundles than this.
@@ -117,9 +117,8 @@ fn whole_bundles(
     marked: &Ranges,
 ) -> Result<Vec<u64>, JournalError> {
     let end = edge.bundle_roots.len() as u64;
-    let cores = thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let useful = end.saturating_sub(from) / BUNDLES_PER_THREAD + 1;
-    let threads = cores.min(MAX_THREADS).min(useful);
+    let threads = useful.min(MAX_THREADS);
     let share = end.saturating_sub(from).div_ceil(threads);
     let check = |thread: u64| {
         let start = from + thread * share;
