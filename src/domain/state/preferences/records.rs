@@ -187,7 +187,9 @@ impl Records {
         if let Some(mut record) = standing.filter(|it| it.refuses() && !it.mark().is_linked()) {
             let before = record;
             record.name_by(Some(&before), number);
-            self.put(*key, record);
+            if record != before {
+                self.put(*key, record);
+            }
         }
     }
 
@@ -289,12 +291,7 @@ impl Records {
 
     /// All of them, by shard and key.
     pub fn links_named_by(&self) -> impl Iterator<Item = (Key, NamedBy)> + '_ {
-        self.shards.iter().flat_map(|shard| {
-            let named = shard.links_named_by.iter();
-            let mut sorted: Vec<_> = named.map(|(key, by)| (*key, *by)).collect();
-            sorted.sort_unstable_by_key(|(key, _)| *key);
-            sorted
-        })
+        (self.shards.iter()).flat_map(|shard| shard.links_named_by.sorted())
     }
 
     /// Whether any identifier of a namespace is linked to another.
@@ -304,11 +301,7 @@ impl Records {
 
     /// All links, by shard and key.
     pub fn links(&self) -> impl Iterator<Item = (Key, Link)> + '_ {
-        self.shards.iter().flat_map(|shard| {
-            let mut sorted: Vec<_> = shard.links.iter().map(|(key, it)| (*key, *it)).collect();
-            sorted.sort_unstable_by_key(|(key, _)| *key);
-            sorted
-        })
+        self.shards.iter().flat_map(|shard| shard.links.sorted())
     }
 
     pub fn restore_repeats(&mut self, rows: &[u8]) -> Result<(), DecodeError> {
@@ -318,9 +311,12 @@ impl Records {
             let Some((key, purpose, at)) = row else {
                 return false;
             };
+            if self.repeat(&key, purpose, at) {
+                return true;
+            }
             let standing = self.get(&key).at(purpose).copied();
             let Some(mut ends) = standing.filter(|it| it.valid_until().is_some()) else {
-                return self.repeat(&key, purpose, at);
+                return false;
             };
             ends.note(at);
             self.put(key, ends);
@@ -376,11 +372,7 @@ impl Records {
 
     /// All regions, by shard and key.
     pub fn regions(&self) -> impl Iterator<Item = (Key, Region)> + '_ {
-        self.shards.iter().flat_map(|shard| {
-            let mut sorted: Vec<_> = shard.regions.iter().map(|(key, it)| (*key, *it)).collect();
-            sorted.sort_unstable_by_key(|(key, _)| *key);
-            sorted
-        })
+        self.shards.iter().flat_map(|shard| shard.regions.sorted())
     }
 
     /// Bytes that the records take, and those of the links, less the few of the tables' heads.

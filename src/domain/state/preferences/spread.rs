@@ -43,6 +43,18 @@ impl State {
         })
     }
 
+    /// As most people: with one identifier and no opt-in, nothing can be missing, and nothing has to be looked for.
+    fn lacks_nothing(&self, person: &[Identifier]) -> bool {
+        let [one] = person else {
+            return false;
+        };
+        let mut places = self.namespaces.places(one.key.namespace());
+        places.all(|place| {
+            let mut records = self.records.get(&one.within(place).key).iter();
+            !records.any(Record::opts_in)
+        })
+    }
+
     /// The opt-outs that stand for some identifiers of a person and not for others.
     fn missing(&self, said: &[Key], person: &[Key]) -> Vec<Missing> {
         let mut standing: BTreeMap<(PurposeId, bool), (&Record, Millis)> = BTreeMap::new();
@@ -126,8 +138,11 @@ impl Apply<'_> {
         tokens: &[SubjectToken],
         service: &ServiceName,
     ) -> Result<(), Refusal> {
-        let places: Vec<NamespaceId> = self.state.namespaces.places(id).collect();
         for person in self.state.persons(id, tokens) {
+            if self.state.lacks_nothing(&person) {
+                continue;
+            }
+            let places: Vec<NamespaceId> = self.state.namespaces.places(id).collect();
             let subjects = |at: usize| self.state.namespaces.subject(person[at]);
             let subjects: Vec<_> = (0..person.len()).map_while(subjects).collect();
             let keys = |place: &NamespaceId| -> Vec<Key> {

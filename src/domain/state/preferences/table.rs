@@ -111,6 +111,13 @@ impl<V: Clone> Table<V> {
         slices.map(|(key, value)| (key, value))
     }
 
+    /// All entries, by key.
+    pub fn sorted(&self) -> Vec<(Key, V)> {
+        let mut sorted = self.slices.concat();
+        sorted.sort_unstable_by_key(|(key, _)| *key);
+        sorted
+    }
+
     /// Which of so many slices a key belongs to.
     fn slice_of(&self, key: &Key, count: usize) -> usize {
         let hash = usize::try_from(self.hasher.hash_one(key) >> 32);
@@ -172,9 +179,8 @@ mod tests {
                 prop_assert_eq!(table.len(), map.len());
                 prop_assert_eq!(table.get(&key), map.get(&key));
             }
-            let mut all: Vec<_> = table.iter().collect();
-            all.sort();
-            prop_assert!(all.into_iter().eq(map.iter()));
+            prop_assert_eq!(table.iter().count(), map.len());
+            prop_assert!(table.sorted().into_iter().eq(map));
         }
     }
 
