@@ -43,6 +43,8 @@ pub struct Measured {
     snapshot: f64,
     /// From the start of a process until it answers checks, in seconds: the longest, a while after the import.
     start: f64,
+    /// During the import and its snapshots, which keep all cores busy. No node fails then.
+    elections: u64,
 }
 
 fn main() -> anyhow::Result<()> {
@@ -73,14 +75,14 @@ fn main() -> anyhow::Result<()> {
 async fn grow(sizes: &[u64]) -> anyhow::Result<Vec<Measured>> {
     let mut cluster = Cluster::start(3, &[]).await;
     println!(
-        "| people | import, rows/s | memory, MiB: after it, after a restart | p99 of a check, ms: at rest, during snapshots | snapshot, s | start, s |"
+        "| people | import, rows/s | memory, MiB: after it, after a restart | p99 of a check, ms: at rest, during snapshots | snapshot, s | start, s | elections |"
     );
-    println!("| --- | --- | --- | --- | --- | --- |");
+    println!("| --- | --- | --- | --- | --- | --- | --- |");
     let (mut all, mut before) = (Vec::new(), 0);
     for &people in sizes {
         let measured = measure(&mut cluster, before, people).await?;
         println!(
-            "| {people} | {:.0} | {:.0}, {:.0} | {:.1}, {:.1} | {:.1} | {:.1} |",
+            "| {people} | {:.0} | {:.0}, {:.0} | {:.1}, {:.1} | {:.1} | {:.1} | {} |",
             measured.import,
             measured.memory[0],
             measured.memory[1],
@@ -88,6 +90,7 @@ async fn grow(sizes: &[u64]) -> anyhow::Result<Vec<Measured>> {
             measured.p99[1],
             measured.snapshot,
             measured.start,
+            measured.elections,
         );
         all.push(measured);
         before = people;
@@ -97,6 +100,7 @@ async fn grow(sizes: &[u64]) -> anyhow::Result<Vec<Measured>> {
 
 async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Result<Measured> {
     let list = write_list(cluster.folder.path(), before, people)?;
+    let first_term = term(cluster).await?;
     let begun = Instant::now();
     let imported = refrain(cluster, &["import", &list.display().to_string()])?;
     let imported = finish(imported)?;
@@ -109,6 +113,7 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
 
     let imported = most_memory(cluster)?;
     until_quiet(cluster).await;
+    let elections = term(cluster).await? - first_term;
     let mut start = 0.0;
     for node in &mut cluster.nodes {
         node.terminate().await;
@@ -141,7 +146,13 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
         p99: [at_rest, meanwhile],
         snapshot: new.into_iter().fold(0.0, f64::max),
         start,
+        elections,
     })
+}
+
+async fn term(cluster: &Cluster) -> anyhow::Result<u64> {
+    let leader = &cluster.nodes[cluster.leader().await];
+    Ok(leader.status().await.context("no status")?.term)
 }
 
 fn write_list(folder: &Path, from: u64, to: u64) -> anyhow::Result<PathBuf> {
