@@ -18,6 +18,7 @@ pub const STEPS: usize = 20_000;
 const CALLS: usize = 1_024;
 
 /// A call that did something, or may have, or that was answered.
+#[derive(Clone, Copy)]
 struct Act<'a> {
     begun: Tick,
     /// None where it may take effect at any later time, or never.
@@ -81,6 +82,13 @@ fn acts(history: &History) -> Vec<Act<'_>> {
                     request.ended = ends.min();
                 }
                 _ => {
+                    // An unheard attempt of an opt-out may have had the effect that this one tells of, and one more.
+                    if let Some(at) = first.get(&(&**request_id, ""))
+                        && acts[*at].ended.is_none()
+                        && acts[*at].operation.call == operation.call
+                    {
+                        acts.push(acts[*at]);
+                    }
                     first.insert((request_id, effect(operation)), acts.len());
                     acts.push(act);
                 }
@@ -90,15 +98,6 @@ fn acts(history: &History) -> Vec<Act<'_>> {
                     acts.push(act);
                 }
             }
-        }
-    }
-    // An attempt of which nobody heard may have had the effect that a later one was told of, and another such attempt one more.
-    for ((id, _), at) in &first {
-        if let Some(unheard) = first.get(&(id, ""))
-            && acts[*unheard].ended.is_none()
-            && acts[*unheard].operation.call == acts[*at].operation.call
-        {
-            acts[*at].begun = acts[*at].begun.min(acts[*unheard].begun);
         }
     }
     acts.extend(origins(history).again.into_iter().map(|operation| Act {

@@ -364,6 +364,19 @@ fn an_opt_out_may_be_seen_before_its_answered_attempt_and_arrive_once_more() {
 }
 
 #[test]
+fn an_opt_out_that_is_answered_again_after_an_opt_in_must_stand_again() {
+    let mut tale = Tale::new();
+    let out = tale.out("ada/p");
+    tale.call(0, &out, Outcome::Unknown);
+    tale.commit(&out);
+    let opted_in = tale.in_("ada/p");
+    tale.set(&opted_in);
+    tale.call(1, &out, done(1));
+    tale.check(1, "ada/p", true, 2);
+    tale.violates(&["I1"]);
+}
+
+#[test]
 fn no_event_without_a_request() {
     let mut tale = Tale::new();
     let out = tale.out("ada/p");
