@@ -26,7 +26,7 @@ use crate::world::network;
 
 /// Clients of a run.
 const CLIENTS: usize = 5;
-/// Seconds of faults for each change that has to be acknowledged at the least; fewer, and the run has shown nothing. A seed
+/// Seconds of planned faults for each change that has to be acknowledged at the least; fewer, and the run has shown nothing. A seed
 /// may be a hard one: what many seeds acknowledge on average is held beside it.
 const SECONDS_EACH: u64 = 4;
 /// Faults may follow each other so closely that no change gets through: they go on then, for up to so many times as long.
@@ -49,6 +49,8 @@ pub struct Summary {
     pub events: u64,
     /// Milliseconds until every member served again.
     pub served_after_ms: u64,
+    /// Whether the faults went on longer, since too few changes had got through.
+    pub prolonged: bool,
 }
 
 /// Runs a seed, with faults for so long. `told` prints every observation.
@@ -159,6 +161,7 @@ pub fn run(seed: u64, faults: Duration, told: bool) -> Summary {
         served_after_ms: record
             .served_after
             .map_or(0, |it| u64::try_from(it.as_millis()).unwrap()),
+        prolonged: times > 1,
     };
     let needs = Needs {
         faults: Vec::new(),

@@ -219,6 +219,8 @@ fn many_seeds_hold_every_invariant() {
 
 /// How many changes seeds acknowledge on average, at the least.
 const ACKNOWLEDGED_EACH: usize = 30;
+/// Faults may go on longer in one of so many seeds, at the most.
+const PROLONGED_ONE_IN: usize = 100;
 
 /// What many seeds came to.
 #[derive(Default)]
@@ -231,6 +233,7 @@ struct Total {
     installed: usize,
     by_gates: usize,
     slowest_ms: u64,
+    prolonged: usize,
 }
 
 impl Total {
@@ -241,6 +244,7 @@ impl Total {
         self.terms += summary.terms;
         self.installed += summary.installed;
         self.by_gates += summary.by_gates;
+        self.prolonged += usize::from(summary.prolonged);
         self.slowest_ms = self.slowest_ms.max(summary.served_after_ms);
     }
 
@@ -262,6 +266,7 @@ impl Total {
             self.slowest_ms,
         );
         eprintln!("  gates allowed {} times by themselves", self.by_gates);
+        eprintln!("  faults went on longer in {} seeds", self.prolonged);
         for (kind, (times, answers)) in &self.tally.faults {
             eprintln!("  {kind}: {times} times, {answers} answers meanwhile");
         }
@@ -280,6 +285,11 @@ impl Total {
                 "{kind}: {times} times, {answers} answers meanwhile"
             );
         }
+        let prolonged = self.prolonged;
+        assert!(
+            prolonged * PROLONGED_ONE_IN <= self.seeds,
+            "next to no change got through in {prolonged} seeds"
+        );
         assert!(self.installed > 0, "no snapshot was installed");
         let (acknowledged, seeds) = (self.tally.acknowledged, self.seeds);
         assert!(
