@@ -66,6 +66,7 @@ impl From<WriteError> for AccessError {
 
 /// What became of an opt-out that nobody would send again.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are in force")]
 pub enum Taken {
     InForce(CommandOutcome),
     /// It is on this node's disk, and in force once the node reaches a majority.
