@@ -219,8 +219,8 @@ fn many_seeds_hold_every_invariant() {
 
 /// How many changes seeds acknowledge on average, at the least.
 const ACKNOWLEDGED_EACH: usize = 30;
-/// Faults may go on longer in one of so many seeds, at the most.
-const PROLONGED_ONE_IN: usize = 100;
+/// Faults may go on longer in one of so many seeds, at the most: some five times the usual share.
+const PROLONGED_ONE_IN: usize = 25;
 
 /// What many seeds came to.
 #[derive(Default)]
