@@ -1,6 +1,8 @@
 //! Compiles the proto files with `protox`, so that nothing (no `protoc`) has to be installed to build.
+//!
+//! This is the build script of `refrain-proto`, and runs in `src/proto`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use protox::prost::Message as _;
 
@@ -31,13 +33,19 @@ const ENVOY: &str = "envoy/authorization.proto";
 /// What only nodes and disks see.
 const INTERNAL: [&str; 2] = ["internal/peer.proto", "internal/persisted.proto"];
 
-fn main() -> anyhow::Result<()> {
-    println!("cargo:rerun-if-changed=proto");
+pub fn main() -> anyhow::Result<()> {
+    // `proto` is a symlink to the top-level directory, except in a checkout without symlinks.
+    let include = if Path::new("proto").is_dir() {
+        ["proto"]
+    } else {
+        ["../../proto"]
+    };
+    println!("cargo:rerun-if-changed={}", include[0]);
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
 
     let server = std::env::var_os("CARGO_FEATURE_SERVER").is_some();
 
-    let public = protox::compile(PUBLIC, ["proto"])?;
+    let public = protox::compile(PUBLIC, include)?;
     std::fs::write(out.join("refrain_descriptor.bin"), public.encode_to_vec())?;
     // With the names of the messages, by which `json` finds their descriptors.
     let mut named = tonic_prost_build::Config::new();
@@ -45,12 +53,12 @@ fn main() -> anyhow::Result<()> {
     named.btree_map([".refrain.v1.RenewLeaseRequest"]);
     tonic_prost_build::configure()
         .build_server(server)
-        .codec_path("crate::proto::Codec")
+        .codec_path("crate::Codec")
         .bytes(".refrain.v1.Leaf")
         .bytes(".refrain.v1.StoredEvent")
         .compile_fds_with_config(public, named)?;
 
-    let health = protox::compile([HEALTH], ["proto"])?;
+    let health = protox::compile([HEALTH], include)?;
     tonic_prost_build::configure()
         .build_server(false)
         .compile_fds(health)?;
@@ -58,10 +66,10 @@ fn main() -> anyhow::Result<()> {
     if server {
         tonic_prost_build::configure()
             .build_client(false)
-            .compile_fds(protox::compile([ENVOY], ["proto"])?)?;
+            .compile_fds(protox::compile([ENVOY], include)?)?;
     }
     if std::env::var_os("CARGO_FEATURE_GATE").is_some() {
-        let mut internal = protox::compile(INTERNAL, ["proto"])?;
+        let mut internal = protox::compile(INTERNAL, include)?;
         // The code for a service that they import would take the place of the whole contract's.
         for file in internal
             .file
@@ -72,7 +80,7 @@ fn main() -> anyhow::Result<()> {
         }
         tonic_prost_build::configure()
             .bytes(".")
-            .extern_path(".refrain.v1", "crate::proto::v1")
+            .extern_path(".refrain.v1", "crate::v1")
             .compile_fds(internal)?;
     }
     Ok(())

@@ -1,69 +1,30 @@
 //! Refrain, a self-hosted opt-out authority: the client for services that ask, and the node that answers.
 //!
 //! A service begins with [`client::Client`]; the messages are in [`proto::v1`], and [`proof`] verifies the journal's checkpoints. The node itself is private, except for what
-//! `node` exports to the program and the tests.
+//! `node` exports to the tests.
 //!
 //! The manual is in the repository: `README.md` is a quick start, `docs/calls.md` is for callers, and `docs/architecture.md`
-//! describes the modules, and how a write and a read go through them.
+//! describes the crates, and how a write and a read go through them.
 
-#[cfg(feature = "server")]
-mod admission;
-#[cfg(feature = "server")]
-mod api;
-#[cfg(feature = "server")]
-mod authority;
+#[doc(inline)]
+pub use refrain_base::clock;
 #[cfg(feature = "client")]
-#[warn(missing_docs)]
-pub mod client;
-pub mod clock;
-#[cfg(feature = "server")]
-mod config;
-#[cfg(feature = "server")]
-mod consensus;
-#[cfg(feature = "server")]
-mod doctor;
-#[cfg(feature = "gate")]
-#[cfg_attr(
-    not(feature = "server"),
-    allow(unused, reason = "a gate decides, and applies nothing")
-)]
-mod domain;
-#[cfg(feature = "server")]
-mod feed;
-#[cfg(all(any(test, fuzzing), feature = "server"))]
-pub mod fuzzing;
-#[cfg(feature = "server")]
-mod json;
-#[cfg_attr(
-    not(feature = "server"),
-    allow(dead_code, reason = "most are the server's")
-)]
-mod limits;
-#[cfg(feature = "server")]
-mod metrics;
-pub mod net;
-pub mod proof;
-pub mod proto;
-#[cfg_attr(
-    not(feature = "server"),
-    allow(dead_code, reason = "the client needs a part")
-)]
-mod purpose_tree;
-#[cfg(feature = "server")]
-mod receipt;
-#[cfg(feature = "server")]
-mod server;
-pub mod stamp;
-#[cfg(feature = "server")]
-mod storage;
-#[cfg(feature = "server")]
-mod table;
-#[cfg(feature = "server")]
-mod traces;
-#[cfg(feature = "server")]
-mod words;
+#[doc(inline)]
+pub use refrain_client as client;
+#[doc(inline)]
+pub use refrain_net as net;
+#[doc(inline)]
+pub use refrain_proof as proof;
+#[doc(inline)]
+pub use refrain_stamp as stamp;
 
-/// What the program `refrain` and the tests use of the node. It may change with any version.
+/// The messages and gRPC services of the API.
+pub mod proto {
+    #[doc(inline)]
+    pub use refrain_proto::{Codec, v1};
+}
+
+/// Internals of the node for tests and benchmarks. They may change in any version.
 #[doc(hidden)]
 #[cfg(feature = "server")]
 pub mod node {
@@ -74,52 +35,26 @@ pub mod node {
         net::{Connector, Listener},
     };
 
-    pub mod admission {
-        pub use crate::admission::*;
-    }
-    pub mod config {
-        pub use crate::config::*;
-    }
-    pub mod json {
-        pub use crate::json::*;
-    }
-    pub mod limits {
-        pub use crate::limits::*;
-    }
-    pub mod metrics {
-        pub use crate::metrics::*;
-    }
-    pub mod receipt {
-        pub use crate::receipt::*;
-    }
-    pub mod server {
-        pub use crate::server::*;
-    }
+    pub use refrain_admission as admission;
+    pub use refrain_base::limits;
+    pub use refrain_config as config;
+    pub use refrain_doctor as doctor;
+    pub use refrain_domain as domain;
+    pub use refrain_formats::{json, receipt, words};
+    pub use refrain_server as server;
+    pub use refrain_table as table;
+    pub use refrain_telemetry::metrics;
+
     pub mod api {
-        pub use crate::api::sidecar;
-        pub use crate::domain::decision_id;
+        pub use refrain_api::sidecar;
+        pub use refrain_domain::decision_id;
     }
     pub mod consensus {
-        pub use crate::consensus::Setting;
-    }
-    pub mod domain {
-        pub use crate::domain::{
-            Body, Change, Decision, Event, EventKind, FEATURE_LEVEL, IdentifierType, Millis,
-            Namespace, Principal, Proposal, PurposeName, Refusal, Region, ServiceName,
-            SubjectToken, TokenKey, normalise, plain, value_sha256, without_country,
-        };
-    }
-    pub mod doctor {
-        pub use crate::doctor::*;
-    }
-    pub mod table {
-        pub use crate::table::*;
-    }
-    pub mod words {
-        pub use crate::words::*;
+        pub use refrain_consensus::Setting;
     }
     pub mod storage {
-        pub use crate::storage::{data_folder, files, kept, log, memory, secrets, space};
+        pub use refrain_consensus::kept;
+        pub use refrain_storage::{data_folder, files, log, memory, secrets, space};
     }
 
     /// A node in memory, for the examples in the documentation.
@@ -160,4 +95,10 @@ mod manual {
     #[cfg(feature = "gate")]
     #[doc = include_str!("../docs/gates.md")]
     struct Gates;
+    #[cfg(feature = "server")]
+    #[doc = include_str!("client/doc/client.md")]
+    struct Client;
+    #[cfg(feature = "server")]
+    #[doc = include_str!("client/doc/guard.md")]
+    struct Guard;
 }

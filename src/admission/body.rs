@@ -2,14 +2,15 @@
 
 use std::collections::HashSet;
 
+use refrain_domain::{
+    Body, ChangeKind, ImportChunk, ImportRow, Namespace, ProposedChange, PurposeName, Refusal,
+    Registry, SchemaFloor, Signal,
+};
+
 use super::{
     caller::{Caller, Denied},
     need::{Need, Needs, Touches},
     permission::Permission,
-};
-use crate::domain::{
-    Body, ChangeKind, ImportChunk, ImportRow, Namespace, ProposedChange, PurposeName, Refusal,
-    Registry, SchemaFloor, Signal,
 };
 
 /// Why a command is not admitted.

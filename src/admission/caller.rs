@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use refrain_domain::{Credential, Millis, Principal, Refusal, Registry, ServiceName};
+
 use super::{
     entry::Entry,
     need::{Grant, Need, Needs, Touches},
     permission::{Permission, Permissions},
 };
-use crate::domain::{Credential, Millis, Principal, Refusal, Registry, ServiceName};
 
 /// Who calls: made by [`Principals::authenticate`](super::Principals::authenticate).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,11 +146,10 @@ impl Denied {
 
 #[cfg(test)]
 mod tests {
+    use refrain_domain::{Namespace, PurposeName};
+
     use super::*;
-    use crate::{
-        admission::Permissions,
-        domain::{Namespace, PurposeName},
-    };
+    use crate::Permissions;
 
     fn grant(permission: Permission, purpose: &str) -> Grant {
         Grant {

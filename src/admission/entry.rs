@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use refrain_base::limits;
+use refrain_domain::{Credential, Principal, ServiceName};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -9,10 +11,6 @@ use super::{
     pace::Allowance,
     permission::Permission,
     sign_on::SignOn,
-};
-use crate::{
-    domain::{Credential, Principal, ServiceName},
-    limits,
 };
 
 /// The SHA-256 of a token: all that is configured and kept of it. `Debug` does not show it.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use refrain_domain::{Namespace, PurposeName, Registry};
+
 use super::permission::{Permission, Permissions};
-use crate::domain::{Namespace, PurposeName, Registry};
 
 /// How much of the namespaces, or of the purposes, a call touches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

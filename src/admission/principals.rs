@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use refrain_base::limits;
+use refrain_domain::{Credential, Millis, Principal, Refusal};
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -15,10 +17,6 @@ use super::{
     need::Grant,
     permission::{Permission, Permissions},
     sign_on::{Issuer, TokenRefused, Verified},
-};
-use crate::{
-    domain::{Credential, Millis, Principal, Refusal},
-    limits,
 };
 
 /// What a call shows of its caller.

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use refrain_base::clock::{Clock, SystemClock};
+use refrain_domain::{Millis, Principal};
 use tokio::sync::watch;
 
 use super::{
@@ -17,10 +19,6 @@ use super::{
     pace::{Allowance, Load, Pace},
     principals::{Principals, Shown, Unauthenticated},
     sign_on::{Issuer, KeyRings, NoKey, Signed, TokenRefused},
-};
-use crate::{
-    clock::{Clock, SystemClock},
-    domain::{Millis, Principal},
 };
 
 /// Who may call now.
@@ -206,7 +204,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::admission::{Entry, Grant, Permission, Permissions, TokenHash};
+    use crate::{Entry, Grant, Permission, Permissions, TokenHash};
 
     fn principals(some: &[(&str, Permission)]) -> Principals {
         let mut principals = Principals::default();

@@ -1,16 +1,15 @@
 //! Who is taken for whom, and which entries are refused.
 
+use refrain_base::limits;
+use refrain_domain::{
+    Approve, Body, ChangeKind, EventId, Millis, Namespace, OverrideTerms, Principal, Propose,
+    ProposedChange, PurposeName, Refusal, RequestId, SchemaFloor, ServiceName, SetPreference,
+    Signal, Withdraw,
+};
+
 use super::{
     BadEntry, Bearer, Caller, Entry, Grant, NotAdmitted, Permission, Permissions, Principals,
     Shown, TokenHash, Unauthenticated, admit,
-};
-use crate::{
-    domain::{
-        Approve, Body, ChangeKind, EventId, Millis, Namespace, OverrideTerms, Principal, Propose,
-        ProposedChange, PurposeName, Refusal, RequestId, SchemaFloor, ServiceName, SetPreference,
-        Signal, Withdraw,
-    },
-    limits,
 };
 
 fn entry(name: &str, tokens: &[&str], permissions: &[Permission]) -> Entry {

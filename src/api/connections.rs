@@ -10,6 +10,9 @@ use hyper_util::{
     server::{conn::auto, graceful::GracefulShutdown},
     service::TowerToHyperService,
 };
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_net::Connection;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
@@ -18,7 +21,6 @@ use super::{
     middleware::is_probe,
     status::{Failure, Transport},
 };
-use crate::{authority::Unavailable, limits, net::Connection};
 
 /// Through which port, or part of one, a call came, and so what it may reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

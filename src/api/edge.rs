@@ -2,11 +2,16 @@
 
 use std::{io, sync::Arc};
 
-use axum::http::{HeaderMap, Response};
+use axum::{
+    Router,
+    http::{HeaderMap, Response},
+};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
+use refrain_net::Connection;
+use refrain_proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic_health::{
@@ -18,14 +23,12 @@ use tower::Layer as _;
 use super::{
     Api, Parts,
     connections::{self, Through},
-    console,
     grpc::{self, Served},
     health::{self, Readiness, Reporting},
     middleware::{Middleware, access::Access, respond, speaks_grpc},
-    people, proxy, rest,
+    proxy, rest,
     status::Transport,
 };
-use crate::{net::Connection, proto::v1};
 
 /// The descriptions that clients can ask for are invalid: a fault of the build.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +46,13 @@ pub struct Edge {
 
 impl Edge {
     /// At most `max_calls` are worked on at a time. `reflection`: whether clients may ask for the gRPC descriptors.
-    pub fn new(parts: Parts, max_calls: usize, reflection: bool) -> Result<Self, EdgeError> {
+    /// `pages` returns the routes of the HTML pages.
+    pub fn new(
+        parts: Parts,
+        max_calls: usize,
+        reflection: bool,
+        pages: impl FnOnce(Api) -> Router,
+    ) -> Result<Self, EdgeError> {
         let readiness = Readiness {
             consensus: parts.authority.health(),
             kept: parts.authority.kept_opt_outs(),
@@ -68,10 +77,7 @@ impl Edge {
             .into_axum_router()
             .merge(health::probes(readiness.clone()))
             .merge(proxy::http::routes(api.clone()))
-            .merge(rest::routes(
-                api.clone(),
-                people::routes().merge(console::routes()),
-            ))
+            .merge(rest::routes(api.clone(), pages(api.clone())))
             .fallback(unknown);
         Ok(Self {
             served: Served::new(api, Routes::from(served)),
@@ -84,7 +90,7 @@ impl Edge {
     }
 
     /// The service behind the connections, for the fuzz targets.
-    #[cfg(any(test, fuzzing))]
+    #[cfg(any(test, feature = "test-util"))]
     pub fn service(
         self,
     ) -> tower::util::BoxCloneSyncService<

@@ -7,6 +7,23 @@ use std::{
 
 use axum::http;
 use futures::{StreamExt as _, TryStreamExt as _, future::Either, stream::BoxStream};
+use refrain_base::limits;
+use refrain_net::Remote;
+use refrain_proto::v1::{
+    self,
+    audit_service_server::{AuditService, AuditServiceServer},
+    backup_service_server::{BackupService, BackupServiceServer},
+    cluster_service_server::{ClusterService, ClusterServiceServer},
+    decision_service_server::{DecisionService, DecisionServiceServer},
+    gate_service_server::{GateService, GateServiceServer},
+    journal_service_server::{JournalService, JournalServiceServer},
+    monitor_service_server::{MonitorService, MonitorServiceServer},
+    override_service_server::{OverrideService, OverrideServiceServer},
+    preference_service_server::{PreferenceService, PreferenceServiceServer},
+    registry_service_server::{RegistryService, RegistryServiceServer},
+    stamp_service_server::{StampService, StampServiceServer},
+    watch_service_server::{WatchService, WatchServiceServer},
+};
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
@@ -19,25 +36,6 @@ use super::{
     Api, Call,
     calls::{check_stream, registry, reports},
     status::Failure,
-};
-use crate::{
-    limits,
-    net::Remote,
-    proto::v1::{
-        self,
-        audit_service_server::{AuditService, AuditServiceServer},
-        backup_service_server::{BackupService, BackupServiceServer},
-        cluster_service_server::{ClusterService, ClusterServiceServer},
-        decision_service_server::{DecisionService, DecisionServiceServer},
-        gate_service_server::{GateService, GateServiceServer},
-        journal_service_server::{JournalService, JournalServiceServer},
-        monitor_service_server::{MonitorService, MonitorServiceServer},
-        override_service_server::{OverrideService, OverrideServiceServer},
-        preference_service_server::{PreferenceService, PreferenceServiceServer},
-        registry_service_server::{RegistryService, RegistryServiceServer},
-        stamp_service_server::{StampService, StampServiceServer},
-        watch_service_server::{WatchService, WatchServiceServer},
-    },
 };
 
 type Answers<T> = BoxStream<'static, Result<T, Status>>;

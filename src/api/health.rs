@@ -7,6 +7,8 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+use refrain_authority::{Health, Unavailable};
+use refrain_proto::v1::cluster_service_server::ClusterServiceServer;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -14,10 +16,6 @@ use tonic::{Status, body::Body, server::NamedService as _};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::{Api, grpc};
-use crate::{
-    authority::{Health, Unavailable},
-    proto::v1::cluster_service_server::ClusterServiceServer,
-};
 
 /// Served whatever the state of the cluster: `live` says that the process runs, so that no orchestrator restarts a node for a
 /// lost quorum, and `ClusterService` is what repairs a cluster.

@@ -8,29 +8,37 @@
 //!    result. `Check` is in `calls/check.rs`;
 //! 4. [`status`]: what a [`Failure`] looks like to the caller.
 //!
-//! The [`console`]'s pages, and those for [`people`], are made of the same methods. The [`sidecar`] has the same codecs before a gate.
+//! The pages in `refrain-web` call the same methods. The [`sidecar`] has the same codecs before a gate.
 
-mod calls;
+pub mod calls;
 mod connections;
-pub mod console;
-mod convert;
-mod download;
+pub mod convert;
 mod edge;
-mod fields;
 mod grpc;
 mod health;
-mod middleware;
-mod people;
+pub mod middleware;
 mod proxy;
 mod rest;
 pub mod sidecar;
 pub mod signed;
-mod status;
+pub mod status;
 mod view;
 
 use std::{sync::Arc, time::Duration};
 
 use axum::http::{Extensions, HeaderMap};
+use refrain_admission::{Caller, Needs, Pace, Roster, Unauthenticated};
+use refrain_authority::Authority;
+use refrain_base::{
+    clock::{Clock, Entropy},
+    limits,
+};
+use refrain_config::{Deadlines, pages::Pages, proxies::Rules};
+use refrain_domain::{
+    Body, CommandOutcome, Millis, Refusal, State, TokenKey, decision_id::DecisionKey,
+};
+use refrain_feed::Feed;
+use refrain_telemetry::metrics::Meters;
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep_until},
@@ -38,7 +46,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    console::session::SessionKey,
     middleware::{
         access::{self, Paced},
         deadline::Deadline,
@@ -46,20 +53,8 @@ use self::{
     },
     status::{Failure, input},
 };
-use crate::{
-    admission::{Caller, Needs, Pace, Roster, Unauthenticated},
-    authority::Authority,
-    clock::{Clock, Entropy},
-    config::{Deadlines, pages::Pages, proxies::Rules},
-    domain::{Body, CommandOutcome, Millis, Refusal, State, TokenKey, decision_id::DecisionKey},
-    feed::Feed,
-    limits,
-    metrics::Meters,
-};
 
-#[cfg(test)]
-pub use self::middleware::{Middleware, access::Access};
-pub use self::{edge::Edge, signed::link::LinkKey};
+pub use self::{edge::Edge, middleware::EXPORT_PATH, signed::link::LinkKey};
 
 /// What the calls need. All of it is injected.
 pub struct Parts {
@@ -72,8 +67,8 @@ pub struct Parts {
     pub decision_key: DecisionKey,
     /// Signs the links that only opt out, which live for ever.
     pub link_key: LinkKey,
-    /// From the peers' secret, which no gate gets.
-    pub guarded: Guarded,
+    /// Signs the links that can opt in. Derived from the peer key, which gates never receive.
+    pub opt_in_link_key: LinkKey,
     pub pages: Pages,
     pub proxies: Rules,
     pub clock: Arc<dyn Clock>,
@@ -91,21 +86,6 @@ pub struct Parts {
     pub drain: CancellationToken,
 }
 
-/// The keys of whatever signs somebody in or opts her in.
-pub struct Guarded {
-    link: LinkKey,
-    session: SessionKey,
-}
-
-impl Guarded {
-    pub fn derive(secret: &[u8; 32]) -> Self {
-        Self {
-            link: LinkKey::derive(secret),
-            session: SessionKey::derive(secret),
-        }
-    }
-}
-
 /// The calls, each a method; see [`calls`].
 #[derive(Clone)]
 pub struct Api(Arc<Shared>);
@@ -116,12 +96,6 @@ struct Shared {
     snapshots: Arc<Semaphore>,
     /// Lets one batch of reports at a time be judged.
     judging: Arc<Semaphore>,
-    /// Bounds how many people sign in to the console by an issuer at a time.
-    signing_on: Arc<Semaphore>,
-    /// Bounds how many lists the console holds at a time.
-    uploads: Arc<Semaphore>,
-    /// Bounds what the public can have this node do.
-    public: people::Bounds,
 }
 
 /// Who calls, and until when.
@@ -134,6 +108,35 @@ pub struct Call {
 }
 
 impl Call {
+    /// Creates a call for a caller who was authenticated outside the middleware, by a console session or a signed link.
+    pub fn new(caller: Caller, deadline: Deadline, pace: Option<Pace>) -> Self {
+        Self {
+            caller,
+            deadline,
+            pace,
+        }
+    }
+
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    pub fn deadline(&self) -> &Deadline {
+        &self.deadline
+    }
+
+    pub fn pace(&self) -> Option<&Pace> {
+        self.pace.as_ref()
+    }
+
+    /// Counts one call against the caller's rate limit.
+    pub fn take_call(&self) -> Result<(), Failure> {
+        if let Some(pace) = &self.pace {
+            pace.call(Instant::now())?;
+        }
+        Ok(())
+    }
+
     /// Counts so many items of a batch, or refuses them.
     fn take_items(&self, count: usize) -> Result<(), Failure> {
         if let Some(pace) = &self.pace {
@@ -143,7 +146,7 @@ impl Call {
     }
 
     /// Waits until it is the turn of so many items that came over a stream: nobody loses a stream for being too fast.
-    async fn await_items(&self, count: usize) -> Result<(), Failure> {
+    pub async fn await_items(&self, count: usize) -> Result<(), Failure> {
         if let Some(pace) = &self.pace {
             let turn = pace.items(count, Instant::now() + limits::TURN_PATIENCE)?;
             sleep_until(turn).await;
@@ -158,22 +161,15 @@ impl Api {
             parts,
             snapshots: Arc::new(Semaphore::new(limits::SNAPSHOTS_READ)),
             judging: Arc::new(Semaphore::new(1)),
-            signing_on: Arc::new(Semaphore::new(limits::SIGNING_ON)),
-            uploads: Arc::new(Semaphore::new(limits::UPLOADS)),
-            public: people::Bounds::new(),
         }))
     }
 
-    fn parts(&self) -> &Parts {
+    pub fn parts(&self) -> &Parts {
         &self.0.parts
     }
 
-    fn authority(&self) -> &Authority {
+    pub fn authority(&self) -> &Authority {
         &self.0.parts.authority
-    }
-
-    fn guarded(&self) -> &Guarded {
-        &self.0.parts.guarded
     }
 
     /// Who calls, as the access check found out, and how long the call may take. A call that came around the access check is refused.
@@ -186,12 +182,12 @@ impl Api {
         })
     }
 
-    fn deadline(&self, headers: &HeaderMap) -> Deadline {
+    pub fn deadline(&self, headers: &HeaderMap) -> Deadline {
         Deadline::of(headers, self.parts().deadlines)
     }
 
     /// Reads the state for a call that is one piece of work; see [`Authority::read`].
-    async fn read<'a, T>(
+    pub async fn read<'a, T>(
         &self,
         call: &Call,
         needs: impl Into<Needs<'a>>,
@@ -201,7 +197,7 @@ impl Api {
             .await
     }
 
-    async fn read_by<'a, T>(
+    pub async fn read_by<'a, T>(
         &self,
         call: &Call,
         deadline: Instant,

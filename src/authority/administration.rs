@@ -4,14 +4,11 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use tokio::time::Instant;
-
-use crate::{
-    consensus::{
-        AddProgress, AdminError, ClusterStatus, Consensus, ReplacedOptOut, Unavailable, WriteError,
-    },
-    domain::{NodeId, Principal},
+use refrain_consensus::{
+    AddProgress, AdminError, ClusterStatus, Consensus, ReplacedOptOut, Unavailable, WriteError,
 };
+use refrain_domain::{NodeId, Principal};
+use tokio::time::Instant;
 
 /// The acts of a principal who may administer the cluster; what is done is recorded as an event by that principal.
 pub struct Administration<'a> {

@@ -1,14 +1,12 @@
 //! What a caller who may hold a gate gets of the state.
 
+use refrain_admission::{Caller, Denied, Needs, Permission};
+use refrain_base::limits;
+use refrain_domain::{Body, ChangeGates, Proposal, Refusal, ServiceName, State, Subscription};
+use refrain_proto::v1::{GatePosition, RegisterGateRequest, RenewLeaseRequest, RenewLeaseResponse};
 use tokio::time::Instant;
 
 use super::{AccessError, Authority, Unavailable};
-use crate::{
-    admission::{Caller, Denied, Needs, Permission},
-    domain::{Body, ChangeGates, Proposal, Refusal, ServiceName, State, Subscription},
-    limits,
-    proto::v1::{GatePosition, RegisterGateRequest, RenewLeaseRequest, RenewLeaseResponse},
-};
 
 impl Authority {
     fn admit_gate(&self, caller: &Caller, to: &Subscription) -> Result<(), Denied> {

@@ -1,9 +1,9 @@
 //! The public keys of the cluster, which anybody may read: those of its stamps and those of its journal.
 
+use refrain_domain::{JournalKey, Millis, Refusal, Revision, StampKey, State};
 use tokio::time::Instant;
 
 use super::{AccessError, Authority};
-use crate::domain::{JournalKey, Millis, Refusal, Revision, StampKey, State};
 
 /// The keys that stamps are verified with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,11 +59,12 @@ impl Authority {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::domain::{
+    use refrain_domain::{
         Body, Command, Create, EventId, FEATURE_LEVEL, KeyFingerprint, Namespace, Principal,
         ReplaceKey,
     };
+
+    use super::*;
 
     #[test]
     fn keys_expire_by_the_time_of_the_log_if_every_clock_is_behind() {

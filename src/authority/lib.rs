@@ -6,24 +6,23 @@ mod keys;
 
 use std::sync::Arc;
 
+use refrain_admission::{
+    self as admission, Caller, Denied, Need, Needs, NotAdmitted, Permission, Touches,
+};
+use refrain_base::limits;
+use refrain_consensus::{Consensus, ReportedReply, Usage};
+use refrain_domain::{
+    Body, CommandOutcome, Evidence, Judged, Millis, Namespace, Processed, Proposal, PurposeName,
+    Refusal, Region, Registry, Revision, Sealer, ServiceName, State, SubjectToken, Token,
+    Violations,
+};
+use refrain_proof::JournalSigner;
+use refrain_telemetry::traces;
 use tokio::{sync::watch, time::Instant};
 use tracing::Instrument as _;
 
-use crate::{
-    admission::{self, Caller, Denied, Need, Needs, NotAdmitted, Permission, Touches},
-    consensus::{Consensus, ReportedReply, Usage},
-    domain::{
-        Body, CommandOutcome, Evidence, Judged, Millis, Namespace, Processed, Proposal,
-        PurposeName, Refusal, Region, Registry, Revision, Sealer, ServiceName, State, SubjectToken,
-        Token, Violations,
-    },
-    limits,
-    proof::JournalSigner,
-    traces,
-};
-
 pub use self::{administration::Administration, keys::StampKeys};
-pub use crate::consensus::{
+pub use refrain_consensus::{
     AddStage, AdminError, Health, Member, Readings, ReplacedOptOut, Role, Signer, Unavailable,
     Until, WriteError,
 };

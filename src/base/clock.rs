@@ -22,7 +22,8 @@ impl Millis {
     }
 
     /// `None` before 1970.
-    pub(crate) fn from_timestamp(time: &Timestamp) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn from_timestamp(time: &Timestamp) -> Option<Self> {
         let seconds = u64::try_from(time.seconds).ok()?;
         let millis = u64::try_from(time.nanos).ok()? / 1_000_000;
         Some(Self(seconds.checked_mul(1_000)?.checked_add(millis)?))

@@ -27,7 +27,7 @@ mod scrub;
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, parser::ValueSource};
-use refrain::node::server;
+use refrain_server as server;
 use serde_json::json;
 use tokio::runtime::Builder;
 

@@ -1,13 +1,13 @@
 //! All that a cluster has, as its nodes keep it: what `refrain backup` is made of.
 
 use futures::stream::BoxStream;
+use refrain_proto::v1::{self, backup_service_client::BackupServiceClient};
 
 use super::{
     Client,
     error::{Effect, Error},
     stream::{Patience, Resumed},
 };
-use crate::proto::v1::{self, backup_service_client::BackupServiceClient};
 
 impl Client {
     /// The state of the newest revision: its head, its parts, and a last message that has `complete`. If the stream breaks off, it begins

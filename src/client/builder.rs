@@ -6,15 +6,14 @@ use std::{
     time::Duration,
 };
 
+use refrain_base::clock::{Clock, Entropy, SystemClock, SystemEntropy};
+use refrain_net::{Connector, tls::Trust};
+
 use super::{
     Client, Inner,
     endpoints::{Connecting, Endpoints},
     error::Error,
     headers::Headers,
-};
-use crate::{
-    clock::{Clock, Entropy, SystemClock, SystemEntropy},
-    net::{Connector, tls::Trust},
 };
 
 /// How long a call may take with all its attempts, and how long each of them.

@@ -2,6 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
+use refrain_proto::{health::health_client::HealthClient, v1};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Request, Response, Status};
 
@@ -11,7 +12,6 @@ use super::{
     endpoints::{Channel, Endpoint},
     error::{Attempts, Effect, Error, Outcome},
 };
-use crate::proto::{health::health_client::HealthClient, v1};
 
 /// With less time left than this, no further attempt is made: if it timed out, the outcome would be in doubt although an
 /// earlier attempt had found it out. Of a short deadline, a quarter.
@@ -118,8 +118,9 @@ impl Client {
     }
 
     /// Sends a request of HTTP as it is, once. None if there is no answer; the next one then goes to another node.
-    #[cfg(feature = "server")]
-    pub(crate) async fn pass_on(
+    #[cfg(feature = "sidecar")]
+    #[doc(hidden)]
+    pub async fn pass_on(
         &self,
         request: http::Request<tonic::body::Body>,
     ) -> Option<http::Response<tonic::body::Body>> {

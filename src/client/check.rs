@@ -2,13 +2,14 @@
 
 use std::fmt;
 
+use refrain_proto::v1::{
+    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, Decision,
+    batch_check_item, decision_service_client::DecisionServiceClient,
+};
+
 use super::{
     Client,
     error::{Effect, Error, Outcome},
-};
-use crate::proto::v1::{
-    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, Decision,
-    batch_check_item, decision_service_client::DecisionServiceClient,
 };
 
 /// Processing is permitted. Made only from the answer to a call of this client, or by a gate under its lease: never from a cache,
@@ -142,10 +143,8 @@ impl Client {
     }
 
     /// The answer to a batch as it came.
-    pub(crate) async fn batch(
-        &self,
-        mut items: Vec<CheckRequest>,
-    ) -> Result<BatchCheckResponse, Error> {
+    #[doc(hidden)]
+    pub async fn batch(&self, mut items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
         for question in &mut items {
             self.complete(question);
         }

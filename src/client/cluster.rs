@@ -1,19 +1,19 @@
 //! Forming a cluster, changing its members, and asking one node for its health.
 
 use futures::stream::BoxStream;
-
-use super::{
-    Client,
-    error::{Effect, Error, Outcome},
-    stream::{Patience, Resumed},
-};
-use crate::proto::{
+use refrain_proto::{
     health::{
         HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
     },
     v1::{
         self, cluster_service_client::ClusterServiceClient, gate_service_client::GateServiceClient,
     },
+};
+
+use super::{
+    Client,
+    error::{Effect, Error, Outcome},
+    stream::{Patience, Resumed},
 };
 
 impl Client {

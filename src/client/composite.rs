@@ -4,11 +4,11 @@
 //! compared with records, and neither side shows a name.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain_proto::v1::Identifier;
 use sha2::{Digest as _, Sha256};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::identifier;
-use crate::proto::v1::Identifier;
 
 /// The digest of a person's first name, last name, birth date (`1985-07-04` or `19850704`) and ZIP code, of the type
 /// `name_birth_zip`.
@@ -94,8 +94,9 @@ fn letters_and_digits(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1::identifier::Form;
+
     use super::*;
-    use crate::proto::v1::identifier::Form;
 
     fn base64(who: Option<Identifier>) -> Option<String> {
         match who?.form? {

@@ -7,6 +7,8 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
+use refrain_base::limits::CONNECTION_WINDOW_BYTES;
+use refrain_net::{Connector, tls::Trust};
 use tokio::time::timeout;
 use tonic::{
     service::interceptor::InterceptedService,
@@ -16,10 +18,6 @@ use tonic::{
 use super::{
     error::{ConnectFailed, Error},
     headers::Headers,
-};
-use crate::{
-    limits::CONNECTION_WINDOW_BYTES,
-    net::{Connector, tls::Trust},
 };
 
 /// A connection on which every call carries the client's headers.

@@ -2,10 +2,9 @@
 
 use std::{collections::HashMap, error::Error as _, fmt, io, time::Duration};
 
+use refrain_proto::v1::ItemError;
 use tonic::{Code, Status, TimeoutExpired};
 use tonic_types::StatusExt as _;
-
-use crate::proto::v1::ItemError;
 
 /// Whether a call can change anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,40 +4,7 @@
 //! only on ALLOW. After a denial, an error or a missed deadline it answers itself, and also if a request doesn't say whom it
 //! concerns.
 //!
-//! ```
-//! use http::{Request, Response};
-//! use refrain::{
-//!     client::{Allowed, Client, guard::GuardLayer, identifier},
-//!     proto::v1::CheckRequest,
-//! };
-//! use tower::{Layer as _, Service as _, ServiceExt as _};
-//!
-//! # #[tokio::main]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let node = refrain::node::example().await?;
-//! # let endpoint = format!("http://{}", node.client_address);
-//! let client = Client::builder().endpoint(&endpoint).build()?;
-//! let guard = GuardLayer::http(client, |request: &Request<String>| {
-//!     let account = request.headers().get("x-account")?.to_str().ok()?;
-//!     Some(CheckRequest {
-//!         identifiers: vec![identifier::value("account", account)],
-//!         purpose: "personalization".to_owned(),
-//!         ..Default::default()
-//!     })
-//! });
-//! let mut service = guard.layer(tower::service_fn(async |request: Request<String>| {
-//!     let allowed = request.extensions().get::<Allowed>();
-//!     let revision = allowed.map(|it| it.answer().revision);
-//!     Ok::<_, std::convert::Infallible>(Response::new(format!("as of {revision:?}")))
-//! }));
-//! let answer = service.ready().await?.call(Request::new(String::new())).await?;
-//! assert_eq!(answer.status(), 403, "the request named nobody");
-//! let named = Request::builder().header("x-account", "4711").body(String::new())?;
-//! let answer = service.ready().await?.call(named).await?;
-//! assert_eq!(answer.status(), 200, "nobody opted out");
-//! # Ok(())
-//! # }
-//! ```
+#![doc = include_str!("doc/guard.md")]
 //!
 //! The layer is ready when the service is, so that back-pressure reaches the caller. The service stays reserved for a
 //! request while the authority is asked, which takes no longer than the client's deadline.
@@ -50,6 +17,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::StatusCode;
+use refrain_proto::v1::CheckRequest;
 use tonic::Code;
 use tower::{Layer, Service};
 
@@ -58,7 +26,6 @@ use super::{
     check::{Allowed, Cause, Denied},
     error::reason,
 };
-use crate::proto::v1::CheckRequest;
 
 /// Guards services: see the [module](self).
 pub struct GuardLayer<Req, Q, A> {

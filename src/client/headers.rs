@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use refrain_base::limits::TOKEN_FILE_AGE;
 use tokio::time::Instant;
 use tonic::{
     Request, Status,
@@ -14,7 +15,6 @@ use tonic::{
 };
 
 use super::error::Error;
-use crate::limits::TOKEN_FILE_AGE;
 
 /// Adds the headers to each call.
 #[derive(Clone, Default)]
@@ -84,7 +84,7 @@ impl Interceptor for Headers {
         if let Some(value) = self.authorization.clone().or_else(in_file) {
             request.metadata_mut().insert("authorization", value);
         }
-        #[cfg(any(feature = "opentelemetry", all(test, feature = "server")))]
+        #[cfg(any(feature = "opentelemetry", test))]
         trace::inject(request.metadata_mut().as_mut());
         Ok(request)
     }
@@ -97,7 +97,7 @@ impl fmt::Debug for Headers {
 }
 
 // Also in tests, which then need no build of their own for it.
-#[cfg(any(feature = "opentelemetry", all(test, feature = "server")))]
+#[cfg(any(feature = "opentelemetry", test))]
 mod trace {
     use http::{HeaderMap, HeaderName, HeaderValue};
     use opentelemetry::{global, propagation::Injector};
@@ -168,7 +168,6 @@ mod tests {
         assert!(!format!("{request:?}").contains("secret"));
     }
 
-    #[cfg(feature = "server")]
     #[test]
     fn a_call_carries_the_current_trace_if_there_is_one() {
         use opentelemetry::{

@@ -1,7 +1,7 @@
 //! Identifiers of a subject, in the three forms that Refrain accepts.
 
 pub use super::composite::{name_birth_zip, name_vin};
-use crate::proto::v1::{Identifier, identifier::Form};
+use refrain_proto::v1::{Identifier, identifier::Form};
 
 /// An e-mail address as the person wrote it; the server normalises it.
 pub fn email(address: impl Into<String>) -> Identifier {

@@ -4,15 +4,15 @@ use std::{mem, time::Duration};
 
 use futures::{Stream, StreamExt as _};
 use prost::Message as _;
+use refrain_proto::v1::{
+    ImportHeader, ImportOptOutsRequest, ImportRefusal, ImportRow, ImportRows,
+    import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
+};
 
 use super::{
     Client,
     builder::Limits,
     error::{Effect, Error, Outcome},
-};
-use crate::proto::v1::{
-    ImportHeader, ImportOptOutsRequest, ImportRefusal, ImportRow, ImportRows,
-    import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
 };
 
 /// Rows that make a step full. The server lists as many refusals for one step, so that none is left out.

@@ -1,14 +1,14 @@
 //! The journal: its events, its checkpoints, the keys that verify them, and receipts.
 
 use futures::stream::BoxStream;
+use refrain_proto::v1::{
+    self, audit_service_client::AuditServiceClient, journal_service_client::JournalServiceClient,
+};
 
 use super::{
     Client,
     error::{Effect, Error},
     stream::{Patience, Resumed},
-};
-use crate::proto::v1::{
-    self, audit_service_client::AuditServiceClient, journal_service_client::JournalServiceClient,
 };
 
 impl Client {

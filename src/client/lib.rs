@@ -1,39 +1,6 @@
 //! The Rust client: several endpoints, deadlines, retries under one request id, and answers that fail closed.
 //!
-//! ```
-//! use refrain::client::{Client, identifier};
-//! use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
-//!
-//! # #[tokio::main]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let node = refrain::node::example().await?;
-//! # let endpoint = format!("http://{}", node.client_address);
-//! // Any number of nodes, such as http://127.0.0.1:7400.
-//! let client = Client::builder()
-//!     .endpoint(&endpoint)
-//!     .service("newsletter")
-//!     .build()?;
-//!
-//! client
-//!     .opt_out(SetOptOutRequest {
-//!         identifiers: vec![identifier::email("ada@example.com")],
-//!         purposes: vec!["marketing.email".to_owned()],
-//!         ..Default::default()
-//!     })
-//!     .await?;
-//!
-//! let question = CheckRequest {
-//!     identifiers: vec![identifier::email("ada@example.com")],
-//!     purpose: "marketing.email".to_owned(),
-//!     ..Default::default()
-//! };
-//! match client.check(question).await {
-//!     Ok(allowed) => panic!("ALLOW, as of revision {}", allowed.answer().revision),
-//!     Err(denied) => assert!(denied.answer().is_some(), "no answer: {denied}"),
-//! }
-//! # Ok(())
-//! # }
-//! ```
+#![doc = include_str!("doc/client.md")]
 //!
 //! Every call has a deadline. Within it, an attempt that found no connection, a broken one or a node that cannot answer now
 //! is repeated at the next endpoint, each round after a longer wait, always with the same `request_id`, so that it has one
@@ -42,6 +9,8 @@
 //!
 //! With the feature `opentelemetry`, each call carries its trace: the current context, written by the propagator that your
 //! program has installed (`opentelemetry::global::set_text_map_propagator`).
+
+#![warn(missing_docs)]
 
 mod backup;
 mod builder;
@@ -81,8 +50,9 @@ pub use import::{Import, ImportRefused, ImportStep, TaggedRow};
 pub use permit::Permit;
 pub use watch::Seen;
 
+use refrain_base::clock::Millis;
+
 use self::{builder::Settings, endpoints::Endpoints};
-use crate::clock::Millis;
 
 /// The most bytes of one answer: a page of 1,000 events of the largest size fits.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -1,12 +1,12 @@
 //! Reports of what services processed, and what was found in them: violations, scores, anomalies.
 
+use refrain_proto::v1::{self, monitor_service_client::MonitorServiceClient};
 use tonic::{Request, Response, Status};
 
 use super::{
     Client,
     error::{Effect, Error},
 };
-use crate::proto::v1::{self, monitor_service_client::MonitorServiceClient};
 
 impl Client {
     /// Reports a batch of what was processed. When it returns, the violations in it are committed as events.

@@ -1,10 +1,11 @@
 //! Overrides: proposed by one principal, approved by another, and always with an end.
 
+use refrain_proto::v1::{self, override_service_client::OverrideServiceClient};
+
 use super::{
     Client,
     error::{Effect, Error},
 };
-use crate::proto::v1::{self, override_service_client::OverrideServiceClient};
 
 impl Client {
     /// Proposes an override. It has no effect until another principal approves it. Refused with `OVERRIDES_OFF` where

@@ -1,10 +1,11 @@
 //! Setting and reading preferences, and what belongs to them: signals, links, tokens, evidence.
 
+use refrain_proto::v1::{self, preference_service_client::PreferenceServiceClient};
+
 use super::{
     Client,
     error::{Effect, Error},
 };
-use crate::proto::v1::{self, preference_service_client::PreferenceServiceClient};
 
 impl Client {
     /// Opts a subject out. Every attempt carries the same `request_id`: the one given, or one made here.

@@ -1,12 +1,13 @@
 //! The registry: purposes, namespaces, schema floors, and the changes of them that take two principals.
 
+use refrain_proto::v1::{
+    self, pending_change::Change, registry_service_client::RegistryServiceClient,
+};
+
 use super::{
     Client,
     builder::Limits,
     error::{Effect, Error},
-};
-use crate::proto::v1::{
-    self, pending_change::Change, registry_service_client::RegistryServiceClient,
 };
 
 impl Client {

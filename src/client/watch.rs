@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use futures::stream::BoxStream;
+use refrain_base::limits;
+use refrain_proto::v1::{
+    Event, Heartbeat, Standing, WatchRequest, WatchResponse, watch_response::Item,
+    watch_service_client::WatchServiceClient,
+};
 use tokio::time::sleep;
 use tonic::Code;
 
@@ -11,13 +16,6 @@ use super::{
     builder::WAIT_MAX,
     error::{Effect, Error, reason},
     stream::{Patience, Resumed},
-};
-use crate::{
-    limits,
-    proto::v1::{
-        Event, Heartbeat, Standing, WatchRequest, WatchResponse, watch_response::Item,
-        watch_service_client::WatchServiceClient,
-    },
 };
 
 /// How long the next item may take, in heartbeats, before the feed counts as broken; at least [`SILENCE_MIN`].

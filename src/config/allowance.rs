@@ -1,12 +1,12 @@
 //! Reads `[principal.limits]`: how much a principal may ask of each node.
 
-use figment::value::Dict;
+use refrain_admission::Allowance;
+use toml::Table;
 
 use super::{
     layers::{shown, text_of},
     principals::{Noted, Reading},
 };
-use crate::admission::Allowance;
 
 /// The keys of a principal's limits, each with the least and the most that it can be.
 pub(super) const LIMIT_KEYS: [(&str, u32, u32); 4] = [
@@ -19,11 +19,11 @@ pub(super) const LIMIT_KEYS: [(&str, u32, u32); 4] = [
 
 impl Reading<'_> {
     /// How much it may ask of each node.
-    pub(super) fn allowance(&mut self, table: &Dict) -> Option<Allowance> {
+    pub(super) fn allowance(&mut self, table: &Table) -> Option<Allowance> {
         let Some(value) = table.get("limits") else {
             return Some(Allowance::default());
         };
-        let Some(table) = value.as_dict() else {
+        let Some(table) = value.as_table() else {
             let expected = "begin them with a line `[principal.limits]`, beneath their principal";
             self.refuse(", limits", "not a table", expected);
             return None;

@@ -173,7 +173,7 @@ pub struct ServeArgs {
 
 impl ServeArgs {
     /// The configuration file of the running process.
-    pub(crate) fn file(&self) -> Option<PathBuf> {
+    pub fn file(&self) -> Option<PathBuf> {
         let variable = || std::env::var_os("REFRAIN_CONFIG").filter(|it| !it.is_empty());
         self.config
             .clone()

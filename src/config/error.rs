@@ -21,7 +21,7 @@ impl ConfigError {
     }
 
     /// A key file that the node made is missing.
-    pub(crate) fn lost_key(path: &Path) -> Self {
+    pub fn lost_key(path: &Path) -> Self {
         Self::key_file(
             path,
             "it is gone, but the data that needs it is there",

@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use figment::value::{Dict, Value};
+use refrain_admission::{Claim, Issuer, SIGNED_ON, SignOn, is_issuer};
+use refrain_base::limits;
+use toml::{Table, Value};
 
 use super::{
     layers::{Layers, shown, suggestion, text_of},
     principals::{Noted, Reading, tables},
-};
-use crate::{
-    admission::{Claim, Issuer, SIGNED_ON, SignOn, is_issuer},
-    limits,
 };
 
 const TABLE: &str = "issuer";
@@ -50,7 +48,7 @@ pub(super) fn read(layers: &mut Layers) -> BTreeMap<String, Arc<Issuer>> {
     issuers
 }
 
-fn issuer(layers: &mut Layers, place: &str, table: &Dict) -> Option<Issuer> {
+fn issuer(layers: &mut Layers, place: &str, table: &Table) -> Option<Issuer> {
     let mut valid = true;
     let mut refuse = |key: &str, read: String, expected: &str| {
         layers.refuse_within(TABLE, &format!("{place}, {key}"), read, expected);
@@ -115,12 +113,12 @@ impl Reading<'_> {
     /// What an issuer's tokens have to say of it.
     pub(super) fn sign_on(
         &mut self,
-        table: &Dict,
+        table: &Table,
         issuers: &BTreeMap<String, Arc<Issuer>>,
     ) -> Result<Option<SignOn>, Noted> {
         let (issuer, claims) = match (table.get("issuer"), table.get("claims")) {
             (None, None) => return Ok(None),
-            (Some(issuer), Some(claims)) => (text_of(issuer), claims.as_dict()),
+            (Some(issuer), Some(claims)) => (text_of(issuer), claims.as_table()),
             (Some(_), None) => {
                 let expected =
                     "say what its tokens have to claim, such as claims = { sub = \"...\" }";
@@ -156,9 +154,9 @@ impl Reading<'_> {
         let mut read = BTreeMap::new();
         for (name, value) in claims {
             let claim = match value {
-                Value::Bool(_, truth) => Some(Claim::Truth(*truth)),
+                Value::Boolean(truth) => Some(Claim::Truth(*truth)),
                 // Whoever writes a `*` means more than that sign.
-                Value::String(_, text) if !text.trim().is_empty() && !text.contains('*') => {
+                Value::String(text) if !text.trim().is_empty() && !text.contains('*') => {
                     Some(Claim::Text(text.clone()))
                 }
                 _ => None,

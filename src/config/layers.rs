@@ -7,10 +7,7 @@ use std::{
     path::Path,
 };
 
-use figment::{
-    providers::{Format as _, Toml},
-    value::{Dict, Value},
-};
+use toml::{Table, Value};
 
 use super::{Config, args::ServeArgs, error::ConfigError, settings::Row};
 
@@ -68,9 +65,9 @@ impl Layers {
                 layers.add_variable(variable, value, &names);
             }
         }
-        let flags = Value::serialize(args)
+        let flags = Table::try_from(args)
             .map_err(|error| ConfigError::one("the flags", error, "use a file or variables"))?;
-        for (name, value) in flags.into_dict().unwrap_or_default() {
+        for (name, value) in flags {
             if let Value::String(..) = value {
                 let flag = format!("flag --{}", name.replace('_', "-"));
                 layers.given.insert(name, (flag, value));
@@ -81,7 +78,7 @@ impl Layers {
 
     fn add_file(&mut self, path: &Path, text: &str, names: &[&str]) -> Result<(), ConfigError> {
         let file = format!("file {}", path.display());
-        let values: Dict = Toml::from_str(text).map_err(|error| {
+        let values: Table = toml::from_str(text).map_err(|error| {
             // Its whole text would repeat the line, in which there may be a secret.
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = 1 + before.unwrap_or_default().matches('\n').count();
@@ -138,7 +135,7 @@ impl Layers {
         let name = row.name;
         let (read, expected) = match self.get(name) {
             None => return,
-            Some(Value::Bool(..) | Value::Num(..)) if row.only_text => (
+            Some(Value::Boolean(_) | Value::Integer(_) | Value::Float(_)) if row.only_text => (
                 "read a value that is no text".to_owned(),
                 format!("{}, in quotation marks", row.expected),
             ),
@@ -225,15 +222,11 @@ pub fn near_miss<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 /// A scalar as the text that a flag would have had; `None` for a table or a list.
 pub(super) fn text_of(value: &Value) -> Option<String> {
     match value {
-        Value::String(_, text) => Some(text.clone()),
-        Value::Char(_, letter) => Some(letter.to_string()),
-        Value::Bool(_, truth) => Some(truth.to_string()),
-        Value::Num(_, number) => match (number.to_i128(), number.to_u128(), number.to_f64()) {
-            (Some(whole), _, _) => Some(whole.to_string()),
-            (_, Some(whole), _) => Some(whole.to_string()),
-            (_, _, real) => Some(real?.to_string()),
-        },
-        Value::Empty(..) | Value::Dict(..) | Value::Array(..) => None,
+        Value::String(text) => Some(text.clone()),
+        Value::Boolean(truth) => Some(truth.to_string()),
+        Value::Integer(number) => Some(number.to_string()),
+        Value::Float(number) => Some(number.to_string()),
+        Value::Datetime(_) | Value::Table(_) | Value::Array(_) => None,
     }
 }
 

@@ -29,9 +29,10 @@ pub use self::{
     settings::{PRINCIPAL, PROXIED, WITHOUT_SERVICES},
 };
 
+use refrain_admission::Principals;
+use refrain_base::limits;
+
 use self::layers::Layers;
-use crate::admission::Principals;
-use crate::limits;
 
 /// Refrain's own messages, and of openraft only warnings, without a line for each heartbeat that a dead peer misses: Refrain
 /// reports that peer once.
@@ -235,7 +236,7 @@ impl Config {
 }
 
 /// Any configuration file, and any token key in a variable, is accepted or refused with a message.
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 pub fn settings(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else {
         return;

@@ -2,16 +2,16 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
-use figment::value::{Dict, Value};
+use refrain_admission::{
+    BadEntry, Entry, Grant, Issuer, Permission, Permissions, Principals, TokenHash,
+};
+use refrain_base::limits;
+use refrain_domain::{Namespace, Principal, PurposeName, ServiceName};
+use toml::{Table, Value};
 
 use super::{
     issuers,
     layers::{Layers, shown, suggestion, text_of},
-};
-use crate::{
-    admission::{BadEntry, Entry, Grant, Issuer, Permission, Permissions, Principals, TokenHash},
-    domain::{Namespace, Principal, PurposeName, ServiceName},
-    limits,
 };
 
 const TABLE: &str = "principal";
@@ -79,7 +79,7 @@ pub(super) struct Reading<'a> {
 
 impl<'a> Reading<'a> {
     /// The `number`-th principal of the file, from 1.
-    fn of(layers: &'a mut Layers, number: usize, table: &Dict) -> Self {
+    fn of(layers: &'a mut Layers, number: usize, table: &Table) -> Self {
         let named = match table.get("name").and_then(text_of) {
             Some(name) => format!(" (`{}`)", name.escape_debug()),
             None => String::new(),
@@ -94,7 +94,7 @@ impl<'a> Reading<'a> {
     }
 
     /// The principal, if all of it is valid.
-    fn entry(&mut self, table: &Dict, issuers: &BTreeMap<String, Arc<Issuer>>) -> Option<Entry> {
+    fn entry(&mut self, table: &Table, issuers: &BTreeMap<String, Arc<Issuer>>) -> Option<Entry> {
         let known = self.known(table, "", &PRINCIPAL_KEYS);
         let name = self.name(table);
         let expected = "expected a list of 1 to 64 names in client certificates, such as [\"mailer.example.org\"]";
@@ -128,7 +128,7 @@ impl<'a> Reading<'a> {
     }
 
     /// Whether a table has no other keys than these.
-    pub(super) fn known(&mut self, table: &Dict, within: &str, keys: &[&str]) -> bool {
+    pub(super) fn known(&mut self, table: &Table, within: &str, keys: &[&str]) -> bool {
         let unknown: Vec<&String> = table
             .keys()
             .filter(|key| !keys.contains(&key.as_str()))
@@ -145,7 +145,7 @@ impl<'a> Reading<'a> {
         unknown.is_empty()
     }
 
-    fn name(&mut self, table: &Dict) -> Option<Principal> {
+    fn name(&mut self, table: &Table) -> Option<Principal> {
         let text = table.get("name").and_then(text_of);
         let name = text.as_deref().and_then(|text| Principal::parse(text).ok());
         if name.is_none() {
@@ -161,10 +161,10 @@ impl<'a> Reading<'a> {
     }
 
     /// The hashes of its tokens; none are needed if something else proves it.
-    fn tokens(&mut self, table: &Dict, proven_otherwise: bool) -> Option<Vec<TokenHash>> {
+    fn tokens(&mut self, table: &Table, proven_otherwise: bool) -> Option<Vec<TokenHash>> {
         let (key, values) = match (table.get("token_sha256"), table.get("token_sha256s")) {
             (Some(one), None) => ("token_sha256", vec![one.clone()]),
-            (None, Some(Value::Array(_, many))) => ("token_sha256s", many.clone()),
+            (None, Some(Value::Array(many))) => ("token_sha256s", many.clone()),
             (None, Some(_)) => {
                 let expected =
                     "expected a list, such as [\"<64 hex digits>\", \"<64 hex digits>\"]";
@@ -194,7 +194,7 @@ impl<'a> Reading<'a> {
         Some(hashes)
     }
 
-    fn grants(&mut self, table: &Dict) -> Option<Vec<Grant>> {
+    fn grants(&mut self, table: &Table) -> Option<Vec<Grant>> {
         let Some(value) = table.get("grant") else {
             return Some(Vec::new());
         };
@@ -215,7 +215,7 @@ impl<'a> Reading<'a> {
         grants
     }
 
-    fn grant(&mut self, table: &Dict, within: &str) -> Option<Grant> {
+    fn grant(&mut self, table: &Table, within: &str) -> Option<Grant> {
         let known = self.known(table, within, &GRANT_KEYS);
         let names = Permission::ALL.map(Permission::name).join(", ");
         let expected = format!("expected a list of some of {names}");
@@ -248,7 +248,7 @@ impl<'a> Reading<'a> {
     /// Reads a list of 1 to 64 names; `None` if there is no such key.
     fn list<T>(
         &mut self,
-        table: &Dict,
+        table: &Table,
         within: &str,
         key: &str,
         expected: &str,
@@ -259,8 +259,8 @@ impl<'a> Reading<'a> {
         };
         let place = format!("{within}, {key}");
         let values = match value {
-            Value::Array(_, values) if (1..=limits::GRANT_NAMES).contains(&values.len()) => values,
-            Value::Array(_, values) => {
+            Value::Array(values) if (1..=limits::GRANT_NAMES).contains(&values.len()) => values,
+            Value::Array(values) => {
                 self.refuse(&place, format!("a list of {}", values.len()), expected);
                 return Err(Noted);
             }
@@ -283,9 +283,9 @@ impl<'a> Reading<'a> {
 }
 
 /// The tables of a list of tables.
-pub(super) fn tables(value: &Value) -> Option<Vec<&Dict>> {
-    let Value::Array(_, values) = value else {
+pub(super) fn tables(value: &Value) -> Option<Vec<&Table>> {
+    let Value::Array(values) = value else {
         return None;
     };
-    values.iter().map(Value::as_dict).collect()
+    values.iter().map(Value::as_table).collect()
 }

@@ -2,15 +2,12 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use figment::providers::{Format as _, Toml};
 use http::HeaderName;
+use refrain_base::limits;
+use refrain_domain::{IdentifierType, Namespace, Principal, PurposeName, Refusal, ServiceName};
 use serde::Deserialize;
 
 use super::ConfigError;
-use crate::{
-    domain::{IdentifierType, Namespace, Principal, PurposeName, Refusal, ServiceName},
-    limits,
-};
 
 /// By the names under which proxies ask.
 pub type Rules = BTreeMap<String, Rule>;
@@ -88,7 +85,7 @@ pub fn read(path: &Path) -> Result<Rules, ConfigError> {
 }
 
 fn parse(text: &str) -> Result<Rules, String> {
-    let rules: Rules = Toml::from_str(text).map_err(|error| error.to_string())?;
+    let rules: Rules = toml::from_str(text).map_err(|error| error.to_string())?;
     for (name, rule) in &rules {
         rule.check_names(name)
             .map_err(|why| format!("[{name}]: {why}"))?;

@@ -8,10 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use refrain_base::clock::Entropy;
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::error::ConfigError;
-use crate::clock::Entropy;
 
 pub(super) const EXPECTED: &str =
     "expected 64 hex digits (32 bytes), such as `openssl rand -hex 32` makes";

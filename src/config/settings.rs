@@ -8,11 +8,10 @@ use std::{
     time::Duration,
 };
 
+use refrain_base::limits::{OVERRIDE_MINUTES, STAMP_KEY_DAYS, STAMP_SECONDS};
+use refrain_proto::peer::Setting;
+
 use super::{Config, Deadlines, LogFormat, SecretSource, Timing, loopback};
-use crate::{
-    limits::{OVERRIDE_MINUTES, STAMP_KEY_DAYS, STAMP_SECONDS},
-    proto::peer::Setting,
-};
 
 /// Names the setting that tells two lists of principals apart.
 pub const PRINCIPAL: &str = "principal";

@@ -3,11 +3,11 @@
 use std::{ffi::OsString, os::unix::ffi::OsStringExt as _, path::Path, time::Duration};
 
 use clap::{CommandFactory as _, Parser};
+use refrain_base::clock::SystemEntropy;
 
 use super::{
     Config, ConfigError, LogFormat, Secret, SecretSource, ServeArgs, layers::names, read_keys,
 };
-use crate::clock::SystemEntropy;
 
 mod principals;
 

@@ -1,9 +1,8 @@
 //! Why a node does not serve, and how a write or a change of the cluster can fail.
 
+use refrain_domain::Refusal;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
-
-use crate::domain::Refusal;
 
 /// Makes [`Unavailable`] of rows: the value, its stable reason, and what a person is told.
 macro_rules! unavailable {

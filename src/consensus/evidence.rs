@@ -1,13 +1,15 @@
 //! Opening evidence: only the node that has sealed it can, and it does so once an event says who reads it.
 
+use refrain_domain::{Detail, Event, Evidence, Revision, WrappedKey};
+use refrain_proto::peer::OpenEvidenceRequest;
+use refrain_storage::{
+    journal::{Entry, JournalError},
+    off_thread,
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::core::Core;
 use super::errors::Unavailable;
-use crate::domain::{Detail, Event, Evidence, Revision, WrappedKey};
-use crate::proto::peer::OpenEvidenceRequest;
-use crate::storage::journal::{Entry, JournalError};
-use crate::storage::off_thread;
 
 impl Core {
     /// The evidence that is read according to the event of a revision; none if it was erased since.

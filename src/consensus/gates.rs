@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use refrain_base::limits::READ_ROUND_TIMEOUT;
+use refrain_domain::{
+    Body, ChangeGates, NodeId, Principal, Proposal, RegisteredGate, State, Subscription, Trail,
+};
+use refrain_proto::{
+    peer::LeaseRequest,
+    v1::{GatePosition, RenewLeaseRequest, RenewLeaseResponse},
+};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::core::{Core, leases::Leases};
 use super::errors::Unavailable;
 use super::majority::Lead;
-use crate::domain::{
-    Body, ChangeGates, NodeId, Principal, Proposal, RegisteredGate, State, Subscription, Trail,
-};
-use crate::limits::READ_ROUND_TIMEOUT;
-use crate::proto::peer::LeaseRequest;
-use crate::proto::v1::{GatePosition, RenewLeaseRequest, RenewLeaseResponse};
 
 /// While nothing changes, a lease is renewed at least so many times within its length.
 const RENEWALS: u32 = 8;

@@ -6,6 +6,7 @@
 //! | `writes`, `reads` | The way of a change into the log, and of a read to a state that is new enough. |
 //! | `gates` | Leases, and the wait of a change for those who hold them. |
 //! | `evidence`, `reported` | Asking for what only one node has: evidence that it sealed, reports that it judged. |
+//! | [`kept`] | Opt-outs spooled to disk while there is no quorum. |
 //! | `majority` | Whether this node still leads, which each read needs to know. |
 //! | `members` | What an operator does with the cluster: form it, add and remove nodes, move the leadership. |
 //! | `duties` | What a node does by itself, each in a task of its own. |
@@ -19,6 +20,7 @@ mod duties;
 mod errors;
 mod evidence;
 mod gates;
+pub mod kept;
 mod majority;
 mod members;
 mod peers;
@@ -45,18 +47,18 @@ pub use self::core::{
     drift::{Told, drift},
     usage::Usage,
 };
-pub use crate::proto::peer::{ReportedReply, Setting};
 pub use duties::signing::Signer;
 pub use errors::{AdminError, Health, Unavailable, WriteError};
 pub use members::{AddProgress, AddStage};
 pub use raft::{settings::Timing, types::Peer};
+pub use refrain_proto::peer::{ReportedReply, Setting};
 pub use resending::ReplacedOptOut;
 pub use start::StartError;
 pub use status::{CONFIG_REFUSED, ClusterStatus, Member, Readings, Role};
 pub use writes::Until;
 
-use crate::limits::PEER_MESSAGE_BYTES;
-use crate::proto::peer::peer_server::PeerServer;
+use refrain_base::limits::PEER_MESSAGE_BYTES;
+use refrain_proto::peer::peer_server::PeerServer;
 
 /// A running node of the cluster. What it can be asked are the methods of [`Core`].
 #[derive(Clone)]

@@ -2,14 +2,14 @@
 
 use std::io;
 
+use refrain_domain::{
+    Body, Command, ImportRow, Millis, Principal, Proposal, ReportSignal, RequestId, SetPreference,
+    Signal,
+};
 use tokio::time::Instant;
 
 use super::core::Core;
 use super::errors::{Unavailable, WriteError};
-use crate::domain::{
-    Body, Command, ImportRow, Millis, Principal, Proposal, ReportSignal, RequestId, SetPreference,
-    Signal,
-};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplacedOptOut {

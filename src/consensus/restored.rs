@@ -5,14 +5,11 @@ use std::io;
 use std::sync::{Arc, mpsc};
 
 use openraft::Membership;
+use refrain_domain::State;
+use refrain_storage::{files::Files, journal::JournalEdge, log::Log, space::Space};
 
 use super::raft::snapshots::{Content, Snapshots};
 use super::raft::types::{Peer, SnapshotMeta, StoredMembership, log_id, numbers};
-use crate::domain::State;
-use crate::storage::files::Files;
-use crate::storage::journal::JournalEdge;
-use crate::storage::log::Log;
-use crate::storage::space::Space;
 
 /// Stores a state as the snapshot that a new node begins with; durable when it returns.
 pub fn store(

@@ -7,6 +7,20 @@ use futures::StreamExt as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
 use openraft::storage::Snapshot;
+use refrain_base::limits::DESCRIBE_TIMEOUT;
+use refrain_domain::{NodeId, Principal, Proposal, encode_reply};
+use refrain_proto::{
+    peer::{
+        AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
+        FetchJournalReply, FetchJournalRequest, InviteRequest, LeaseRequest, LogPosition,
+        OpenEvidenceReply, OpenEvidenceRequest, ProposeReply, ProposeRequest, RaftKind,
+        RaftMessage, RaftReply, ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest,
+        ReportedReply, ReportedRequest, SnapshotChunk, peer_server::Peer, propose_reply,
+    },
+    v1::RenewLeaseResponse,
+};
+use refrain_storage::off_thread;
+use refrain_telemetry::traces;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -21,18 +35,6 @@ use super::raft::snapshots::SnapshotData;
 use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::status;
 use super::writes::Until;
-use crate::domain::{NodeId, Principal, Proposal, encode_reply};
-use crate::limits::DESCRIBE_TIMEOUT;
-use crate::proto::peer::{
-    AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
-    FetchJournalReply, FetchJournalRequest, InviteRequest, LeaseRequest, LogPosition,
-    OpenEvidenceReply, OpenEvidenceRequest, ProposeReply, ProposeRequest, RaftKind, RaftMessage,
-    RaftReply, ReadIndexReply, ReadIndexRequest, RecoverReply, RecoverRequest, ReportedReply,
-    ReportedRequest, SnapshotChunk, peer_server::Peer, propose_reply,
-};
-use crate::proto::v1::RenewLeaseResponse;
-use crate::storage::off_thread;
-use crate::traces;
 
 /// Answers the other nodes.
 pub struct Service(pub Arc<Core>);

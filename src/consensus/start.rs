@@ -5,6 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_storage::{
+    Refused,
+    journal::Journal,
+    secrets::{EVIDENCE, JOURNAL, STAMPS},
+};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -30,12 +35,7 @@ use super::raft::{
     snapshots::{self, Snapshots},
 };
 use super::{Consensus, duties, reads, restored};
-use crate::storage::{
-    Refused,
-    journal::Journal,
-    kept::KeptOptOuts,
-    secrets::{EVIDENCE, JOURNAL, STAMPS},
-};
+use crate::kept::KeptOptOuts;
 
 /// Why a node could not start.
 #[derive(Debug, thiserror::Error)]
@@ -157,7 +157,7 @@ impl Consensus {
             usage: Usage::new(start),
             violations: FoundViolations::new(start),
             reported: Arc::new(Reported::new(
-                crate::limits::REPORTS_KEPT_BYTES,
+                refrain_base::limits::REPORTS_KEPT_BYTES,
                 parts.clock.now(),
             )),
             stamp_keys: SigningKeys::new(Signed::Stamps, STAMPS, stamp_keys),

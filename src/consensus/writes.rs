@@ -3,6 +3,12 @@
 use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
+use refrain_base::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
+use refrain_domain::{
+    Body, CommandOutcome, Proposal, Refusal, RegisteredGate, State, decode_reply,
+};
+use refrain_proto::peer::{ProposeRequest, propose_reply};
+use refrain_telemetry::traces;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Code;
 use tracing::Instrument as _;
@@ -11,10 +17,6 @@ use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, numbers};
-use crate::domain::{Body, CommandOutcome, Proposal, Refusal, RegisteredGate, State, decode_reply};
-use crate::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
-use crate::proto::peer::{ProposeRequest, propose_reply};
-use crate::traces;
 
 /// When a change is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    config::{PROXIED, WITHOUT_SERVICES},
-    consensus::{Setting, Told, drift},
-    proto::v1::{Member, StatusResponse},
-    storage::space::ACCEPT_FROM,
-    words::size,
-};
+use refrain_config::{PROXIED, WITHOUT_SERVICES};
+use refrain_consensus::{Setting, Told, drift};
+use refrain_formats::words::size;
+use refrain_proto::v1::{Member, StatusResponse};
+use refrain_storage::space::ACCEPT_FROM;
 
 /// Clocks further apart than this are reported, in milliseconds: ids and expiries depend on them.
 const CLOCKS_APART_MS: i64 = 1_000;
@@ -175,7 +173,7 @@ mod tests {
     use super::*;
 
     fn node(id: u64, max_calls: &str) -> Member {
-        let setting = |name: &str, value: &str, own| crate::proto::v1::Setting {
+        let setting = |name: &str, value: &str, own| refrain_proto::v1::Setting {
             name: name.to_owned(),
             value: value.to_owned(),
             own,
@@ -247,7 +245,7 @@ mod tests {
     fn principals_without_services_are_noted_once() {
         let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
         for node in &mut nodes {
-            node.settings.push(crate::proto::v1::Setting {
+            node.settings.push(refrain_proto::v1::Setting {
                 name: WITHOUT_SERVICES.to_owned(),
                 value: "mailer, shop".to_owned(),
                 own: true,
@@ -267,7 +265,7 @@ mod tests {
     #[test]
     fn a_node_behind_a_proxy_without_principals_is_noted() {
         let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
-        nodes[1].settings.push(crate::proto::v1::Setting {
+        nodes[1].settings.push(refrain_proto::v1::Setting {
             name: PROXIED.to_owned(),
             value: "refused".to_owned(),
             own: true,

@@ -3,7 +3,7 @@
 use super::ids::RequestId;
 use super::refusal::Refusal;
 use super::token::SubjectToken;
-pub use crate::proto::v1::AnomalySettings;
+pub use refrain_proto::v1::AnomalySettings;
 
 /// How something is out of the ordinary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
@@ -34,7 +34,7 @@ impl AnomalyKind {
     }
 }
 
-/// The detail of an anomaly's event. [`v1::Anomaly`](crate::proto::v1::Anomaly) documents the numbers.
+/// The detail of an anomaly's event. [`v1::Anomaly`](refrain_proto::v1::Anomaly) documents the numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Anomaly {
     pub kind: AnomalyKind,

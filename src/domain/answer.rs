@@ -1,8 +1,9 @@
 //! A verdict as callers see it.
 
+use refrain_proto::v1;
+
 use super::command::Decision;
 use super::state::{Reason, Verdict};
-use crate::proto::v1;
 
 impl Verdict {
     /// Without a stamp.

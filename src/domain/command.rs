@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use refrain_base::limits;
+use refrain_proto::persisted;
 
 use super::anomaly::ConfigureAnomalies;
 use super::change::{
@@ -21,8 +23,6 @@ use super::refusal::Refusal;
 use super::region::Region;
 use super::token::{KeyFingerprint, Role, SubjectToken};
 use super::usage::ReportUsage;
-use crate::limits;
-use crate::proto::persisted;
 
 /// The highest feature level that this program knows: it selects the rules of apply, and what snapshots hold.
 ///

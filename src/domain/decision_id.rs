@@ -4,13 +4,11 @@ use std::slice;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
+use refrain_base::limits;
 use sha2::Sha256;
 
 use super::derived::{DerivedKey, MAC};
-use crate::{
-    domain::{Decision, Millis, Namespace, PurposeName, Revision, Role, SubjectToken},
-    limits,
-};
+use crate::{Decision, Millis, Namespace, PurposeName, Revision, Role, SubjectToken};
 
 /// The first byte of an id says its form.
 const FORM: u8 = 1;
@@ -173,7 +171,7 @@ fn decode(said: &[u8; SAID]) -> Option<Answer> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::{IdentifierType, Token};
+    use crate::{IdentifierType, Token};
 
     fn token(byte: u8) -> SubjectToken {
         SubjectToken::new(

@@ -1,5 +1,7 @@
 //! One accepted change: immutable, a leaf of the journal, and all that the state is made of.
 
+use refrain_proto::v1::Leaf;
+
 use super::anomaly::{Anomaly, AnomalySettings};
 use super::change::{Basis, NamespaceSettings, ProposedChange, SchemaFloor};
 use super::command::{Change, Create, Decision, ReplaceKey, Signal};
@@ -13,7 +15,6 @@ use super::purpose::Purpose;
 use super::reading::EvidenceRead;
 use super::region::Region;
 use super::token::SubjectToken;
-use crate::proto::v1::Leaf;
 
 /// What an event recorded. `v1::EventKind` documents the kinds, and has the same numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
@@ -239,9 +240,10 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
+    use refrain_base::limits;
+
     use super::super::fixtures::*;
     use super::super::*;
-    use crate::limits;
 
     /// The longest name of a purpose that ends in a number.
     fn long_name(n: usize) -> String {

@@ -1,14 +1,21 @@
 //! What the tests of the domain share: names made from numbers, and a cluster that is driven one command at a time.
 
+#![allow(
+    clippy::new_without_default,
+    clippy::unwrap_used,
+    clippy::wildcard_imports,
+    reason = "test code"
+)]
+
 use super::*;
 
 /// The time at which every cluster of the tests begins.
-pub(crate) const START: u64 = 1_700_000_000_000;
+pub const START: u64 = 1_700_000_000_000;
 
 /// A day, in milliseconds.
-pub(crate) const DAY: u64 = 86_400_000;
+pub const DAY: u64 = 86_400_000;
 
-pub(crate) fn subject(n: u8) -> SubjectToken {
+pub fn subject(n: u8) -> SubjectToken {
     SubjectToken::new(
         IdentifierType::parse("email").unwrap(),
         Token {
@@ -18,19 +25,19 @@ pub(crate) fn subject(n: u8) -> SubjectToken {
     )
 }
 
-pub(crate) fn subjects(numbers: &[u8]) -> Vec<SubjectToken> {
+pub fn subjects(numbers: &[u8]) -> Vec<SubjectToken> {
     numbers.iter().map(|n| subject(*n)).collect()
 }
 
-pub(crate) fn name(text: &str) -> PurposeName {
+pub fn name(text: &str) -> PurposeName {
     PurposeName::parse(text).unwrap()
 }
 
-pub(crate) fn names(texts: &[&str]) -> Vec<PurposeName> {
+pub fn names(texts: &[&str]) -> Vec<PurposeName> {
     texts.iter().map(|text| name(text)).collect()
 }
 
-pub(crate) fn purpose(text: &str) -> Purpose {
+pub fn purpose(text: &str) -> Purpose {
     Purpose {
         name: name(text),
         description: String::new(),
@@ -48,11 +55,11 @@ pub(crate) fn purpose(text: &str) -> Purpose {
     }
 }
 
-pub(crate) fn principal() -> Principal {
+pub fn principal() -> Principal {
     Principal::parse("tester").unwrap()
 }
 
-pub(crate) fn evidence(statement: &str) -> SealedEvidence {
+pub fn evidence(statement: &str) -> SealedEvidence {
     let evidence = Evidence {
         statement: statement.to_owned(),
         ..Evidence::default()
@@ -63,18 +70,18 @@ pub(crate) fn evidence(statement: &str) -> SealedEvidence {
 }
 
 /// What [`evidence`] is sealed by.
-pub(crate) fn sealer() -> Sealer {
+pub fn sealer() -> Sealer {
     SealingKey::new(&[1; 32]).sealer(0xFEED, &[3; 32])
 }
 
-pub(crate) fn request_id(at: u64, n: u64) -> RequestId {
+pub fn request_id(at: u64, n: u64) -> RequestId {
     let mut random = [0; 10];
     random[2..].copy_from_slice(&n.to_be_bytes());
     RequestId::new(Millis(at), random)
 }
 
 /// The purposes that a cluster begins with which begins with a feature level.
-pub(crate) fn first_purposes(feature_level: u32) -> Vec<Purpose> {
+pub fn first_purposes(feature_level: u32) -> Vec<Purpose> {
     let mut purposes = default_purposes();
     // It ships since level 3, and what was stored before stays as it is.
     purposes.retain(|it| feature_level > 2 || it.name != name("advertising.contextual"));
@@ -82,7 +89,7 @@ pub(crate) fn first_purposes(feature_level: u32) -> Vec<Purpose> {
 }
 
 /// The creation of a cluster that begins with a feature level.
-pub(crate) fn creation(feature_level: u32) -> Body {
+pub fn creation(feature_level: u32) -> Body {
     Body::Create(Create {
         feature_level,
         purposes: first_purposes(feature_level),
@@ -91,7 +98,7 @@ pub(crate) fn creation(feature_level: u32) -> Body {
 }
 
 /// What became of a node.
-pub(crate) fn membership(node_id: u64, became: Became) -> RecordMembership {
+pub fn membership(node_id: u64, became: Became) -> RecordMembership {
     RecordMembership {
         node_id,
         peer_address: PeerAddress::of(&format!("node-{node_id}:7401")),
@@ -101,19 +108,19 @@ pub(crate) fn membership(node_id: u64, became: Became) -> RecordMembership {
 
 /// A cluster: its state, its clock, and every event that it made.
 #[derive(Clone)]
-pub(crate) struct Driven {
-    pub(crate) state: State,
-    pub(crate) now: u64,
-    pub(crate) events: Vec<Event>,
+pub struct Driven {
+    pub state: State,
+    pub now: u64,
+    pub events: Vec<Event>,
     /// How many ids were made so far.
-    pub(crate) commands: u64,
+    pub commands: u64,
     /// By how much an id is later than the command before: whoever asks has seen that answered.
-    pub(crate) thinks_for: u64,
+    pub thinks_for: u64,
 }
 
 impl Driven {
     /// Before the first command.
-    pub(crate) fn empty() -> Self {
+    pub fn empty() -> Self {
         Self {
             state: State::default(),
             now: START,
@@ -124,32 +131,32 @@ impl Driven {
     }
 
     /// Just created.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let mut driven = Self::at_level(FEATURE_LEVEL);
         driven.thinks_for = 1;
         driven
     }
 
     /// Just created, by the rules from before an opt-out covered all that the person means by it.
-    pub(crate) fn of_level_2() -> Self {
+    pub fn of_level_2() -> Self {
         let mut driven = Self::at_level(2);
         driven.thinks_for = 1;
         driven
     }
 
     /// Just created, with a feature level.
-    pub(crate) fn at_level(feature_level: u32) -> Self {
+    pub fn at_level(feature_level: u32) -> Self {
         let mut driven = Self::empty();
         driven.send(creation(feature_level)).unwrap();
         driven
     }
 
-    pub(crate) fn next_request_id(&mut self) -> RequestId {
+    pub fn next_request_id(&mut self) -> RequestId {
         self.commands += 1;
         request_id(self.now + self.thinks_for, self.commands)
     }
 
-    pub(crate) fn command(&mut self, body: Body) -> Command {
+    pub fn command(&mut self, body: Body) -> Command {
         self.commands += 1;
         let mut random = [0; 10];
         random[2..].copy_from_slice(&self.commands.to_be_bytes());
@@ -160,19 +167,19 @@ impl Driven {
         .into_command(Millis(self.now), EventId::new(Millis(self.now), random))
     }
 
-    pub(crate) fn apply(&mut self, command: &Command) -> Reply {
+    pub fn apply(&mut self, command: &Command) -> Reply {
         let applied = self.state.apply(command);
         self.events
             .extend(applied.events.into_iter().map(|(event, _)| event));
         applied.reply
     }
 
-    pub(crate) fn send(&mut self, body: Body) -> Reply {
+    pub fn send(&mut self, body: Body) -> Reply {
         let command = self.command(body);
         self.apply(&command)
     }
 
-    pub(crate) fn preference(
+    pub fn preference(
         &mut self,
         change: Change,
         numbers: &[u8],
@@ -195,20 +202,20 @@ impl Driven {
         }
     }
 
-    pub(crate) fn set(&mut self, change: Change, numbers: &[u8], purposes: &[&str]) -> Reply {
+    pub fn set(&mut self, change: Change, numbers: &[u8], purposes: &[&str]) -> Reply {
         let set = self.preference(change, numbers, purposes);
         self.send(Body::SetPreference(set))
     }
 
-    pub(crate) fn opt_out(&mut self, numbers: &[u8], purposes: &[&str]) -> Reply {
+    pub fn opt_out(&mut self, numbers: &[u8], purposes: &[&str]) -> Reply {
         self.set(Change::OptOut, numbers, purposes)
     }
 
-    pub(crate) fn opt_in(&mut self, numbers: &[u8], purposes: &[&str]) -> Reply {
+    pub fn opt_in(&mut self, numbers: &[u8], purposes: &[&str]) -> Reply {
         self.set(Change::OptIn, numbers, purposes)
     }
 
-    pub(crate) fn put(&mut self, purpose: Purpose) -> Reply {
+    pub fn put(&mut self, purpose: Purpose) -> Reply {
         let request_id = self.next_request_id();
         self.send(Body::PutPurpose(PutPurpose {
             request_id,
@@ -216,7 +223,7 @@ impl Driven {
         }))
     }
 
-    pub(crate) fn add_namespace(&mut self, text: &str) -> Reply {
+    pub fn add_namespace(&mut self, text: &str) -> Reply {
         let request_id = self.next_request_id();
         self.send(Body::AddNamespace(AddNamespace {
             request_id,
@@ -225,14 +232,14 @@ impl Driven {
     }
 
     /// Opts out of some purposes and in to others at once.
-    pub(crate) fn both(&mut self, numbers: &[u8], out: &[&str], into: &[&str]) -> Reply {
+    pub fn both(&mut self, numbers: &[u8], out: &[&str], into: &[&str]) -> Reply {
         let mut set = self.preference(Change::OptIn, numbers, into);
         set.opt_out = names(out);
         self.send(Body::SetPreference(set))
     }
 
     /// Global Privacy Control arrives.
-    pub(crate) fn gpc(&mut self, numbers: &[u8]) -> Reply {
+    pub fn gpc(&mut self, numbers: &[u8]) -> Reply {
         let request_id = self.next_request_id();
         self.send(Body::ReportSignal(ReportSignal {
             request_id,
@@ -246,13 +253,13 @@ impl Driven {
     }
 
     /// As another principal than usual.
-    pub(crate) fn send_as(&mut self, who: &str, body: Body) -> Reply {
+    pub fn send_as(&mut self, who: &str, body: Body) -> Reply {
         let mut command = self.command(body);
         command.principal = Principal::parse(who).unwrap();
         self.apply(&command)
     }
 
-    pub(crate) fn propose(&mut self, who: &str, change: ProposedChange) -> Reply {
+    pub fn propose(&mut self, who: &str, change: ProposedChange) -> Reply {
         let request_id = self.next_request_id();
         let body = Body::Propose(Propose {
             request_id,
@@ -264,7 +271,7 @@ impl Driven {
         self.send_as(who, body)
     }
 
-    pub(crate) fn approve(&mut self, who: &str, change_id: EventId, kind: ChangeKind) -> Reply {
+    pub fn approve(&mut self, who: &str, change_id: EventId, kind: ChangeKind) -> Reply {
         let request_id = self.next_request_id();
         let body = Body::Approve(Approve {
             request_id,
@@ -276,7 +283,7 @@ impl Driven {
         self.send_as(who, body)
     }
 
-    pub(crate) fn withdraw(&mut self, who: &str, change_id: EventId, kind: ChangeKind) -> Reply {
+    pub fn withdraw(&mut self, who: &str, change_id: EventId, kind: ChangeKind) -> Reply {
         let request_id = self.next_request_id();
         let body = Body::Withdraw(Withdraw {
             request_id,
@@ -287,26 +294,26 @@ impl Driven {
     }
 
     /// What the shop asks, at the log's time.
-    pub(crate) fn decide(&self, numbers: &[u8], purpose: &str) -> Result<Verdict, Refusal> {
+    pub fn decide(&self, numbers: &[u8], purpose: &str) -> Result<Verdict, Refusal> {
         decide(&self.state, "default", &subjects(numbers), purpose)
     }
 
-    pub(crate) fn verdict(&self, numbers: &[u8], purpose: &str) -> Verdict {
+    pub fn verdict(&self, numbers: &[u8], purpose: &str) -> Verdict {
         self.decide(numbers, purpose).unwrap()
     }
 
-    pub(crate) fn reason(&self, numbers: &[u8], purpose: &str) -> Reason {
+    pub fn reason(&self, numbers: &[u8], purpose: &str) -> Reason {
         self.verdict(numbers, purpose).reason
     }
 }
 
 /// A state as it comes back from a snapshot.
-pub(crate) fn restored(state: &State) -> State {
+pub fn restored(state: &State) -> State {
     State::from_chunks(state.chunks().map(Ok::<_, ()>)).unwrap()
 }
 
 /// Sets what a request changes, whichever way it does.
-pub(crate) fn set_purposes(set: &mut SetPreference, purposes: Vec<PurposeName>) {
+pub fn set_purposes(set: &mut SetPreference, purposes: Vec<PurposeName>) {
     if set.opt_in.is_empty() {
         set.opt_out = purposes;
     } else {
@@ -315,7 +322,7 @@ pub(crate) fn set_purposes(set: &mut SetPreference, purposes: Vec<PurposeName>) 
 }
 
 /// What a state says to the service `shop`, at the log's time.
-pub(crate) fn decide(
+pub fn decide(
     state: &State,
     namespace: &str,
     tokens: &[SubjectToken],
@@ -333,12 +340,12 @@ pub(crate) fn decide(
     })
 }
 
-pub(crate) fn service(text: &str) -> ServiceName {
+pub fn service(text: &str) -> ServiceName {
     ServiceName::parse(text).unwrap()
 }
 
 /// The terms of an override for `shop`, which ends after `minutes`.
-pub(crate) fn terms(now: u64, minutes: u64, purposes: &[&str]) -> OverrideTerms {
+pub fn terms(now: u64, minutes: u64, purposes: &[&str]) -> OverrideTerms {
     OverrideTerms {
         namespace: Namespace::default_namespace(),
         purposes: names(purposes),
@@ -350,7 +357,7 @@ pub(crate) fn terms(now: u64, minutes: u64, purposes: &[&str]) -> OverrideTerms 
 }
 
 /// The event of an outcome that concerns the registry or an override.
-pub(crate) fn made(reply: &Reply) -> EventId {
+pub fn made(reply: &Reply) -> EventId {
     match reply {
         Ok(CommandOutcome::Registry {
             event_id: Some(id), ..
@@ -360,7 +367,7 @@ pub(crate) fn made(reply: &Reply) -> EventId {
 }
 
 /// The event id, revision and `changed` of a preference's outcome.
-pub(crate) fn told(reply: &Reply) -> (EventId, Revision, bool) {
+pub fn told(reply: &Reply) -> (EventId, Revision, bool) {
     match reply {
         Ok(CommandOutcome::Preference(it) | CommandOutcome::Signal { recorded: it, .. }) => {
             (it.event_id, it.revision, it.changed)
@@ -370,7 +377,7 @@ pub(crate) fn told(reply: &Reply) -> (EventId, Revision, bool) {
 }
 
 /// The stable reason of a refusal.
-pub(crate) fn refused(reply: &Reply) -> &'static str {
+pub fn refused(reply: &Reply) -> &'static str {
     match reply {
         Err(refusal) => refusal.reason(),
         Ok(outcome) => panic!("not refused: {outcome:?}"),
@@ -378,7 +385,7 @@ pub(crate) fn refused(reply: &Reply) -> &'static str {
 }
 
 /// What counts as out of the ordinary, where little is enough: so many of each.
-pub(crate) fn thresholds(enough: u32) -> AnomalySettings {
+pub fn thresholds(enough: u32) -> AnomalySettings {
     AnomalySettings {
         subject_changes: enough,
         subject_turns: enough,
@@ -391,7 +398,7 @@ pub(crate) fn thresholds(enough: u32) -> AnomalySettings {
 }
 
 /// A report of one violation, after an opt-out.
-pub(crate) fn violation_report(node_id: u64, number: u64) -> ReportViolations {
+pub fn violation_report(node_id: u64, number: u64) -> ReportViolations {
     ReportViolations {
         node_id,
         start: 7,
@@ -416,7 +423,7 @@ pub(crate) fn violation_report(node_id: u64, number: u64) -> ReportViolations {
 }
 
 /// What makes a restored state another cluster's.
-pub(crate) fn refounded() -> Restored {
+pub fn refounded() -> Restored {
     Restored {
         cluster_id: [9; 16],
         former: [7; 16],

@@ -10,8 +10,8 @@ mod encoding;
 mod erasure;
 mod event;
 mod evidence;
-#[cfg(test)]
-pub(crate) mod fixtures;
+#[cfg(any(test, feature = "test-util"))]
+pub mod fixtures;
 mod gate;
 #[cfg(test)]
 mod golden;
@@ -35,12 +35,10 @@ mod token;
 mod usage;
 mod validate;
 
-#[cfg(test)]
 pub use self::{
     anomaly::FIRST_ANOMALY_SETTINGS, change::Basis, erasure::ErasedEvidence, event::EventToken,
     outcome::Reply, reading::EvidenceRead,
 };
-#[cfg(test)]
 pub use anomaly::AnomalySettings;
 pub use anomaly::{Anomaly, AnomalyKind, ConfigureAnomalies};
 pub use change::{
@@ -81,7 +79,7 @@ pub use state::{
     Excerpt, JournalKey, Preferences, Question, Reason, RestoreError, StampKey, Standing, State,
     Trail, Verdict, named_together,
 };
-pub(crate) use token::derive;
+pub use token::derive;
 pub use token::{KeyFingerprint, Role, SubjectToken, Token, TokenKey, value_sha256};
 pub use usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage};
 pub use validate::{check_purposes, check_tokens};

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use refrain_base::{limits, purpose_tree};
 use smol_str::SmolStr;
 
 use super::refusal::Refusal;
-use crate::{limits, purpose_tree};
 
 /// Every cluster has it.
 const DEFAULT_NAMESPACE: &str = "default";

@@ -1,6 +1,7 @@
 //! What became of a command: the state machine's answer, which also travels to a follower that forwarded it.
 
 use bytes::Bytes;
+use refrain_proto::persisted;
 
 use super::encoding::{self, DecodeError};
 use super::event::Event;
@@ -9,7 +10,6 @@ use super::ids::{EventId, Millis, Revision};
 use super::names::PurposeName;
 use super::purpose::Purpose;
 use super::refusal::Refusal;
-use crate::proto::persisted;
 
 /// How a subject's change was recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

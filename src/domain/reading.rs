@@ -1,11 +1,12 @@
 //! Reading evidence: who does, and why, is on record before any node opens it.
 
+use refrain_base::limits;
+
 use super::ids::{RequestId, Revision};
 use super::names::Namespace;
 use super::refusal::Refusal;
 use super::token::SubjectToken;
 use super::validate::check_tokens;
-use crate::limits;
 
 /// Records that somebody reads the evidence of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +20,7 @@ pub struct ReadEvidence {
     pub reason: String,
 }
 
-/// The detail of that record. [`Leaf`](crate::proto::v1::Leaf) documents the fields.
+/// The detail of that record. [`Leaf`](refrain_proto::v1::Leaf) documents the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EvidenceRead {
     pub tokens: Vec<SubjectToken>,

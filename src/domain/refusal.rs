@@ -68,9 +68,9 @@ macro_rules! refusals {
             }
 
             /// One of each but `Relayed`.
-            #[cfg(test)]
-            pub(crate) fn every() -> Vec<Self> {
-                vec![$($(Self::$name $({ $($field: tests::Sample::sample()),* })?),*),*]
+            #[cfg(any(test, feature = "test-util"))]
+            pub fn every() -> Vec<Self> {
+                vec![$($(Self::$name $({ $($field: sample::Sample::sample()),* })?),*),*]
             }
         }
     };
@@ -248,11 +248,9 @@ impl PartialEq for Refusal {
 
 impl Eq for Refusal {}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// What a refusal's field may hold.
+#[cfg(any(test, feature = "test-util"))]
+mod sample {
+    /// An example value for a field of a refusal.
     pub(super) trait Sample {
         fn sample() -> Self;
     }
@@ -268,6 +266,11 @@ mod tests {
     }
 
     samples!(String = "a.b".to_owned(), &'static str = "why", u32 = 1, u64 = 2, usize = 3);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
 
     #[test]
     fn every_reason_keeps_its_name_on_the_wire() {

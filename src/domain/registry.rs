@@ -5,16 +5,16 @@ mod renaming;
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
+use refrain_base::limits;
 
 use super::ids::{Millis, Revision};
 use super::names::PurposeName;
 use super::purpose::Purpose;
 use super::refusal::Refusal;
-use crate::limits;
 
 /// The place of a purpose in the order in which purposes were added, from 1; the same on every node. 0 is `*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct PurposeId(pub(crate) u16);
+pub struct PurposeId(pub(crate) u16);
 
 impl PurposeId {
     /// `*`, the root of all purposes that are not essential.
@@ -37,7 +37,7 @@ pub struct Registry {
 
 /// What putting a purpose would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub struct Plan {
     /// The purpose as it would stand, with its schema version.
     pub(crate) purpose: Purpose,
     /// Whether it would allow what is denied today: then it needs two principals.

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac as _};
+use refrain_base::limits;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::names::{IdentifierType, Namespace};
 use super::refusal::Refusal;
-use crate::limits;
 
 /// The generation of the first token key; each rotation will count one up.
 const FIRST_GENERATION: u16 = 1;
@@ -166,7 +166,7 @@ impl TokenKey {
     }
 
     /// For gates, which make tokens themselves.
-    pub(crate) fn expose(&self) -> &[u8; 32] {
+    pub fn expose(&self) -> &[u8; 32] {
         &self.secret
     }
 
@@ -235,7 +235,7 @@ pub(crate) fn keyed(key: &[u8; 32]) -> Hmac<Sha256> {
 }
 
 /// A key for one use, from a secret that serves several.
-pub(crate) fn derive(secret: &[u8; 32], usage: &[u8]) -> Zeroizing<[u8; 32]> {
+pub fn derive(secret: &[u8; 32], usage: &[u8]) -> Zeroizing<[u8; 32]> {
     let mut mac = keyed(secret);
     mac.update(usage);
     Zeroizing::new(mac.finalize().into_bytes().into())

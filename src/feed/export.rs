@@ -3,16 +3,14 @@
 use std::ops::Range;
 
 use futures::Stream;
+use refrain_base::limits;
+use refrain_domain::{
+    Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, ProposedChange, Revision,
+    ServiceName, Token,
+};
+use refrain_storage::journal::Journal;
 
 use super::{Feed, FeedEnd, event, events};
-use crate::{
-    domain::{
-        Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, ProposedChange,
-        Revision, ServiceName, Token,
-    },
-    limits,
-    storage::journal::Journal,
-};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {

@@ -1,6 +1,6 @@
 //! What a follower wants to see.
 
-use crate::domain::{Detail, Event, Namespace, PurposeName, Standing, Token};
+use refrain_domain::{Detail, Event, Namespace, PurposeName, Standing, Token};
 
 /// Which events pass: those of these namespaces that touch these purposes. An empty list lets all pass.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use futures::Stream;
+use refrain_domain::{Revision, State};
 use tokio::time::Instant;
 
 use super::{Feed, FeedEnd, Filter, Item, events};
-use crate::domain::{Revision, State};
 
 /// What a follower that waits wakes up for.
 enum Woken {

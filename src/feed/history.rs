@@ -2,13 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use refrain_domain::{Event, Revision, Token};
+use refrain_storage::journal::Journal;
 use tokio::time::Instant;
 
 use super::{Feed, FeedEnd, event};
-use crate::{
-    domain::{Event, Revision, Token},
-    storage::journal::Journal,
-};
 
 /// Where a token's history ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

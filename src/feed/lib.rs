@@ -11,17 +11,14 @@ mod violations;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use refrain_base::limits;
+use refrain_domain::{Event, Revision, Standing};
+use refrain_storage::{
+    journal::{Journal, JournalError},
+    off_thread,
+};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use crate::{
-    domain::{Event, Revision, Standing},
-    limits,
-    storage::{
-        journal::{Journal, JournalError},
-        off_thread,
-    },
-};
 
 pub use self::{export::Selection, filter::Filter, follow::standing, history::Head, stored::Entry};
 

@@ -1,14 +1,12 @@
 //! The journal for those who verify: tiles and bundles as they are served, and events with their proofs.
 
 use bytes::Bytes;
+use refrain_domain::Revision;
+use refrain_proof::{merkle::Hash, path::Resource};
+use refrain_storage::journal::Journal;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Feed, FeedEnd, ended};
-use crate::{
-    domain::Revision,
-    proof::{merkle::Hash, path::Resource},
-    storage::journal::Journal,
-};
 
 /// An event, and the proof that it is in the tree of a size.
 #[derive(Debug, Clone, PartialEq, Eq)]

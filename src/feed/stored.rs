@@ -1,11 +1,11 @@
 //! Events as the journal keeps them, for a backup.
 
 use futures::Stream;
+use refrain_domain::Revision;
 
 use super::{Feed, FeedEnd, ended};
-use crate::domain::Revision;
 
-pub use crate::storage::journal::Entry;
+pub use refrain_storage::journal::Entry;
 
 impl Feed {
     /// The events from a revision to another, as they are kept, some at a time.

@@ -1,8 +1,7 @@
 //! What messages of the contract say, in words for people: for the program and the console.
 
 use prost_types::Timestamp;
-
-use crate::proto::v1::{
+use refrain_proto::v1::{
     AnomalyKind, EventKind, Identifier, MembershipAct, NamespaceSettings, Pending, Purpose, Reason,
     Signal, ViolationKind, identifier::Form, pending_change::Change,
 };

@@ -7,7 +7,8 @@ mod listener;
 #[cfg(feature = "server")]
 mod lists;
 #[cfg(feature = "gate")]
-pub(crate) mod sealed;
+#[doc(hidden)]
+pub mod sealed;
 pub mod tls;
 #[cfg(feature = "server")]
 pub mod web;

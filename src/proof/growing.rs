@@ -77,7 +77,7 @@ fn resource(level: usize, number: u64, width: usize) -> Resource {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::proof::merkle::{empty_root, leaf_hash, node_hash};
+    use crate::merkle::{empty_root, leaf_hash, node_hash};
 
     /// MTH of RFC 6962, section 2.1.
     fn naive(leaves: &[Hash]) -> Hash {

@@ -1,7 +1,8 @@
 //! The keys that a verifier trusts, and up to which revision: the list that nodes publish, as it is written and read.
 
+use refrain_base::limits;
+
 use super::note::{NoteInvalid, VerifierKey};
-use crate::limits;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownKey {

@@ -5,12 +5,12 @@ use std::str::FromStr;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use ed25519_dalek::{Signer as _, SigningKey, VerifyingKey};
+use refrain_base::limits;
 use signed_note::{
     Note, NoteError, Signer, StandardVerifier, Verifier, VerifierList, new_ed25519_verifier_key,
 };
 
 use super::keys::VerifierKeys;
-use crate::limits;
 
 /// The type of signatures that are Ed25519 over the text, as signed-note numbers them.
 const ED25519: u8 = 0x01;

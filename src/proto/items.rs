@@ -5,20 +5,19 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
 use prost_reflect::{Kind, MessageDescriptor};
-
-use crate::limits::{LIST_ITEMS, MESSAGE_ITEMS};
+use refrain_base::limits::{LIST_ITEMS, MESSAGE_ITEMS};
 
 /// The encoding has more than fits.
 struct Overfull;
 
 /// Whether a request has a list that is longer than any call takes, or more items in all. What is no valid encoding has none.
-pub(crate) fn is_overfull<M: Name>(encoded: &[u8]) -> bool {
+pub fn is_overfull<M: Name>(encoded: &[u8]) -> bool {
     // An empty item takes two bytes.
     if encoded.len() <= 2 * LIST_ITEMS || !M::NAME.ends_with("Request") {
         return false;
     }
     let mut room = MESSAGE_ITEMS;
-    count(&super::descriptor::<M>(), encoded, &mut room).is_err()
+    count(&crate::descriptors::descriptor::<M>(), encoded, &mut room).is_err()
 }
 
 fn count(message: &MessageDescriptor, mut rest: &[u8], room: &mut usize) -> Result<(), Overfull> {
@@ -62,14 +61,12 @@ fn count(message: &MessageDescriptor, mut rest: &[u8], room: &mut usize) -> Resu
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
+    use refrain_base::limits;
 
     use super::*;
-    use crate::{
-        limits,
-        proto::v1::{
-            BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, Identifier,
-            ImportOptOutsRequest, ImportRow, ImportRows, import_opt_outs_request::Part,
-        },
+    use crate::v1::{
+        BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, Identifier,
+        ImportOptOutsRequest, ImportRow, ImportRows, import_opt_outs_request::Part,
     };
 
     fn is_refused<M: prost::Message + Name>(message: &M) -> bool {

@@ -2,9 +2,15 @@
 
 #[cfg(feature = "server")]
 mod codec;
+#[cfg(feature = "server")]
+mod conversions;
+#[cfg(feature = "server")]
+pub mod descriptors;
+#[cfg(feature = "server")]
+mod items;
 
 #[cfg(feature = "server")]
-pub use self::codec::Codec;
+pub use self::{codec::Codec, items::is_overfull};
 /// Reads and writes the messages of the contract.
 #[cfg(not(feature = "server"))]
 pub use tonic_prost::ProstCodec as Codec;
@@ -20,33 +26,28 @@ pub mod v1 {
 }
 
 /// gRPC's own health check.
-#[cfg(feature = "client")]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]
-pub(crate) mod health {
+pub mod health {
     tonic::include_proto!("grpc.health.v1");
 }
 
 /// Envoy's external authorization.
 #[cfg(feature = "server")]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]
-pub(crate) mod envoy {
+pub mod envoy {
     tonic::include_proto!("envoy.service.auth.v3");
 }
 
 /// The protocol between the nodes of a cluster.
 #[cfg(feature = "server")]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]
-pub(crate) mod peer {
+pub mod peer {
     tonic::include_proto!("refrain.peer");
 }
 
 /// What is stored on disk and in the replicated log.
 #[cfg(feature = "gate")]
-#[cfg_attr(
-    not(feature = "server"),
-    allow(dead_code, reason = "a gate reads a part")
-)]
 #[allow(missing_docs, clippy::pedantic, clippy::all)]
-pub(crate) mod persisted {
+pub mod persisted {
     tonic::include_proto!("refrain.persisted");
 }

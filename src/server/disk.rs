@@ -4,16 +4,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use refrain_base::clock::Entropy;
+use refrain_storage::{
+    data_folder::DataFolder,
+    files::Files,
+    identity::Identity,
+    log::{Log, LogOptions, MemoryLog, SledLog},
+    memory::MemoryFiles,
+    space::Space,
+};
+use refrain_telemetry::metrics::Timer;
 
 use super::first_start;
-use crate::clock::Entropy;
-use crate::metrics::Timer;
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::Files;
-use crate::storage::identity::Identity;
-use crate::storage::log::{Log, LogOptions, MemoryLog, SledLog};
-use crate::storage::memory::MemoryFiles;
-use crate::storage::space::Space;
 
 pub struct Disk {
     pub log: Arc<dyn Log>,
@@ -50,16 +52,14 @@ impl Disk {
             .prepare()
             .with_context(|| format!("cannot make room in {}", folder.display()))?;
         let log_sync = Timer::default();
-        let options = LogOptions {
-            sync: log_sync.clone(),
-            // A node that has an identity had a log: one that is gone is damage, never a fresh start.
-            must_exist: known.is_some(),
-            ..LogOptions::default()
-        };
+        let mut options = LogOptions::default();
+        options.sync = log_sync.clone();
+        // A node that has an identity had a log: one that is gone is damage, never a fresh start.
+        options.must_exist = known.is_some();
         let failed = Arc::new(|error: &std::io::Error| {
             tracing::error!(%error, "the disk failed: nothing more is written, and the node stops");
         });
-        let name = |refused: crate::storage::Refused| match known {
+        let name = |refused: refrain_storage::Refused| match known {
             Some(identity) => refused.in_folder(folder).of_node(identity.node_id),
             None => refused.in_folder(folder),
         };

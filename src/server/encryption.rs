@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::{task::spawn_blocking, time::sleep};
-
-use crate::{
-    config::{Config, Secret, read_keys},
-    net::tls::{
-        certificate::{Certificate, Files},
-        peers::PeerTls,
-    },
+use refrain_config::{Config, Secret, read_keys};
+use refrain_net::tls::{
+    certificate::{Certificate, Files},
+    peers::PeerTls,
 };
+use tokio::{task::spawn_blocking, time::sleep};
 
 /// How often the files of the certificate are looked at. Kubernetes and certbot replace them without a word.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-
-use crate::storage::{Refused, files::Files, identity::IDENTITY_FILE, kept::KEPT_FILE};
+use refrain_consensus::kept::KEPT_FILE;
+use refrain_storage::{Refused, files::Files, identity::IDENTITY_FILE};
 
 /// Is in the folder until the first start has given the node its identity, so that a first start that was interrupted isn't taken
 /// for a lost identity.
@@ -83,9 +83,10 @@ pub(super) fn end(files: &dyn Files) -> std::io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use refrain_base::clock::SystemEntropy;
+
     use super::*;
-    use crate::clock::SystemEntropy;
-    use crate::server::disk::Disk;
+    use crate::disk::Disk;
 
     /// How a start on a folder ends, with the text of the refusal.
     fn start(folder: &Path, join: bool) -> Result<(), String> {
@@ -119,7 +120,7 @@ mod tests {
                 if cut_short {
                     std::fs::write(dir.path().join(MARKER), "").unwrap();
                 }
-                let files = crate::storage::data_folder::DataFolder::open(dir.path()).unwrap();
+                let files = refrain_storage::data_folder::DataFolder::open(dir.path()).unwrap();
                 let begun = begin(&files, dir.path(), true);
                 let expected = cut_short && LOG.contains(&name);
                 assert_eq!(begun.is_ok(), expected, "{name}, cut short: {cut_short}");

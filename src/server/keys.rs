@@ -1,10 +1,8 @@
 //! The keys of a node, from secrets that are read, or made on its first start.
 
-use crate::{
-    clock::Entropy,
-    config::{Config, ConfigError, Secret, SecretSource},
-    domain::{SealingKey, TokenKey, decision_id::DecisionKey},
-};
+use refrain_base::clock::Entropy;
+use refrain_config::{Config, ConfigError, Secret, SecretSource};
+use refrain_domain::{SealingKey, TokenKey, decision_id::DecisionKey};
 
 pub(super) struct Keys {
     /// What follows from it for other uses must not be the token key itself.

@@ -39,19 +39,20 @@ pub use self::{
     stored_state::StoredState,
 };
 
-use self::{disk::Disk, keys::Keys, reload::InForce};
-use crate::{
-    api::{Edge, Guarded, LinkKey, Parts},
-    authority::Authority,
+use refrain_api::{Edge, LinkKey, Parts};
+use refrain_authority::Authority;
+use refrain_base::{
     clock::{Clock, Entropy},
-    config::{Config, pages::Pages, proxies},
-    consensus::{self, Consensus, Peer, StartError},
-    domain::NodeId,
-    feed::Feed,
     limits,
-    metrics::Meters,
-    net::{Connection, Connector, Door, Listener, tls::certificate::Certificate},
 };
+use refrain_config::{Config, pages::Pages, proxies};
+use refrain_consensus::{self as consensus, Consensus, Peer, StartError};
+use refrain_domain::NodeId;
+use refrain_feed::Feed;
+use refrain_net::{Connection, Connector, Door, Listener, tls::certificate::Certificate};
+use refrain_telemetry::metrics::Meters;
+
+use self::{disk::Disk, keys::Keys, reload::InForce};
 
 /// What a node gets from outside, so that tests and simulations can replace it.
 pub struct Injected {
@@ -168,6 +169,7 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         other => other,
     })?;
     let drain = CancellationToken::new();
+    let peer_key = peer_keys.first().context("there is no key for peers")?;
     let parts = Parts {
         authority: Authority::new(consensus.clone()),
         feed: Feed::new(consensus.journal(), consensus.committed(), drain.clone()),
@@ -175,7 +177,7 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
         link_key: LinkKey::derive(keys.secret.expose()),
-        guarded: Guarded::derive(peer_keys.first().context("there is no key for peers")?),
+        opt_in_link_key: LinkKey::derive(peer_key),
         pages: pages.unwrap_or_default(),
         proxies: proxies.unwrap_or_default(),
         clock: injected.clock,
@@ -188,7 +190,9 @@ pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running
         meters,
         drain: drain.clone(),
     };
-    let edge = Edge::new(parts, config.max_calls, config.reflection)?;
+    let edge = Edge::new(parts, config.max_calls, config.reflection, |api| {
+        refrain_web::routes(api, peer_key)
+    })?;
     let node_id = consensus.node_id();
     let door = Door::for_clients(certificate.clone(), config.insecure);
     // A proxy on the same machine need not encrypt.

@@ -5,18 +5,18 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use refrain_admission::{NobodyLeft, Roster};
+use refrain_base::{
+    clock::Clock,
+    limits::{CONFIG_COMPLAINT_BYTES, CONFIG_INTERVAL},
+};
+use refrain_config::{Config, ConfigError, PROXIED, ServeArgs};
+use refrain_consensus::{CONFIG_REFUSED, Setting, Settings};
+use refrain_telemetry::metrics::Meters;
 use tokio::{signal::unix::Signal, time::MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::issuers;
-use crate::{
-    admission::{NobodyLeft, Roster},
-    clock::Clock,
-    config::{Config, ConfigError, PROXIED, ServeArgs},
-    consensus::{CONFIG_REFUSED, Setting, Settings},
-    limits::{CONFIG_COMPLAINT_BYTES, CONFIG_INTERVAL},
-    metrics::Meters,
-};
 
 /// The configuration in force on a running node. Clones share it.
 #[derive(Clone)]
@@ -202,12 +202,11 @@ fn in_one_line(text: &str) -> String {
 mod tests {
     use std::path::Path;
 
+    use refrain_admission::{Entry, TokenHash};
+    use refrain_base::clock::SystemClock;
+    use refrain_domain::Principal;
+
     use super::*;
-    use crate::{
-        admission::{Entry, TokenHash},
-        clock::SystemClock,
-        domain::Principal,
-    };
 
     fn with(principals: &[&str]) -> Config {
         let mut config = Config::in_folder(Path::new("data"));

@@ -7,18 +7,16 @@ use std::{
 };
 
 use anyhow::Context as _;
+use refrain_base::clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy};
+use refrain_config::Config;
+use refrain_consensus as consensus;
+use refrain_domain::{Event, EventId, Member, NodeId, PeerAddress, Restored, Revision};
+use refrain_storage::{
+    journal::{Journal, JournalEdge},
+    secrets::EVIDENCE,
+};
 
 use super::{disk::Disk, first_start, stored_state::StoredState};
-use crate::{
-    clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy},
-    config::Config,
-    consensus,
-    domain::{Event, EventId, Member, NodeId, PeerAddress, Restored, Revision},
-    storage::{
-        journal::{Journal, JournalEdge},
-        secrets::EVIDENCE,
-    },
-};
 
 /// What a file system puts into an empty folder.
 const NOBODYS: &str = "lost+found";

@@ -9,25 +9,25 @@ use std::{
 };
 
 use anyhow::Context as _;
+use refrain_base::{
+    clock::{SystemClock, SystemEntropy},
+    limits,
+};
+use refrain_config::{Config, ServeArgs};
+use refrain_domain::NodeId;
+use refrain_net::{Connector, Listener};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Injected, Running, disk::Disk, start, traces::Traces};
-use crate::{
-    clock::{SystemClock, SystemEntropy},
-    config::{Config, ServeArgs},
-    domain::NodeId,
-    limits,
-    net::{Connector, Listener},
-};
 
 /// Open files that a node needs: its connections, as many that have said nothing yet, and some for its disk.
 const OPEN_FILES: u64 = 2 * limits::CONNECTIONS as u64 + 1_024;
 
 /// Runs a node until SIGTERM or SIGINT, and then stops it gracefully; a second signal stops it at once. `config` was read by `args`,
 /// and is again when its file changes, and on SIGHUP. If a terminal was there at the start, SIGHUP says that it was closed, and
-/// stops the node too. If a [`ConfigError`](crate::config::ConfigError) is within the error, the exit status is 64.
+/// stops the node too. If a [`ConfigError`](refrain_config::ConfigError) is within the error, the exit status is 64.
 pub async fn run(config: Config, args: ServeArgs) -> anyhow::Result<()> {
     // Before anything else, so that no signal ends the process half-way through the start.
     let (mut stop, reload) = Stop::new().context("cannot listen for signals")?;

@@ -2,10 +2,8 @@
 
 use std::convert::Infallible;
 
-use crate::{
-    domain::{Event, Millis, Refusal, Revision, State},
-    proof::{KnownKey, VerifierKey, VerifierKeys, origin},
-};
+use refrain_domain::{Event, Millis, Refusal, Revision, State};
+use refrain_proof::{KnownKey, VerifierKey, VerifierKeys, origin};
 
 #[derive(Default)]
 pub struct StoredState(pub(super) State);

@@ -21,6 +21,13 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{Sampler, SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter, SpanProcessor},
 };
+use refrain_base::limits::{
+    COLLECTOR_CONNECT_TIMEOUT, EXPORT_PAUSE, EXPORT_TIMEOUT, KEEP_ALIVE, SPAN_LINGER,
+    SPANS_FLUSH_TIMEOUT, SPANS_LOST_INTERVAL, SPANS_PER_EXPORT, SPANS_WAITING,
+};
+use refrain_config::TraceSettings;
+use refrain_domain::NodeId;
+use refrain_telemetry::{metrics::Spans, traces::TARGET};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
@@ -29,17 +36,6 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::transport::Endpoint;
 use tracing::{Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{Layer, filter::filter_fn, registry::LookupSpan};
-
-use crate::{
-    config::TraceSettings,
-    domain::NodeId,
-    limits::{
-        COLLECTOR_CONNECT_TIMEOUT, EXPORT_PAUSE, EXPORT_TIMEOUT, KEEP_ALIVE, SPAN_LINGER,
-        SPANS_FLUSH_TIMEOUT, SPANS_LOST_INTERVAL, SPANS_PER_EXPORT, SPANS_WAITING,
-    },
-    metrics::Spans,
-    traces::TARGET,
-};
 
 static SPANS: LazyLock<Spans> = LazyLock::new(Spans::default);
 

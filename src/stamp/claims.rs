@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use refrain_base::limits;
 use serde::{Deserialize, Serialize};
 
 use super::{StampError, jws::Parts};
-use crate::limits;
 
 /// What a stamp says. The names in JSON are those of RFC 7519 where it has one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

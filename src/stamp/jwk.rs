@@ -2,6 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ed25519_dalek::VerifyingKey;
+use refrain_base::limits;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
@@ -10,7 +11,6 @@ use super::{
     claims::Claims,
     jws::{self, ALGORITHM, Parts},
 };
-use crate::limits;
 
 const KEY_TYPE: &str = "OKP";
 const CURVE: &str = "Ed25519";

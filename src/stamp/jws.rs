@@ -5,10 +5,10 @@ use std::fmt;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ed25519_dalek::Signature;
+use refrain_base::limits;
 use serde::{Deserialize, Serialize};
 
 use super::{StampError, claims::Claims, jwk::PublicKey};
-use crate::limits;
 
 /// The one algorithm: RFC 8037.
 pub(super) const ALGORITHM: &str = "EdDSA";

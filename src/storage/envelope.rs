@@ -10,13 +10,13 @@ use super::refused::{Cause, Refused};
 ///
 /// The journal's files number their format in 4 bytes: their kinds end with two zeros.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Envelope {
+pub struct Envelope {
     pub kind: &'static [u8],
     pub format: u16,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum EnvelopeError {
+pub enum EnvelopeError {
     #[error("it is too short to be whole")]
     TooShort,
     #[error("it does not begin with the mark of its kind")]

@@ -4,11 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::{BufMut as _, Bytes};
+use refrain_base::clock::Entropy;
 
 use super::envelope::Envelope;
 use super::files::Files;
 use super::refused::{Cause, Refused};
-use crate::clock::Entropy;
 
 pub const IDENTITY_FILE: &str = "identity";
 pub const VOTE_FILE: &str = "vote";
@@ -117,9 +117,10 @@ pub fn save_vote(files: &dyn Files, vote: &[u8]) -> io::Result<()> {
 mod tests {
     use std::path::Path;
 
+    use refrain_base::clock::SystemEntropy;
+
     use super::*;
-    use crate::clock::SystemEntropy;
-    use crate::storage::data_folder::DataFolder;
+    use crate::data_folder::DataFolder;
 
     fn folder() -> (tempfile::TempDir, DataFolder) {
         let dir = tempfile::tempdir().unwrap();

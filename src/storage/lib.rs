@@ -2,11 +2,10 @@
 //! on what is damaged.
 
 pub mod data_folder;
-mod envelope;
+pub mod envelope;
 pub mod files;
 pub mod identity;
 pub mod journal;
-pub mod kept;
 pub mod log;
 pub mod memory;
 mod off_thread;

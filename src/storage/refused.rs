@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::domain::NodeId;
+use refrain_base::NodeId;
 
 /// Why a node does not start on this data folder. Its text is meant for the operator, whole.
 #[derive(Debug)]
@@ -92,7 +92,6 @@ impl Refused {
         self
     }
 
-    #[cfg(test)]
     pub fn cause(&self) -> &Cause {
         &self.cause
     }

@@ -74,7 +74,7 @@ impl ReplacedEntries {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::memory::MemoryFiles;
+    use crate::memory::MemoryFiles;
 
     fn entry(index: u64) -> LogEntry {
         LogEntry {

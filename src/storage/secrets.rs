@@ -76,8 +76,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::storage::data_folder::DataFolder;
-    use crate::storage::refused::Cause;
+    use crate::{data_folder::DataFolder, refused::Cause};
 
     fn folder() -> (tempfile::TempDir, DataFolder) {
         let dir = tempfile::tempdir().unwrap();

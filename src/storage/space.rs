@@ -123,7 +123,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
-    use crate::storage::files::FileWriter;
+    use crate::files::FileWriter;
 
     /// A disk that only tells its free space.
     struct Gauge(AtomicU64);

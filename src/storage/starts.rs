@@ -112,8 +112,7 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::storage::memory::MemoryFiles;
-    use crate::storage::refused::Cause;
+    use crate::{memory::MemoryFiles, refused::Cause};
 
     fn some() -> Starts {
         let mut starts = Starts::default();

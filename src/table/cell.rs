@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::domain::plain;
+use refrain_domain::plain;
 
 /// A cell with a text that somebody else wrote: no spreadsheet runs it, or makes a number of it. What it begins with then stands behind a `'`, as
 /// spreadsheets have it themselves, and `refrain import` reads such a cell as the text.

@@ -2,11 +2,9 @@
 
 use std::fmt;
 
-use crate::{
-    domain::{IdentifierType, Refusal, Region, normalise, value_sha256, without_country},
-    proto::v1::{Identifier, identifier::Form},
-};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain_domain::{IdentifierType, Refusal, Region, normalise, value_sha256, without_country};
+use refrain_proto::v1::{Identifier, identifier::Form};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::names::{EMAIL, LEFT, LEFT_IF_SAID, PHONE, STATUS, STAYED, TIME, own, unnumbered};

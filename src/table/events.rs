@@ -1,7 +1,9 @@
 //! Events as rows of a table, for exports.
 
+use refrain_formats::{json::event, words::moment};
+use refrain_proto::v1::Event;
+
 use super::harmless;
-use crate::{json::event, proto::v1::Event, words::moment};
 
 /// A column's name, and what it has of an event.
 type Column = (&'static str, fn(&Event) -> String);

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::domain::Region;
+use refrain_domain::Region;
 
 use super::{
     Asked,

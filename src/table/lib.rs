@@ -10,7 +10,7 @@ pub mod columns;
 mod converted;
 pub mod events;
 mod form;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 mod fuzz;
 mod head;
 mod left;
@@ -25,19 +25,16 @@ mod wide;
 
 use std::io::{self, Read};
 
-use crate::{
-    clock::{Clock as _, SystemClock, said},
-    domain::Region,
-    proto::v1::ImportRow,
-};
-
 use prost_types::Timestamp;
+use refrain_base::clock::{Clock as _, SystemClock, said};
+use refrain_domain::Region;
+use refrain_proto::v1::ImportRow;
 
 pub use cell::{harmless, line};
 use columns::{Holds, is_comment, looks_like, may_name, names_in};
 use converted::{Converted, Kind};
 pub use form::Form;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 pub use fuzz::tables;
 use head::Head;
 use left::{Cell, is_active_subscribed};

@@ -1,12 +1,10 @@
 //! Sorts the rows of a list by the answers about them.
 
 use prost_types::Timestamp;
+use refrain_formats::words::word;
+use refrain_proto::v1::{CheckRequest, CheckResponse};
 
 use super::{Form, Person, Refused, Row};
-use crate::{
-    proto::v1::{CheckRequest, CheckResponse},
-    words::word,
-};
 
 /// Rows that are asked about at once: with 16 identifiers of 512 bytes each, under the 4 MiB that a node accepts.
 pub const AT_ONCE: usize = 400;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Cursor, Read};
 
-use crate::limits::IDENTIFIERS;
+use refrain_base::limits::IDENTIFIERS;
 use serde_json::{Map, Value};
 
 use super::{

@@ -6,10 +6,11 @@ use axum::{
 };
 use bytes::Bytes;
 use multer::{Constraints, Multipart, SizeLimit};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
 use tokio::time::{Instant, timeout_at};
 
-use super::status::{Failure, Input, Transport};
-use crate::{authority::Unavailable, limits};
+use refrain_api::status::{Failure, Input, Transport};
 
 /// A file that came with a form.
 pub struct File {

@@ -4,16 +4,14 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use refrain_base::clock::Clock;
+use refrain_domain::{Millis, Principal};
 use serde_json::{Value, json};
 
 use super::{Claim, Issuer, Keys, SignOn, TokenRefused};
 use crate::{
-    admission::{
-        Bearer, Caller, Entry, Grant, Permission, Permissions, Principals, Roster, Shown,
-        TokenHash, Unauthenticated,
-    },
-    clock::Clock,
-    domain::{Millis, Principal},
+    Bearer, Caller, Entry, Grant, Permission, Permissions, Principals, Roster, Shown, TokenHash,
+    Unauthenticated,
 };
 
 const URL: &str = "https://issuer.example";
@@ -301,14 +299,14 @@ async fn keys_are_asked_for_seldom_and_kept_for_a_while() {
         ask(&roster, &unknown).unwrap_err(),
         TokenRefused::Signature.into()
     );
-    after(crate::limits::ISSUER_PAUSE).await;
+    after(refrain_base::limits::ISSUER_PAUSE).await;
     assert_eq!(ask(&roster, &unknown).unwrap_err(), away);
     roster.keys().wanted(&issuer).await;
     // The issuer can't be reached: what is known of it holds on.
     roster.keys().note(&issuer, None);
     roster.keys().asked(URL).await;
     ask(&roster, &good).unwrap();
-    after(crate::limits::ISSUER_KEYS_KEPT).await;
+    after(refrain_base::limits::ISSUER_KEYS_KEPT).await;
     assert_eq!(ask(&roster, &good).unwrap_err(), away);
 }
 

@@ -3,19 +3,17 @@
 use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use refrain_admission::{Need, Permission};
+use refrain_base::limits;
+use refrain_domain::{Namespace, Refusal, Revision};
+use refrain_feed::Selection;
+use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 
 use super::preferences::asked_about;
 use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, Input},
-    },
-    domain::{Namespace, Refusal, Revision},
-    feed::Selection,
-    limits,
-    proto::v1::{Event, ExportRequest, ExportResponse},
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, Input},
 };
 
 impl Api {

@@ -3,16 +3,16 @@
 use std::{pin::pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _};
+use refrain_admission::{Need, Permission};
+use refrain_base::limits;
+use refrain_domain::{Refusal, State};
+use refrain_feed::Entry;
+use refrain_proto::v1::{
+    GetEventsRequest, GetEventsResponse, GetStateResponse, StateHead, StoredEvent,
+};
 use tokio::time::Instant;
 
-use crate::{
-    admission::{Need, Permission},
-    api::{Api, Call, status::Failure},
-    domain::{Refusal, State},
-    feed::Entry,
-    limits,
-    proto::v1::{GetEventsRequest, GetEventsResponse, GetStateResponse, StateHead, StoredEvent},
-};
+use crate::{Api, Call, status::Failure};
 
 impl Api {
     pub async fn get_state(

@@ -1,22 +1,21 @@
 //! Changes that can widen ALLOW and so take two principals: proposed by one, approved by another, or withdrawn.
 
+use refrain_admission::{self as admission, Need, Permission};
+use refrain_domain::{
+    Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Refusal, RequestId,
+    State, SubjectToken, UndoImport, Unlink, Withdraw,
+};
+use refrain_proto::v1::{
+    self, ApproveChangeRequest, ApproveChangeResponse, ListPendingChangesRequest,
+    ListPendingChangesResponse, PendingChange, ProposeChangeRequest, ProposeChangeResponse,
+    UnlinkIdentifiers, WithdrawChangeRequest, WithdrawChangeResponse, pending_change::Change,
+};
+
 use super::registry::Registered;
 use crate::{
-    admission::{self, Need, Permission},
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, Input},
-    },
-    domain::{
-        Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Refusal, RequestId,
-        State, SubjectToken, UndoImport, Unlink, Withdraw,
-    },
-    proto::v1::{
-        self, ApproveChangeRequest, ApproveChangeResponse, ListPendingChangesRequest,
-        ListPendingChangesResponse, PendingChange, ProposeChangeRequest, ProposeChangeResponse,
-        UnlinkIdentifiers, WithdrawChangeRequest, WithdrawChangeResponse, pending_change::Change,
-    },
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, Input},
 };
 
 impl Api {

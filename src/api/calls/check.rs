@@ -1,26 +1,23 @@
 //! `Check`: whether a subject's data may be used for a purpose; alone, or many at once.
 
+use refrain_admission::{Need, Needs, Permission, Touches};
+use refrain_authority::{Signer, check_known};
+use refrain_base::limits;
+use refrain_domain::{
+    Millis, PurposeName, Question, Reason, Refusal, Region, Revision, ServiceName, State, Verdict,
+    decision_id::{Answer, Scope},
+};
+use refrain_proto::v1::{
+    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, ItemError,
+    batch_check_item,
+};
+use refrain_telemetry::traces;
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Need, Needs, Permission, Touches},
-    api::{
-        Api, Call,
-        convert::{self, Subject, answers},
-        status::{Failure, Input},
-    },
-    authority::{Signer, check_known},
-    domain::{
-        Millis, PurposeName, Question, Reason, Refusal, Region, Revision, ServiceName, State,
-        Verdict,
-        decision_id::{Answer, Scope},
-    },
-    limits,
-    proto::v1::{
-        BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
-        ItemError, batch_check_item,
-    },
-    traces,
+    Api, Call,
+    convert::{self, Subject, answers},
+    status::{Failure, Input},
 };
 
 /// After so many signatures in a row other calls get their turn.

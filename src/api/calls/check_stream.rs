@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_proto::v1::{CheckStreamRequest, CheckStreamResponse, check_stream_response};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::Instant,
@@ -12,14 +15,9 @@ use tonic::{Status, Streaming};
 
 use super::check::Check;
 use crate::{
-    api::{
-        Api, Call,
-        middleware::read_ahead::CameIn,
-        status::{Failure, Input, Transport},
-    },
-    authority::Unavailable,
-    limits,
-    proto::v1::{CheckStreamRequest, CheckStreamResponse, check_stream_response},
+    Api, Call,
+    middleware::read_ahead::CameIn,
+    status::{Failure, Input, Transport},
 };
 
 /// A check in flight.

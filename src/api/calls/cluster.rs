@@ -1,17 +1,15 @@
 //! `ClusterService`: forming a cluster, changing it, and looking at it.
 
 use futures::{Stream, StreamExt as _};
-
-use crate::{
-    api::{Api, Call, convert::answers, status::Failure},
-    authority::{AddStage, Member, ReplacedOptOut, Role},
-    domain::{Body, Millis, NodeId},
-    proto::v1::{
-        self, AddProgress, AddRequest, InitRequest, InitResponse, RemoveRequest, RemoveResponse,
-        ReplacedRequest, ReplacedResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
-        TransferLeaderResponse, UpgradeRequest, UpgradeResponse,
-    },
+use refrain_authority::{AddStage, Member, ReplacedOptOut, Role};
+use refrain_domain::{Body, Millis, NodeId};
+use refrain_proto::v1::{
+    self, AddProgress, AddRequest, InitRequest, InitResponse, RemoveRequest, RemoveResponse,
+    ReplacedRequest, ReplacedResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
+    TransferLeaderResponse, UpgradeRequest, UpgradeResponse,
 };
+
+use crate::{Api, Call, convert::answers, status::Failure};
 
 /// How many replaced opt-outs an answer shows.
 const REPLACED_SHOWN: usize = 1_000;

@@ -1,18 +1,16 @@
 //! Changes on the condition that the person has changed nothing since: nothing of which the caller may know.
 
 use futures::TryFutureExt as _;
+use refrain_admission::{Need, Permission};
+use refrain_authority::{Unavailable, Until};
+use refrain_domain::{Body, CommandOutcome, Refusal, Revision, SetPreference, Signal};
+use refrain_feed::{FeedEnd, Head};
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        status::Failure,
-        view::{ABOUT_PEOPLE, View},
-    },
-    authority::{Unavailable, Until},
-    domain::{Body, CommandOutcome, Refusal, Revision, SetPreference, Signal},
-    feed::{FeedEnd, Head},
+    Api, Call,
+    status::Failure,
+    view::{ABOUT_PEOPLE, View},
 };
 
 /// The last revision of nobody, so that the condition doesn't hold.

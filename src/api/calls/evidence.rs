@@ -1,13 +1,11 @@
 //! Evidence of opt-ins: reading it on record, and erasing it for good.
 
-use crate::{
-    api::{Api, Call, convert::answers, status::Failure},
-    domain::{Body, CommandOutcome, EraseEvidence, ReadEvidence, Refusal},
-    proto::v1::{
-        self, EraseEvidenceRequest, EraseEvidenceResponse, ReadEvidenceRequest,
-        ReadEvidenceResponse,
-    },
+use refrain_domain::{Body, CommandOutcome, EraseEvidence, ReadEvidence, Refusal};
+use refrain_proto::v1::{
+    self, EraseEvidenceRequest, EraseEvidenceResponse, ReadEvidenceRequest, ReadEvidenceResponse,
 };
+
+use crate::{Api, Call, convert::answers, status::Failure};
 
 impl Api {
     /// Returns what proves an opt-in, once it is on record who reads it and why.

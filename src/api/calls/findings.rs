@@ -1,25 +1,23 @@
 //! What the monitor found: violations, anomalies with the settings that define them, and the scores of services.
 
 use prost_types::Timestamp;
+use refrain_admission::{Need, Permission};
+use refrain_base::limits;
+use refrain_domain::{
+    AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, Revision, ServiceName, State, Tally,
+    ViolationKind,
+};
+use refrain_proto::v1::{
+    self, ConfigureAnomaliesRequest, ConfigureAnomaliesResponse, GetAnomalySettingsRequest,
+    GetAnomalySettingsResponse, GetScoresRequest, GetScoresResponse, ListAnomaliesRequest,
+    ListAnomaliesResponse, ListViolationsRequest, ListViolationsResponse, ServiceScore,
+    ViolationCount,
+};
 
 use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        convert::{self, answers, page_size},
-        status::{Failure, Input},
-    },
-    domain::{
-        AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, Revision, ServiceName, State,
-        Tally, ViolationKind,
-    },
-    limits,
-    proto::v1::{
-        self, ConfigureAnomaliesRequest, ConfigureAnomaliesResponse, GetAnomalySettingsRequest,
-        GetAnomalySettingsResponse, GetScoresRequest, GetScoresResponse, ListAnomaliesRequest,
-        ListAnomaliesResponse, ListViolationsRequest, ListViolationsResponse, ServiceScore,
-        ViolationCount,
-    },
+    Api, Call,
+    convert::{self, answers, page_size},
+    status::{Failure, Input},
 };
 
 /// The part of a list of events that is asked for.

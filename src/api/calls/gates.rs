@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use futures::Stream;
+use refrain_admission::{Need, Permission};
+use refrain_domain::{Body, ChangeGates, NodeId, Refusal, Subscription};
+use refrain_net::sealed::seal;
+use refrain_proto::v1;
 
-use crate::{
-    admission::{Need, Permission},
-    api::{Api, Call, status::Failure},
-    domain::{Body, ChangeGates, NodeId, Refusal, Subscription},
-    net::sealed::seal,
-    proto::v1,
-};
+use crate::{Api, Call, status::Failure};
 
 impl Api {
     pub async fn register_gate(

@@ -1,10 +1,9 @@
 //! Linking the identifiers of one person.
 
-use crate::{
-    api::{Api, Call, convert::Subject, status::Failure},
-    domain::{Body, LinkIdentifiers},
-    proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse},
-};
+use refrain_domain::{Body, LinkIdentifiers};
+use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
+
+use crate::{Api, Call, convert::Subject, status::Failure};
 
 impl Api {
     /// Says that identifiers belong to one person, so that an opt-out by one of them holds for all.

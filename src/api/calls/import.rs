@@ -2,27 +2,25 @@
 
 use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
+use refrain_admission::{Need, Permission, Touches};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::{
+    Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Refusal, RequestId,
+    value_sha256, without_country,
+};
+use refrain_proto::v1::{
+    self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
+    ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
+};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 use tracing::Instrument as _;
 
 use crate::{
-    admission::{Need, Permission, Touches},
-    api::{
-        Api, Call, convert,
-        status::{Failure, Input, Transport},
-    },
-    authority::Unavailable,
-    domain::{
-        Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Refusal, RequestId,
-        value_sha256, without_country,
-    },
-    limits,
-    proto::v1::{
-        self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
-        ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
-    },
+    Api, Call, convert,
+    status::{Failure, Input, Transport},
 };
 
 impl Api {

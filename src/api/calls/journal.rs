@@ -1,21 +1,19 @@
 //! `JournalService`: checkpoints, the keys that verify them, and receipts; and the journal's tiles.
 
 use bytes::Bytes;
+use refrain_admission::{Denied, Need, Permission};
+use refrain_base::limits;
+use refrain_domain::{Event, JournalKey, Namespace, NodeId, Recorded, Refusal, Revision};
+use refrain_formats::receipt;
+use refrain_proof::{Checkpoint, JournalSigner, KnownKey, VerifierKey, origin, path::Resource};
+use refrain_proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournalKeysResponse};
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Denied, Need, Permission},
-    api::{
-        Api, Call, convert,
-        middleware::deadline::Deadline,
-        status::{Failure, Input},
-        view::{ABOUT_PEOPLE, View},
-    },
-    domain::{Event, JournalKey, Namespace, NodeId, Recorded, Refusal, Revision},
-    limits,
-    proof::{Checkpoint, JournalSigner, KnownKey, VerifierKey, origin, path::Resource},
-    proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournalKeysResponse},
-    receipt,
+    Api, Call, convert,
+    middleware::deadline::Deadline,
+    status::{Failure, Input},
+    view::{ABOUT_PEOPLE, View},
 };
 
 impl Api {

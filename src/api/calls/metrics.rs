@@ -1,13 +1,12 @@
 //! The page for a scraper: what was counted, and what can be read off the node now.
 
+use refrain_authority::Readings;
+use refrain_domain::{AnomalyKind, NodeId, ViolationKind};
+use refrain_proto::v1;
+use refrain_telemetry::metrics::Page;
+
 use super::check::without_prefix;
-use crate::{
-    api::{Api, Call, status::Failure},
-    authority::Readings,
-    domain::{AnomalyKind, NodeId, ViolationKind},
-    metrics::Page,
-    proto::v1,
-};
+use crate::{Api, Call, status::Failure};
 
 impl Api {
     pub fn metrics(&self, call: &Call) -> Result<String, Failure> {

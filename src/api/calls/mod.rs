@@ -24,8 +24,9 @@ mod set_preferences;
 mod stamps;
 mod watch;
 
+use refrain_domain::{Namespace, PurposeName, Refusal, ServiceName, State};
+
 use super::{Api, status::Failure};
-use crate::domain::{Namespace, PurposeName, Refusal, ServiceName, State};
 
 /// What is said of an opt-out that this node keeps until it can be recorded.
 pub const KEPT: &str = "The opt-out was taken and is not in force yet. It takes effect, without another request, as soon as this node \

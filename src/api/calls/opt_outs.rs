@@ -1,13 +1,14 @@
 //! A no is taken, whatever comes with it: the opt-outs of a request that fails before it reaches the rules.
 
+use refrain_base::limits;
+use refrain_domain::{
+    Body, CommandOutcome, PurposeName, ServiceName, SetPreference, Signal, SubjectToken,
+};
+use refrain_proto::v1::SetPreferencesRequest;
+
 use crate::{
-    api::{
-        Api, Call, convert,
-        status::{Failure, OptOutsTaken},
-    },
-    domain::{Body, CommandOutcome, PurposeName, ServiceName, SetPreference, Signal, SubjectToken},
-    limits,
-    proto::v1::SetPreferencesRequest,
+    Api, Call, convert,
+    status::{Failure, OptOutsTaken},
 };
 
 impl Api {

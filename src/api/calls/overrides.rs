@@ -1,22 +1,21 @@
 //! `OverrideService`: suspending opt-outs for a while, by two principals and on record.
 
+use refrain_admission::{Need, Permission};
+use refrain_base::limits;
+use refrain_domain::{
+    ChangeKind, EventId, Millis, Override, OverrideTerms, Pending, Principal, ProposedChange,
+    PurposeName, ServiceName,
+};
+use refrain_proto::v1::{
+    self, ApproveOverrideRequest, ApproveOverrideResponse, ListOverridesRequest,
+    ListOverridesResponse, OverrideScope, OverrideState, ProposeOverrideRequest,
+    ProposeOverrideResponse, RevokeOverrideRequest, RevokeOverrideResponse,
+};
+
 use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, Input},
-    },
-    domain::{
-        ChangeKind, EventId, Millis, Override, OverrideTerms, Pending, Principal, ProposedChange,
-        PurposeName, ServiceName,
-    },
-    limits,
-    proto::v1::{
-        self, ApproveOverrideRequest, ApproveOverrideResponse, ListOverridesRequest,
-        ListOverridesResponse, OverrideScope, OverrideState, ProposeOverrideRequest,
-        ProposeOverrideResponse, RevokeOverrideRequest, RevokeOverrideResponse,
-    },
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, Input},
 };
 
 impl Api {

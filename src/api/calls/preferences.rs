@@ -1,19 +1,20 @@
 //! Reading what is stored of a subject: its preferences, how they came about, and its tokens.
 
+use refrain_admission::{Need, Needs, Permission, Touches};
+use refrain_authority::check_known;
+use refrain_domain::{
+    Namespace, PurposeName, Question, Refusal, Role, ServiceName, State, SubjectToken,
+};
+use refrain_feed::Head;
+use refrain_proto::v1::{
+    GetPreferencesRequest, GetPreferencesResponse, GetTokensRequest, GetTokensResponse,
+    ListEventsRequest, ListEventsResponse,
+};
+
 use crate::{
-    admission::{Need, Needs, Permission, Touches},
-    api::{
-        Api, Call,
-        convert::{self, Subject, answers, page_size},
-        status::Failure,
-    },
-    authority::check_known,
-    domain::{Namespace, PurposeName, Question, Refusal, Role, ServiceName, State, SubjectToken},
-    feed::Head,
-    proto::v1::{
-        GetPreferencesRequest, GetPreferencesResponse, GetTokensRequest, GetTokensResponse,
-        ListEventsRequest, ListEventsResponse,
-    },
+    Api, Call,
+    convert::{self, Subject, answers, page_size},
+    status::Failure,
 };
 
 impl Api {

@@ -1,29 +1,27 @@
 //! `RegistryService`: the purposes, the namespaces, the schema floors, and the services that ask.
 
 use prost::Message as _;
+use refrain_admission::{self as admission, Need, Permission, Touches};
+use refrain_base::limits;
+use refrain_domain::{
+    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, Purpose,
+    PurposeName, PutPurpose, Refusal, Registry, RemoveNamespace, RemovePurpose, RenamePurpose,
+    RequestId, Revision, SchemaFloor, SetSchemaFloor,
+};
+use refrain_proto::v1::{
+    self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
+    ConfigureNamespaceResponse, ListNamespacesRequest, ListNamespacesResponse, ListPurposesRequest,
+    ListPurposesResponse, ListServicesRequest, ListServicesResponse, PutPurposeRequest,
+    PutPurposeResponse, RemoveNamespaceRequest, RemoveNamespaceResponse, RemovePurposeRequest,
+    RemovePurposeResponse, RenamePurposeRequest, RenamePurposeResponse, SetSchemaFloorRequest,
+    SetSchemaFloorResponse, Sibling,
+};
 use sha2::{Digest as _, Sha256};
 
 use crate::{
-    admission::{self, Need, Permission, Touches},
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, Input},
-    },
-    domain::{
-        AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, Purpose,
-        PurposeName, PutPurpose, Refusal, Registry, RemoveNamespace, RemovePurpose, RenamePurpose,
-        RequestId, Revision, SchemaFloor, SetSchemaFloor,
-    },
-    limits,
-    proto::v1::{
-        self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
-        ConfigureNamespaceResponse, ListNamespacesRequest, ListNamespacesResponse,
-        ListPurposesRequest, ListPurposesResponse, ListServicesRequest, ListServicesResponse,
-        PutPurposeRequest, PutPurposeResponse, RemoveNamespaceRequest, RemoveNamespaceResponse,
-        RemovePurposeRequest, RemovePurposeResponse, RenamePurposeRequest, RenamePurposeResponse,
-        SetSchemaFloorRequest, SetSchemaFloorResponse, Sibling,
-    },
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, Input},
 };
 
 /// A change of the registry, or of what belongs to it, that was acknowledged.

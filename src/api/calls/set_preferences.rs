@@ -1,45 +1,20 @@
 //! Setting preferences: opt-outs, opt-ins, both at once, and signals; and erasing the evidence of opt-ins.
 
-use crate::{
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, OptOutsTaken},
-    },
-    authority::{Taken, Until},
-    domain::{
-        Body, CommandOutcome, Namespace, PurposeName, Refusal, ReportSignal, RequestId,
-        ServiceName, SetPreference,
-    },
-    proto::v1::{
-        ReportSignalRequest, ReportSignalResponse, SetOptInRequest, SetOptInResponse,
-        SetOptOutRequest, SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
-    },
+use refrain_authority::{Taken, Until};
+use refrain_domain::{
+    Body, CommandOutcome, Namespace, PurposeName, Refusal, ReportSignal, RequestId, ServiceName,
+    SetPreference,
+};
+use refrain_proto::v1::{
+    ReportSignalRequest, ReportSignalResponse, SetOptInRequest, SetOptInResponse, SetOptOutRequest,
+    SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
 };
 
-/// The answers of the calls that set preferences have the same fields, but for that of an opt-in alone.
-macro_rules! same_answer {
-    ($($answer:ident { $($own:ident)? }),+) => {
-        $(impl From<SetPreferencesResponse> for $answer {
-            fn from(set: SetPreferencesResponse) -> Self {
-                Self {
-                    event_id: set.event_id,
-                    revision: set.revision,
-                    changed: set.changed,
-                    received_at: set.received_at,
-                    request_id: set.request_id,
-                    receipt: set.receipt,
-                    receipt_missing: set.receipt_missing,
-                    committed: set.committed,
-                    effective: set.effective,
-                    $($own: set.$own,)?
-                }
-            }
-        })+
-    };
-}
-
-same_answer!(SetOptOutResponse {}, SetOptInResponse { confirmation_path });
+use crate::{
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, OptOutsTaken},
+};
 
 /// A signal is taken from whoever brings it, also from a service that was built for a later registry.
 fn of_any_version(report: &ReportSignal) -> Body {

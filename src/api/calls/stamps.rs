@@ -1,20 +1,19 @@
 //! `StampService`: decisions that travel signed, the keys that verify them, and whether they still hold.
 
+use refrain_authority::{Signer, StampKeys};
+use refrain_domain::{
+    Decision, IdentifierType, Millis, NodeId, PurposeName, Role, ServiceName, StampKey,
+    SubjectToken, Verdict, check_tokens,
+};
+use refrain_proto::v1::{self, ListStampKeysResponse, VerifyStampRequest, VerifyStampResponse};
+use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
+
 use super::check::Check;
 use crate::{
-    api::{
-        Api, Call,
-        convert::{self, Subject, answers},
-        middleware::deadline::Deadline,
-        status::{Failure, Input},
-    },
-    authority::{Signer, StampKeys},
-    domain::{
-        Decision, IdentifierType, Millis, NodeId, PurposeName, Role, ServiceName, StampKey,
-        SubjectToken, Verdict, check_tokens,
-    },
-    proto::v1::{self, ListStampKeysResponse, VerifyStampRequest, VerifyStampResponse},
-    stamp::{Claims, KeySet, PublicKey, StampError, Stamped},
+    Api, Call,
+    convert::{self, Subject, answers},
+    middleware::deadline::Deadline,
+    status::{Failure, Input},
 };
 
 impl Api {

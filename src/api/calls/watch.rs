@@ -3,20 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
+use refrain_admission::{Need, Needs, Permission, Touches};
+use refrain_authority::check_known;
+use refrain_base::limits;
+use refrain_domain::{Refusal, Revision, ServiceName};
+use refrain_feed::{self as feed, Filter, Item};
+use refrain_proto::v1::{Heartbeat, Synced, WatchRequest, WatchResponse, watch_response};
 
 use crate::{
-    admission::{Need, Needs, Permission, Touches},
-    api::{
-        Api, Call,
-        convert::{self, answers},
-        status::{Failure, Input},
-        view::View,
-    },
-    authority::check_known,
-    domain::{Refusal, Revision, ServiceName},
-    feed::{self, Filter, Item},
-    limits,
-    proto::v1::{Heartbeat, Synced, WatchRequest, WatchResponse, watch_response},
+    Api, Call,
+    convert::{self, answers},
+    status::{Failure, Input},
+    view::View,
 };
 
 impl Api {

@@ -1,18 +1,13 @@
 //! From the domain's types to messages.
 
-use crate::{
-    domain::{
-        Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent,
-        Preferences, ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen, Standing,
-        SubjectToken, Token,
-    },
-    proto::v1,
+use refrain_domain::{
+    Change, Detail, Event, IdentifierType, NamespaceSettings, OverrideTerms, Parent, Preferences,
+    ProposedChange, Purpose, PurposeName, SchemaFloor, ServiceSeen, Standing, SubjectToken, Token,
 };
+use refrain_proto::v1;
 
-pub use crate::domain::answer::{decision, reason};
-pub(in crate::api) use crate::receipt::contract::{
-    counts, event, event_id, linked, timestamp, token,
-};
+pub use refrain_domain::answer::{decision, reason};
+pub use refrain_formats::receipt::contract::{counts, event, event_id, linked, timestamp, token};
 
 /// An event with what was decided. Receipts lack that: those of earlier versions have to stay the same.
 pub fn audited((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event {

@@ -5,6 +5,14 @@ pub mod answers;
 use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
+use refrain_base::limits;
+use refrain_domain::{
+    Elsewhere, EventId, Evidence, IdentifierType, ListName, Millis, Namespace, NamespaceSettings,
+    Naming, Parent, Purpose, PurposeName, Refusal, Region, RequestId, Role, SEALING_RANDOM_BYTES,
+    SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token, check_purposes,
+    check_tokens, each_once, known,
+};
+use refrain_proto::v1::{self, identifier::Form};
 use tokio::time::Instant;
 use uuid::Uuid;
 use zeroize::{Zeroize as _, Zeroizing};
@@ -12,16 +20,6 @@ use zeroize::{Zeroize as _, Zeroizing};
 use super::{
     Api,
     status::{Failure, Input},
-};
-use crate::{
-    domain::{
-        Elsewhere, EventId, Evidence, IdentifierType, ListName, Millis, Namespace,
-        NamespaceSettings, Naming, Parent, Purpose, PurposeName, Refusal, Region, RequestId, Role,
-        SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken,
-        Token, check_purposes, check_tokens, each_once, known,
-    },
-    limits,
-    proto::v1::{self, identifier::Form},
 };
 
 /// A subject within a namespace.

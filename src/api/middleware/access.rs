@@ -19,21 +19,19 @@ use futures::{
     FutureExt as _,
     future::{self, BoxFuture},
 };
+use refrain_admission::{
+    Bearer, Caller, Denied, Need, Pace,
+    Permission::{
+        self, Audit, Backup, Check, Cluster, Erase, Evidence, Gate, Import, OptIn, OptOut,
+        Override, Registry, Report, Watch,
+    },
+    Roster, Shown, Unauthenticated,
+};
+use refrain_domain::Millis;
+use refrain_net::Remote;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    admission::{
-        Bearer, Caller, Denied, Need, Pace,
-        Permission::{
-            self, Audit, Backup, Check, Cluster, Erase, Evidence, Gate, Import, OptIn, OptOut,
-            Override, Registry, Report, Watch,
-        },
-        Roster, Shown, Unauthenticated,
-    },
-    api::status::{Failure, Transport},
-    domain::Millis,
-    net::Remote,
-};
+use crate::status::{Failure, Transport};
 
 /// What anybody may call: paths, and prefixes of paths.
 const OPEN: [&str; 11] = [

@@ -1,11 +1,11 @@
 //! Counts calls by their names in the contract, whatever the codec, and by how they were answered.
 
 use axum::http::Response;
+use refrain_telemetry::metrics::{Call, Meters};
 use tokio::time::Instant;
 use tonic::Code;
 
 use super::access::{self, StandsFor};
-use crate::metrics::{Call, Meters};
 
 /// What is not in the contract: documents, links, and unknown paths.
 const OTHER: &str = "other";

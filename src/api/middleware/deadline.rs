@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue};
+use refrain_base::limits::DEADLINE_MARGIN as MARGIN;
+use refrain_config::Deadlines;
 use tokio::time::Instant;
-
-use crate::{config::Deadlines, limits::DEADLINE_MARGIN as MARGIN};
 
 const TIMEOUT: &str = "grpc-timeout";
 

@@ -3,7 +3,7 @@
 pub mod access;
 mod counted;
 pub mod deadline;
-pub mod read_ahead;
+pub(crate) mod read_ahead;
 mod timely;
 pub mod traced;
 mod until_outdated;
@@ -23,6 +23,11 @@ use futures::{
     FutureExt as _,
     future::{self, BoxFuture},
 };
+use refrain_admission::{Lasting, Unauthenticated};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_config::Deadlines;
+use refrain_telemetry::metrics::Meters;
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep_until, timeout_at},
@@ -43,13 +48,6 @@ use super::{
     proxy,
     status::{Failure, Transport},
 };
-use crate::{
-    admission::{Lasting, Unauthenticated},
-    authority::Unavailable,
-    config::Deadlines,
-    limits,
-    metrics::Meters,
-};
 
 /// Paths without a bound or a span: probes and scrapers must get through if there is too much to do, and the statuses of other
 /// services (health, reflection) are their own.
@@ -60,10 +58,13 @@ const RENEWAL: &str = "/refrain.v1.GateService/RenewLease";
 
 const WATCH: &str = "/refrain.v1.WatchService/Watch";
 
+/// The console's export route, which stays open as long as the `Export` call.
+pub const EXPORT_PATH: &str = "/console/audit/export";
+
 /// The calls that stay open. They have a bound of their own, so that idle watchers never crowd out checks.
 const LONG_LIVED: [&str; 8] = [
     WATCH,
-    super::console::EXPORT_PATH,
+    EXPORT_PATH,
     "/refrain.v1.MonitorService/ReportProcessing",
     "/refrain.v1.AuditService/Export",
     "/refrain.v1.BackupService/GetEvents",

@@ -10,7 +10,7 @@ use http_body::{Frame, SizeHint};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::{Status, body::Body};
 
-use crate::api::status::{Failure, Transport};
+use crate::status::{Failure, Transport};
 
 pub struct Timely {
     body: Body,

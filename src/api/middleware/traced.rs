@@ -14,6 +14,7 @@ use axum::{
     http::{HeaderMap, Method, Request, Response},
 };
 use http_body::{Frame, SizeHint};
+use refrain_telemetry::traces;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
 use tracing::Span;
@@ -22,7 +23,6 @@ use super::{
     ResponseFuture,
     access::{self, StandsFor},
 };
-use crate::traces;
 
 /// What has no name of ours.
 const OTHER: &str = "_OTHER";

@@ -14,7 +14,7 @@ use http_body::Frame;
 use tonic::{Status, body::Body};
 
 use super::respond;
-use crate::api::status::Transport;
+use crate::status::Transport;
 
 pub struct UntilOutdated<P> {
     body: Body,

@@ -1,16 +1,14 @@
 //! Envoy's external authorization, over gRPC.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use refrain_proto::envoy::{
+    Allowed, Attributes, CheckRequest, CheckResponse, Denied, Header, HeaderOption, Status,
+    authorization_server::{Authorization, AuthorizationServer},
+};
 use tonic::{Code, Request, Response};
 
 use super::{DECISION_ID, Decider, Refused, Visit, authorize, visit::UNCLEAR};
-use crate::{
-    api::{Api, status::Failure},
-    proto::envoy::{
-        Allowed, Attributes, CheckRequest, CheckResponse, Denied, Header, HeaderOption, Status,
-        authorization_server::{Authorization, AuthorizationServer},
-    },
-};
+use crate::{Api, status::Failure};
 
 pub fn service(api: Api) -> AuthorizationServer<Api> {
     AuthorizationServer::new(api)

@@ -9,7 +9,7 @@ use axum::{
 };
 
 use super::{DECISION_ID, Decider, Visit, authorize};
-use crate::api::{
+use crate::{
     Api, Call,
     middleware::access::{Row, is_of_proxy},
 };

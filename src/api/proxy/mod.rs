@@ -4,15 +4,13 @@ pub mod envoy;
 pub mod http;
 mod visit;
 
+use refrain_config::proxies::Rule;
+use refrain_formats::words;
+use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, identifier::Form};
 use serde_json::json;
 
 use self::visit::Visit;
 use super::{Api, Call, status::Failure};
-use crate::{
-    config::proxies::Rule,
-    proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, identifier::Form},
-    words,
-};
 
 /// The headers of a request that goes on, and of a refusal.
 const DECISION_ID: &str = "refrain-decision-id";

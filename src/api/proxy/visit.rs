@@ -3,10 +3,10 @@
 use axum::http::{HeaderMap, HeaderName, header};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use percent_encoding::percent_decode_str;
+use refrain_config::proxies::Source;
 use serde_json::Value;
 
 use super::Refused;
-use crate::config::proxies::Source;
 
 pub const UNCLEAR: Refused = Refused(
     "REQUEST_UNCLEAR",

@@ -5,6 +5,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use prost::{Message, Name};
+use refrain_formats::{
+    json::{self, Form},
+    receipt,
+};
+use refrain_proto::v1;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
@@ -12,11 +17,6 @@ use super::super::{
     Api, Call,
     calls::KEPT,
     status::{Failure, http_status},
-};
-use crate::{
-    json::{self, Form},
-    proto::v1,
-    receipt,
 };
 
 /// What REST answers: a message, or what serializes as JSON beside them.

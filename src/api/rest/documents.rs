@@ -10,12 +10,12 @@ use axum::{
     routing::get,
 };
 use bytes::Bytes;
-use utoipa_swagger_ui::{Config, SwaggerFile};
 
 use super::{
     super::status::{Failure, Transport},
     openapi,
     route::Route,
+    swagger_ui,
 };
 
 /// Where the document is.
@@ -41,26 +41,22 @@ pub(super) fn routes(described: Vec<Arc<Route>>) -> Router {
     Router::new()
         .route(DOCUMENT, get(document))
         .route("/docs", get(|| async { Redirect::permanent("/docs/") }))
-        .route("/docs/", get(|| async { page("") }))
+        .route("/docs/", get(|| async { page("index.html") }))
         .route(
             "/docs/{*file}",
             get(|Path(file): Path<String>| async move { page(&file) }),
         )
 }
 
-/// A file of the page.
-fn page(path: &str) -> Response {
-    match utoipa_swagger_ui::serve(path, Arc::new(Config::from(DOCUMENT))) {
-        Ok(Some(SwaggerFile {
-            bytes,
-            content_type,
-            ..
-        })) => {
+/// Serves a file of Swagger UI.
+fn page(name: &str) -> Response {
+    match swagger_ui::file(name) {
+        Ok(Some((content_type, bytes))) => {
             let headers = [
                 (header::CONTENT_TYPE, content_type),
-                (header::CONTENT_SECURITY_POLICY, CONTENT_POLICY.to_owned()),
+                (header::CONTENT_SECURITY_POLICY, CONTENT_POLICY),
             ];
-            (headers, bytes.into_owned()).into_response()
+            (headers, bytes).into_response()
         }
         Ok(None) => Failure::from(Transport::RouteUnknown).into_response(),
         Err(_) => Failure::Panicked.into_response(),

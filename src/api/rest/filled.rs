@@ -9,7 +9,6 @@ use super::{
     complaint,
     read::{Member, Object, Read},
 };
-use crate::json;
 
 /// A message that is being filled.
 pub(super) struct Filled {
@@ -86,7 +85,7 @@ impl Filled {
         if let Some((field, inner)) = &self.inner {
             self.read.append(field, &inner.encoded);
         }
-        if json::is_overfull::<Q>(&self.read.encoded) {
+        if refrain_proto::is_overfull::<Q>(&self.read.encoded) {
             return Err(Transport::TooManyItems.into());
         }
         Q::decode(&*self.read.encoded).map_err(|_| Failure::Panicked)

@@ -13,16 +13,14 @@ use axum::{
     },
 };
 use futures::{Stream, StreamExt as _, future, stream};
+use refrain_base::limits::{EVENT_SOURCE_RETRY, PROBLEM_BYTES};
+use refrain_formats::json::{Form, Json};
+use refrain_proto::v1::{self, watch_response::Item};
 use serde::Serialize;
 
 use super::{
     super::{Api, Call, status::Failure},
     problem::Problem,
-};
-use crate::{
-    json::{Form, Json},
-    limits::{EVENT_SOURCE_RETRY, PROBLEM_BYTES},
-    proto::v1::{self, watch_response::Item},
 };
 
 /// Sends `change` with each event, `heartbeat` with the revision up to which there is nothing else, and `problem` where the

@@ -15,6 +15,7 @@ mod proposed;
 mod read;
 mod request;
 mod route;
+mod swagger_ui;
 #[cfg(test)]
 mod tests;
 mod wishes;
@@ -57,7 +58,7 @@ macro_rules! answer {
 }
 
 /// Every route, and the document that describes them.
-pub(super) fn routes(api: Api, links: Router<Api>) -> Router {
+pub(super) fn routes(api: Api, pages: Router) -> Router {
     let routes = routes! {
         check: "POST /v1/{namespace}/check *", "DecisionService/Check" => api(check);
         batch_check: "POST /v1/{namespace}/batch-check *", "DecisionService/BatchCheck" => own(answers::batch_check);
@@ -116,8 +117,8 @@ pub(super) fn routes(api: Api, links: Router<Api>) -> Router {
     routes
         .router
         .merge(open::routes())
-        .merge(links)
         .with_state(api)
+        .merge(pages)
         .merge(documents::routes(routes.described))
         .route_layer(from_fn(follow::or_later))
         .route_layer(MapRequestLayer::new(name_route))

@@ -8,6 +8,8 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::get,
 };
+use refrain_admission::Permission;
+use refrain_telemetry::metrics::Page;
 use serde_json::{Value, json};
 
 use super::{
@@ -18,7 +20,6 @@ use super::{
     },
     answers::Json,
 };
-use crate::{admission::Permission, metrics::Page};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 const NO_STORE: &str = "no-store";

@@ -1,17 +1,15 @@
 //! A proposed change of the registry, in a form of its own: it has each part as the route does that makes such a change alone.
 
 use prost::{Message, Name};
+use refrain_domain::Refusal;
+use refrain_proto::descriptors;
+use refrain_proto::v1::{self, pending_change::Change};
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed as _, Error as _},
 };
 
 use super::read::{Object, Read};
-use crate::{
-    domain::Refusal,
-    json,
-    proto::v1::{self, pending_change::Change},
-};
 
 /// Exactly one of these.
 #[derive(Deserialize)]
@@ -94,7 +92,7 @@ impl<'de, M: Message + Name + Default> Deserialize<'de> for Whole<M> {
     fn deserialize<D: Deserializer<'de>>(given: D) -> Result<Self, D::Error> {
         let mut read = Read::default();
         let object = Object {
-            message: &json::descriptor::<M>(),
+            message: &descriptors::descriptor::<M>(),
             read: &mut read,
         };
         object.deserialize(given)?;

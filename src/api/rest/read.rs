@@ -7,6 +7,9 @@ use std::{fmt, mem};
 
 use prost::encoding::{self, WireType};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use refrain_base::clock::moment;
+use refrain_domain::Refusal;
+use refrain_formats::json;
 use serde::{
     Deserialize, Deserializer,
     de::{DeserializeSeed, Error, MapAccess, SeqAccess, Unexpected, Visitor},
@@ -18,7 +21,6 @@ use super::{
     proposed::Proposed,
     wishes::Wishes,
 };
-use crate::{clock::moment, domain::Refusal, json};
 
 /// What was read so far.
 #[derive(Default)]

@@ -8,6 +8,7 @@ use axum::{
 };
 use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
+use refrain_proto::descriptors;
 use tokio::time::Instant;
 
 use super::{
@@ -21,7 +22,6 @@ use super::{
     filled::Filled,
     place::{Parameter, Place},
 };
-use crate::json;
 
 /// The fields that headers fill, where a message has them and no body does.
 pub(super) const HEADERS: [(&str, &str); 4] = [
@@ -38,7 +38,7 @@ pub(super) async fn read<Q: Message + Name + Default>(
     until: Instant,
 ) -> Result<Q, Failure> {
     let (mut parts, body) = request.into_parts();
-    let mut filled = Filled::new(json::descriptor::<Q>());
+    let mut filled = Filled::new(descriptors::descriptor::<Q>());
     read_path(place, &mut parts, &mut filled).await?;
     read_query(place, &parts, &mut filled)?;
     read_headers(&parts.headers, &mut filled)?;

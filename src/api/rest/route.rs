@@ -10,13 +10,13 @@ use axum::{
 };
 use prost::{Message, Name};
 use prost_reflect::MessageDescriptor;
+use refrain_proto::descriptors;
 
 use super::{
     super::{Api, Call, access::Row, status::Failure},
     place::Place,
     request,
 };
-use crate::json;
 
 /// What the `OpenAPI` document needs to know of a route.
 pub(super) struct Route {
@@ -54,7 +54,7 @@ impl Routes {
             place: Place::parse(place),
             call: row.call,
             id,
-            message: json::descriptor::<Q>(),
+            message: descriptors::descriptor::<Q>(),
         });
         self.described.push(Arc::clone(&route));
         let method = match route.place.method {

@@ -2,6 +2,9 @@
 
 use proptest::prelude::*;
 use prost::{Message, Name};
+use refrain_formats::json::{self, Form};
+use refrain_proto::descriptors;
+use refrain_proto::v1::{self, identifier::Form as Known};
 use serde_json::{Value, json};
 
 use super::{
@@ -9,13 +12,9 @@ use super::{
     bodies::BODIES,
     filled::Filled,
 };
-use crate::{
-    json::{self, Form},
-    proto::v1::{self, identifier::Form as Known},
-};
 
 fn read<M: Message + Name + Default>(text: &str) -> Result<M, Failure> {
-    let mut filled = Filled::new(json::descriptor::<M>());
+    let mut filled = Filled::new(descriptors::descriptor::<M>());
     filled.read_body("*", text.as_bytes())?;
     filled.into_message()
 }
@@ -63,7 +62,7 @@ fn a_body_becomes_its_message() {
 
 #[test]
 fn the_namespace_of_the_path_is_that_of_every_message() {
-    let mut filled = Filled::new(json::descriptor::<v1::BatchCheckRequest>());
+    let mut filled = Filled::new(descriptors::descriptor::<v1::BatchCheckRequest>());
     filled.read.namespace = Some("shop".to_owned());
     let item = json!({ "identifiers": [], "purpose": "sale" });
     let text = json!({ "items": [item, item] }).to_string();
@@ -75,7 +74,7 @@ fn the_namespace_of_the_path_is_that_of_every_message() {
 
 #[test]
 fn parameters_with_dots_fill_one_message() {
-    let mut filled = Filled::new(json::descriptor::<v1::ListEventsRequest>());
+    let mut filled = Filled::new(descriptors::descriptor::<v1::ListEventsRequest>());
     for (name, text) in [
         ("identifiers.type", "token"),
         ("identifiers.token", "1:0"),
@@ -99,7 +98,7 @@ fn parameters_with_dots_fill_one_message() {
 #[test]
 fn a_parameter_is_read_as_its_field() {
     let read = |text: &str| {
-        let mut filled = Filled::new(json::descriptor::<v1::SetSchemaFloorRequest>());
+        let mut filled = Filled::new(descriptors::descriptor::<v1::SetSchemaFloorRequest>());
         filled.fill("dry_run", text).ok()?;
         let request: v1::SetSchemaFloorRequest = filled.into_message().ok()?;
         Some(request.dry_run)
@@ -110,7 +109,7 @@ fn a_parameter_is_read_as_its_field() {
     for bad in ["", "1", "TRUE", "null"] {
         assert_eq!(read(bad), None, "{bad}");
     }
-    let mut filled = Filled::new(json::descriptor::<v1::WatchRequest>());
+    let mut filled = Filled::new(descriptors::descriptor::<v1::WatchRequest>());
     for bad in ["", "-1", "1.5", "x", "4294967296"] {
         let refused = filled.fill("schema_version", bad).expect_err(bad);
         assert!(refused.to_string().ends_with("expected u32"), "{refused}");
@@ -259,7 +258,7 @@ fn a_time_that_leaves_something_open_is_refused() {
 #[test]
 fn the_bodies_have_the_members_that_they_must_have() {
     for (message, _, required) in BODIES {
-        let message = json::contract().get_message_by_name(&format!("refrain.v1.{message}"));
+        let message = descriptors::contract().get_message_by_name(&format!("refrain.v1.{message}"));
         let message = message.expect("a message");
         let fields: Vec<_> = message.fields().collect();
         let members: Vec<_> = fields.iter().filter_map(super::bodies::member).collect();

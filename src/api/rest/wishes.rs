@@ -3,9 +3,8 @@
 use std::fmt;
 
 use prost::Message as _;
+use refrain_proto::v1;
 use serde::{Deserialize, Deserializer, de};
-
-use crate::proto::v1;
 
 /// Out or in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]

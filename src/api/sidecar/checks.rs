@@ -3,25 +3,21 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use futures::{StreamExt as _, stream::BoxStream};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_client::{Cause, Error};
+use refrain_config::proxies::Rule;
+use refrain_domain::{Refusal, RefusalKind};
+use refrain_proto::{
+    envoy::{self, authorization_server::Authorization},
+    v1::{self, batch_check_item, check_stream_response, decision_service_server::DecisionService},
+};
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Sidecar;
 use crate::{
-    api::{
-        proxy::{self, Decider},
-        status::{Failure, Input},
-    },
-    authority::Unavailable,
-    client::{Cause, Error},
-    config::proxies::Rule,
-    domain::{Refusal, RefusalKind},
-    limits,
-    proto::{
-        envoy::{self, authorization_server::Authorization},
-        v1::{
-            self, batch_check_item, check_stream_response, decision_service_server::DecisionService,
-        },
-    },
+    proxy::{self, Decider},
+    status::{Failure, Input},
 };
 
 impl Decider for Sidecar {
@@ -89,20 +85,25 @@ fn relayed(error: &Error) -> Failure {
     Refusal::relayed(error.reason(), error.message().to_owned(), kind).into()
 }
 
+/// The gRPC decision service of a sidecar. Streams share ownership of the sidecar.
+pub(super) struct Decisions(pub Arc<Sidecar>);
+
 #[tonic::async_trait]
-impl DecisionService for Arc<Sidecar> {
+impl DecisionService for Decisions {
     async fn check(
         &self,
         request: Request<v1::CheckRequest>,
     ) -> Result<Response<v1::CheckResponse>, Status> {
-        Ok(Response::new(self.decide(request.into_inner()).await?))
+        Ok(Response::new(self.0.decide(request.into_inner()).await?))
     }
 
     async fn batch_check(
         &self,
         request: Request<v1::BatchCheckRequest>,
     ) -> Result<Response<v1::BatchCheckResponse>, Status> {
-        Ok(Response::new(self.decide_all(request.into_inner()).await?))
+        Ok(Response::new(
+            self.0.decide_all(request.into_inner()).await?,
+        ))
     }
 
     type CheckStreamStream = BoxStream<'static, Result<v1::CheckStreamResponse, Status>>;
@@ -111,9 +112,9 @@ impl DecisionService for Arc<Sidecar> {
         &self,
         request: Request<Streaming<v1::CheckStreamRequest>>,
     ) -> Result<Response<Self::CheckStreamStream>, Status> {
-        let sidecar = Self::clone(self);
+        let sidecar = Arc::clone(&self.0);
         let answers = request.into_inner().map(move |asked| {
-            let sidecar = Self::clone(&sidecar);
+            let sidecar = Arc::clone(&sidecar);
             async move {
                 let v1::CheckStreamRequest {
                     correlation_id,

@@ -19,6 +19,15 @@ use axum::{
     routing::{get, post},
 };
 use futures::{FutureExt as _, Stream, StreamExt as _};
+use refrain_base::limits;
+use refrain_client::{Client, gate::Gate};
+use refrain_config::proxies::Rules;
+use refrain_net::{Connection, Door};
+use refrain_proto::{
+    envoy::authorization_server::AuthorizationServer,
+    v1::decision_service_server::DecisionServiceServer,
+};
+use refrain_telemetry::metrics::Page;
 use tokio::time::Instant;
 use tonic::{body::Body, service::Routes};
 use tower::{Service as _, service_fn};
@@ -29,17 +38,6 @@ use super::{
     proxy::{self, Decider as _},
     rest,
     status::{Failure, Transport},
-};
-use crate::{
-    client::{Client, gate::Gate},
-    config::proxies::Rules,
-    limits,
-    metrics::Page,
-    net::{Connection, Door},
-    proto::{
-        envoy::authorization_server::AuthorizationServer,
-        v1::decision_service_server::DecisionServiceServer,
-    },
 };
 
 /// How long the body of a check may take.
@@ -75,7 +73,7 @@ impl Sidecar {
         stop: impl Future<Output = ()>,
     ) {
         let sidecar = Arc::new(self);
-        let mut decisions = DecisionServiceServer::new(Arc::clone(&sidecar))
+        let mut decisions = DecisionServiceServer::new(checks::Decisions(Arc::clone(&sidecar)))
             .max_decoding_message_size(limits::MESSAGE_BYTES);
         let envoy = AuthorizationServer::from_arc(Arc::clone(&sidecar));
         let mut others = Routes::from(

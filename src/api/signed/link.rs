@@ -3,16 +3,12 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use prost::Message as _;
-use sha2::Sha256;
-
-use crate::{
-    domain::{
-        DerivedKey, IdentifierType, MAC, Millis, Namespace, Proposal, PurposeName, SubjectToken,
-        Token,
-    },
-    limits,
-    proto::v1::GetTokensRequest,
+use refrain_base::limits;
+use refrain_domain::{
+    DerivedKey, IdentifierType, MAC, Millis, Namespace, Proposal, PurposeName, SubjectToken, Token,
 };
+use refrain_proto::v1::GetTokensRequest;
+use sha2::Sha256;
 
 /// The first byte of a link says its form.
 const FORM: u8 = 1;

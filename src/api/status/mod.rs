@@ -9,18 +9,16 @@ mod transport;
 
 use std::{collections::HashMap, time::Duration};
 
+use refrain_admission::{Denied, TooMuch, Unauthenticated};
+use refrain_authority::{AccessError, AdminError, Unavailable, WriteError};
+use refrain_base::limits::OVERLOAD_PAUSE;
+use refrain_domain::{PurposeName, Recorded, Refusal};
+use refrain_feed::FeedEnd;
+use refrain_proto::v1::{Decision, ItemError};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use self::table::StatusRow;
-use crate::{
-    admission::{Denied, TooMuch, Unauthenticated},
-    authority::{AccessError, AdminError, Unavailable, WriteError},
-    domain::{PurposeName, Recorded, Refusal},
-    feed::FeedEnd,
-    limits::OVERLOAD_PAUSE,
-    proto::v1::{Decision, ItemError},
-};
 
 pub use self::{
     http::{Explained, http_status},

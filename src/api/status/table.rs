@@ -1,14 +1,12 @@
 //! The one table from failures to statuses: code, reason, whether anything was done, and what to do.
 
+use refrain_admission::Unauthenticated;
+use refrain_authority::{AdminError, Unavailable, WriteError};
+use refrain_domain::{Refusal, RefusalKind};
+use refrain_feed::FeedEnd;
 use tonic::Code;
 
 use super::{Failure, Transport};
-use crate::{
-    admission::Unauthenticated,
-    authority::{AdminError, Unavailable, WriteError},
-    domain::{Refusal, RefusalKind},
-    feed::FeedEnd,
-};
 
 /// Whether a call that failed may have changed anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +55,8 @@ macro_rules! failures {
         }
 
         impl $name {
-            pub fn row(&self) -> $crate::api::status::table::StatusRow {
-                use $crate::api::status::table::StatusRow;
+            pub fn row(&self) -> $crate::status::table::StatusRow {
+                use $crate::status::table::StatusRow;
                 match self {
                     $(Self::$failure { .. } => {
                         let row = StatusRow::invalid($reason);

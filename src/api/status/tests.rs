@@ -3,14 +3,12 @@
 use std::{collections::BTreeSet, path::Path};
 
 use axum::response::IntoResponse as _;
+use refrain_admission::Permission;
+use refrain_domain::{Principal, RefusalKind};
+use refrain_stamp::StampError;
 use tonic::Code;
 
 use super::{table::Effect, *};
-use crate::{
-    admission::Permission,
-    domain::{Principal, RefusalKind},
-    stamp::StampError,
-};
 
 /// One of every refusal. The match has no wildcard, so that a new one cannot be forgotten here.
 fn refusals() -> Vec<Refusal> {
@@ -401,7 +399,7 @@ fn the_table_has_not_changed() {
         })
         .collect();
     let table: String = lines.into_iter().collect();
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/status.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/status.txt");
     if std::env::var_os("BLESS").is_some() {
         std::fs::create_dir_all(path.parent().expect("folder")).expect("folder");
         std::fs::write(&path, &table).expect("write");

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use prost::Message as _;
 use refrain::{
-    node::{domain::Event, server::StoredState},
     proof::merkle::{Peaks, leaf_hash},
     proto::v1::{BackupPart, StoredEvent},
 };
+use refrain_domain::Event;
+use refrain_server::StoredState;
 use sha2::{Digest as _, Sha256};
 
 use super::{

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain::node::storage::{data_folder::DataFolder, files::Files as _};
+use refrain_storage::{data_folder::DataFolder, files::Files as _};
 
 use super::store::Store;
 use crate::cli::program::Failure;

@@ -5,13 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use refrain::{
     clock::{Millis, SystemEntropy},
-    node::{
-        config::SecretSource,
-        domain::{Event, EventKind, TokenKey},
-        server::{Restoring, StoredState},
-    },
     proto::v1::StoredEvent,
 };
+use refrain_config::SecretSource;
+use refrain_domain::{Event, EventKind, TokenKey};
+use refrain_server::{Restoring, StoredState};
 use serde_json::json;
 
 use super::{

@@ -10,13 +10,13 @@ use futures::StreamExt as _;
 use prost::Message as _;
 use refrain::{
     clock::{Clock as _, SystemClock},
-    node::server::StoredState,
     proof::{
         Checkpoint, KnownKey, VerifierKeys,
         merkle::{Peaks, leaf_hash},
     },
     proto::v1::{BackupPart, StateHead, StoredEvent},
 };
+use refrain_server::StoredState;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

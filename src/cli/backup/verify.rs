@@ -3,10 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use refrain::{
-    node::server::StoredState,
-    proof::{Checkpoint, VerifierKeys},
-};
+use refrain::proof::{Checkpoint, VerifierKeys};
+use refrain_server::StoredState;
 use serde_json::json;
 
 use super::{damaged, kept::FromArgs};

@@ -5,16 +5,12 @@ use std::{path::PathBuf, sync::Arc};
 use clap::Args;
 use refrain::{
     client::{Client, Error, identifier},
-    node::{
-        domain::{Body, Proposal, SubjectToken},
-        limits::KEPT_AT_ONCE,
-        storage::{
-            data_folder::DataFolder,
-            kept::{KEPT_FILE, KeptOptOuts},
-        },
-    },
     proto::v1::{Identifier, ReportSignalRequest, SetOptOutRequest, Signal},
 };
+use refrain_base::limits::KEPT_AT_ONCE;
+use refrain_consensus::kept::{KEPT_FILE, KeptOptOuts};
+use refrain_domain::{Body, Proposal, SubjectToken};
+use refrain_storage::data_folder::DataFolder;
 use serde_json::json;
 
 use crate::cli::program::{Ended, Failure, Session, counted};

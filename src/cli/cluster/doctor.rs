@@ -3,14 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::{
-    node::{
-        config::{Config, PRINCIPAL, ServeArgs},
-        consensus::Setting,
-        doctor::{Finding, Severity, examine},
-    },
-    proto::v1::StatusResponse,
-};
+use refrain::proto::v1::StatusResponse;
+use refrain_config::{Config, PRINCIPAL, ServeArgs};
+use refrain_consensus::Setting;
+use refrain_doctor::{Finding, Severity, examine};
 use serde_json::{Value, json};
 
 use crate::cli::program::{Bad, Bold, Ended, Failure, Good, Paint, Session, counted, exit};

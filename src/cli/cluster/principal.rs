@@ -4,13 +4,9 @@ use std::{fs::OpenOptions, io::Write as _, path::PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Subcommand;
-use refrain::{
-    clock::{Entropy as _, SystemEntropy},
-    node::{
-        admission::{Entry, Permission, Principals, TokenHash},
-        domain::{Principal, ServiceName},
-    },
-};
+use refrain::clock::{Entropy as _, SystemEntropy};
+use refrain_admission::{Entry, Permission, Principals, TokenHash};
+use refrain_domain::{Principal, ServiceName};
 use serde_json::json;
 use zeroize::Zeroizing;
 

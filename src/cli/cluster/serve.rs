@@ -1,10 +1,8 @@
 //! `refrain serve`: runs a node.
 
 use clap::Args;
-use refrain::node::{
-    config::{Config, ConfigError, ServeArgs},
-    server,
-};
+use refrain_config::{Config, ConfigError, ServeArgs};
+use refrain_server as server;
 
 use crate::cli::program::{Ended, Failure, exit};
 

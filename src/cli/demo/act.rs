@@ -7,11 +7,11 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use refrain::node::table::{Asked, Table};
 use refrain::{
     client::{Client, identifier},
     proto::v1::{AddRequest, Evidence, ImportHeader, Processing, SetOptInRequest},
 };
+use refrain_table::{Asked, Table};
 
 use super::{
     PATIENCE, client_of,

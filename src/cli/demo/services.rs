@@ -2,12 +2,10 @@
 
 use refrain::{
     client::{Client, identifier},
-    node::{
-        limits::{PAGE_LINK_MINUTES, PROCESSED_GRACE_MS},
-        table::now,
-    },
     proto::v1::{CheckRequest, CreatePageLinkRequest, Processing, ReportProcessingRequest},
 };
+use refrain_base::limits::{PAGE_LINK_MINUTES, PROCESSED_GRACE_MS};
+use refrain_table::now;
 use tokio::time::{Duration, Instant, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, question};

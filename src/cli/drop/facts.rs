@@ -1,8 +1,7 @@
 //! What the columns of the broker's records tell, by their names.
 
 use clap::ValueEnum;
-
-use refrain::node::table::columns::{Holds, plain};
+use refrain_table::columns::{Holds, plain};
 
 /// What a column tells of a consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

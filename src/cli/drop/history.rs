@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::lists::FileName;
 
 /// How often the lists must be fetched.
-pub const DAYS: i64 = refrain::node::limits::DROP_DAYS;
+pub const DAYS: i64 = refrain_base::limits::DROP_DAYS;
 
 pub const DAY_SECONDS: i64 = 86_400;
 

@@ -7,12 +7,12 @@ use std::{
 
 use clap::Args;
 use futures::stream;
-use refrain::node::table::{Refused, now};
 use refrain::{
     client::{ImportStep, TaggedRow, identifier},
     clock::{Clock as _, SystemClock, said},
     proto::v1::{ImportHeader, ImportRow},
 };
+use refrain_table::{Refused, now};
 use serde_json::json;
 
 use super::{

@@ -2,13 +2,13 @@
 
 use std::{fs::File, path::PathBuf};
 
-use refrain::node::table::{
-    columns::{is_nothing, plain},
-    records::{Record, Records},
-};
 use refrain::{
     client::identifier,
     proto::v1::{Identifier, identifier::Form},
+};
+use refrain_table::{
+    columns::{is_nothing, plain},
+    records::{Record, Records},
 };
 use sha2::{Digest as _, Sha256};
 

@@ -3,7 +3,7 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use refrain::node::table::{Refused, records::Records};
+use refrain_table::{Refused, records::Records};
 
 use super::{
     super::program::Failure,

@@ -1,10 +1,11 @@
 //! What can't be read in the agency's lists or the broker's records: the first are told, the others counted.
 
-use refrain::node::table::Refused;
 use std::{
     cell::{Cell, RefCell},
     fmt::Display,
 };
+
+use refrain_table::Refused;
 
 use super::{
     super::program::{Output, counted},

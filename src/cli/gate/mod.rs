@@ -13,8 +13,9 @@ use refrain::{
         gate::{Gate, GateOptions},
     },
     net::Listener,
-    node::{api::sidecar::Sidecar, config::proxies},
 };
+use refrain_api::sidecar::Sidecar;
+use refrain_config::proxies;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

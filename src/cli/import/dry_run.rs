@@ -2,8 +2,8 @@
 
 use std::io;
 
-use refrain::node::table::Table;
 use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
+use refrain_table::Table;
 use serde_json::json;
 
 use super::report::Report;

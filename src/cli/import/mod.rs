@@ -16,8 +16,8 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
-use refrain::node::table::{Asked, Table, list_name};
 use refrain::proto::v1::{ImportHeader, UndoImport, pending_change::Change};
+use refrain_table::{Asked, Table, list_name};
 use serde_json::json;
 
 use self::{

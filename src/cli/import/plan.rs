@@ -1,7 +1,8 @@
 //! Whether an import is new, or continues one that was interrupted.
 
-use refrain::node::table::{Line, Table};
 use std::fs::File;
+
+use refrain_table::{Line, Table};
 
 use super::{
     ImportArgs,

@@ -2,8 +2,8 @@
 
 use std::{fs::File, path::Path};
 
-use refrain::node::table::{Line, Refused, Remark};
 use refrain::proto::v1::ImportRow;
+use refrain_table::{Line, Refused, Remark};
 use serde_json::{Value, json};
 
 use crate::cli::program::{Failure, counted, harmless};

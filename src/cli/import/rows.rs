@@ -10,10 +10,10 @@ use refrain::{
     client::{Client, Error, Import, ImportStep, TaggedRow},
     proto::v1::ImportHeader,
 };
+use refrain_table::{Line, Refused, Table};
 use tokio::sync::mpsc;
 
 use super::report::Report;
-use refrain::node::table::{Line, Refused, Table};
 
 const READ_AHEAD: usize = 2_000;
 

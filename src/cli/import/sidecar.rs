@@ -7,11 +7,11 @@ use std::{
 };
 
 use refrain::client::ImportStep;
+use refrain_table::Refused;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::rows::refused_of;
-use refrain::node::table::Refused;
 
 /// How much of a file goes into its fingerprint.
 const HEAD_BYTES: u64 = 64 << 10;

@@ -1,10 +1,8 @@
 //! `refrain processing`: what services did with one person's data, and under which decision.
 
 use clap::Args;
-use refrain::{
-    node::words,
-    proto::v1::{Event, ListProcessingRequest},
-};
+use refrain::proto::v1::{Event, ListProcessingRequest};
+use refrain_formats::words;
 
 use crate::cli::program::{
     Bad, Bold, Ended, Good, Plain, Session, SubjectArgs, counted, json, moment, or,

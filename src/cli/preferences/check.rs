@@ -3,9 +3,9 @@
 use clap::Args;
 use refrain::{
     client::{Allowed, Cause, Denied, Error},
-    node::words::why,
     proto::v1::{CheckRequest, CheckResponse},
 };
+use refrain_formats::words::why;
 use serde_json::{Value, json};
 
 use crate::cli::program::{

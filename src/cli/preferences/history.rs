@@ -1,13 +1,10 @@
 //! `refrain preferences` and `refrain history`: a person's preferences, and how they came about.
 
 use clap::Args;
-use refrain::{
-    node::words::why,
-    proto::v1::{
-        Decision, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers,
-        ListEventsRequest,
-    },
+use refrain::proto::v1::{
+    Decision, GetPreferencesRequest, GetPreferencesResponse, LinkedIdentifiers, ListEventsRequest,
 };
+use refrain_formats::words::why;
 use serde_json::{Value, json};
 
 use crate::cli::program::{

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use refrain::node::metrics::Page;
+use refrain_telemetry::metrics::Page;
 use tokio::time::Instant;
 
 use super::record::{Pass, Trial};

@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use refrain::{
     client::Error,
-    node::domain::Namespace,
     proto::v1::{CheckRequest, SetOptInRequest, Signal, VerifyStampRequest},
 };
+use refrain_domain::Namespace;
 
 use super::{
     nodes::{Node, question, subject},

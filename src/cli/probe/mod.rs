@@ -12,7 +12,7 @@ mod record;
 use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
-use refrain::node::domain::Namespace;
+use refrain_domain::Namespace;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{MissedTickBehavior, interval},

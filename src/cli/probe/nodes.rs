@@ -6,9 +6,9 @@ use futures::future::join_all;
 use refrain::{
     client::{Client, identifier},
     net::tls::Trust,
-    node::domain::Namespace,
     proto::v1::{CheckRequest, Identifier},
 };
+use refrain_domain::Namespace;
 use zeroize::Zeroizing;
 
 use super::record::Trial;

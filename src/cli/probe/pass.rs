@@ -8,9 +8,9 @@ use std::{
 use futures::StreamExt as _;
 use refrain::{
     client::{Error, Seen},
-    node::domain::Namespace,
     proto::v1::{Decision, Evidence, SetOptInRequest, SetOptOutRequest, Signal, WatchRequest},
 };
+use refrain_domain::Namespace;
 use tokio::time::timeout;
 
 use super::{

@@ -3,7 +3,7 @@
 use refrain::{client::Error, proto::v1::Event};
 use serde_json::{Value, json};
 
-pub use refrain::node::json::event::{anomaly, as_json, kind, signal, violations};
+pub use refrain_formats::json::event::{anomaly, as_json, kind, signal, violations};
 
 use super::{Ended, output::Output, paint::Column, word};
 

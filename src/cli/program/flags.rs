@@ -6,7 +6,8 @@ use clap::{
 };
 use hex::FromHex as _;
 use prost_types::Timestamp;
-use refrain::{client::identifier, node::domain::Region, proto::v1::Identifier};
+use refrain::{client::identifier, proto::v1::Identifier};
+use refrain_domain::Region;
 
 use super::{failure::Failure, session::Session, time};
 

@@ -17,11 +17,11 @@ mod stopped;
 pub mod time;
 pub mod token;
 
-pub use refrain::node::{
+pub use refrain_formats::{
     json::{with, without},
-    table::harmless,
     words::{counted, grouped, moment, size, word},
 };
+pub use refrain_table::harmless;
 
 pub use self::{
     client::ClientArgs,

@@ -10,7 +10,7 @@ use std::{
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use prost::{Message, Name};
-use refrain::node::json::{Form, value};
+use refrain_formats::json::{Form, value};
 use serde_json::Value;
 
 use super::{Ended, exit, failure::Failure, paint::Paint};

@@ -3,7 +3,7 @@
 use std::{fmt::Display, io::IsTerminal, time::Duration};
 
 use comfy_table::{Attribute, Cell, Color, Table, presets};
-use refrain::node::domain::plain;
+use refrain_domain::plain;
 
 /// How a text is emphasised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -141,7 +141,7 @@ pub fn or<'a>(text: &'a str, none: &'a str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
-    use refrain::node::words::{counted, grouped, size, word};
+    use refrain_formats::words::{counted, grouped, size, word};
 
     use super::*;
 

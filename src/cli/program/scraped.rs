@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use axum::{Router, http::header, routing::get};
-use refrain::node::metrics::Page;
+use refrain_telemetry::metrics::Page;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -2,7 +2,8 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use refrain::{client::Client, node::config::near_miss};
+use refrain::client::Client;
+use refrain_config::near_miss;
 
 use super::{client::ClientArgs, failure::Failure, output::Output};
 

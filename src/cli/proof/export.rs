@@ -9,8 +9,8 @@ use std::{
 use clap::{Args, Subcommand, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
-use refrain::node::table::events;
 use refrain::proto::v1::{Event, ExportRequest, ExportResponse};
+use refrain_table::events;
 use serde_json::json;
 
 use crate::cli::program::{

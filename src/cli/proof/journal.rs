@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use refrain::{node::receipt, proof::KnownKey, proto::v1::Receipt};
+use refrain::{proof::KnownKey, proto::v1::Receipt};
+use refrain_formats::receipt;
 use serde_json::{Value, json};
 
 use crate::cli::program::{Ended, Failure, Output, Session, exit, json, revision};

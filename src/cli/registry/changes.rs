@@ -1,13 +1,11 @@
 //! `refrain changes`: changes that can widen ALLOW, which one principal proposes and another approves.
 
 use clap::{Args, Subcommand};
-use refrain::{
-    node::words::{self, named},
-    proto::v1::{
-        ApproveChangeRequest, Pending, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,
-        pending_change::Change,
-    },
+use refrain::proto::v1::{
+    ApproveChangeRequest, Pending, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,
+    pending_change::Change,
 };
+use refrain_formats::words::{self, named};
 use serde_json::{Value, json};
 
 use crate::cli::program::{

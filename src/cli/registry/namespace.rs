@@ -1,13 +1,11 @@
 //! `refrain namespace`: tenants and their settings.
 
 use clap::{Args, Subcommand};
-use refrain::{
-    node::words,
-    proto::v1::{
-        ConfigureNamespaceRequest, NamespaceChange, NamespaceSettings, RemoveNamespaceRequest,
-        pending_change::Change,
-    },
+use refrain::proto::v1::{
+    ConfigureNamespaceRequest, NamespaceChange, NamespaceSettings, RemoveNamespaceRequest,
+    pending_change::Change,
 };
+use refrain_formats::words;
 
 use super::changes::ProposeArgs;
 use crate::cli::program::{Bold, Ended, Failure, Plain, RequestArgs, Session, grouped, json, or};

@@ -1,13 +1,11 @@
 //! `refrain purpose`: what data may be used for, and how each purpose is decided.
 
 use clap::{Args, Subcommand};
-use refrain::{
-    node::words::{others, rule},
-    proto::v1::{
-        ListPurposesResponse, Purpose, PutPurposeRequest, RegionalDefault, RemovePurposeRequest,
-        RenamePurposeRequest, Sibling, pending_change::Change,
-    },
+use refrain::proto::v1::{
+    ListPurposesResponse, Purpose, PutPurposeRequest, RegionalDefault, RemovePurposeRequest,
+    RenamePurposeRequest, Sibling, pending_change::Change,
 };
+use refrain_formats::words::{others, rule};
 
 use super::changes::ProposeArgs;
 use crate::cli::program::{

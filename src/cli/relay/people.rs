@@ -4,14 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use clap::Args;
 use percent_encoding::percent_decode_str;
-use refrain::{
-    client::identifier,
-    node::{
-        domain::{IdentifierType, normalise},
-        limits,
-    },
-    proto::v1::Identifier,
-};
+use refrain::{client::identifier, proto::v1::Identifier};
+use refrain_base::limits;
+use refrain_domain::{IdentifierType, normalise};
 
 use super::{broker::Message, within};
 

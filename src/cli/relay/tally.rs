@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use refrain::node::metrics::Page;
+use refrain_telemetry::metrics::Page;
 use serde_json::{Value, json};
 
 use super::asking::Fate;

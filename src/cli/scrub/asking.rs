@@ -2,11 +2,11 @@
 
 use refrain::{
     client::{Client, Error},
-    node::table::{
-        Form, Row,
-        sorted::{Sorted, is_of_the_row, questions},
-    },
     proto::v1::CheckRequest,
+};
+use refrain_table::{
+    Form, Row,
+    sorted::{Sorted, is_of_the_row, questions},
 };
 
 use crate::cli::preferences::check::decided;

@@ -16,11 +16,11 @@ use std::{
 use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
-use refrain::node::table::{
+use refrain::proto::v1::CheckRequest;
+use refrain_table::{
     Asked, People, Row,
     sorted::{AT_ONCE, Counts, Sorted},
 };
-use refrain::proto::v1::CheckRequest;
 use tokio::{
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},

@@ -1,6 +1,6 @@
 //! What `refrain scrub` says at its end.
 
-use refrain::node::table::sorted::Counts;
+use refrain_table::sorted::Counts;
 use serde_json::{Value, json};
 
 use super::targets::Targets;

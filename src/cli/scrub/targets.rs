@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use refrain::node::table::sorted::Sorted;
+use refrain_table::sorted::Sorted;
 use tokio::task::spawn_blocking;
 
 use super::{

@@ -2,19 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use refrain_base::limits::{LEASE_MS, RETRY_PAUSE};
+use refrain_domain::{Excerpt, FEATURE_LEVEL, Subscription, TokenKey, decision_id::DecisionKey};
+use refrain_net::sealed::Recipient;
+use refrain_proto::v1::{self, gate_service_client::GateServiceClient};
 use tokio::{sync::oneshot, time::sleep};
 
 use super::{
     GateOptions,
     held::{Shared, lock, random_id},
 };
-use crate::{
-    client::{Error, Outcome, builder::Limits, error::Effect, stream::Resumed},
-    domain::{Excerpt, FEATURE_LEVEL, Subscription, TokenKey, decision_id::DecisionKey},
-    limits::{LEASE_MS, RETRY_PAUSE},
-    net::sealed::Recipient,
-    proto::v1::{self, gate_service_client::GateServiceClient},
-};
+use crate::{Error, Outcome, builder::Limits, error::Effect, stream::Resumed};
 
 /// Before it registers again after an error.
 const PAUSE: Duration = Duration::from_millis(500);

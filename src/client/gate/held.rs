@@ -10,18 +10,16 @@ use std::{
 };
 
 use crossbeam_utils::sync::ShardedLock;
+use refrain_base::limits::GATE_SERVICES;
+use refrain_domain::{
+    Decision, Excerpt, Millis, Namespace, Naming, PurposeName, Question, Region, ServiceName,
+    SubjectToken, TokenKey, Verdict,
+    decision_id::{self, DecisionKey, Scope},
+};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    client::{Client, Error},
-    domain::{
-        Decision, Excerpt, Millis, Namespace, Naming, PurposeName, Question, Region, ServiceName,
-        SubjectToken, TokenKey, Verdict,
-        decision_id::{self, DecisionKey, Scope},
-    },
-    limits::GATE_SERVICES,
-    proto::v1::{CheckRequest, CheckResponse, Identifier},
-};
+use crate::{Client, Error};
 
 /// Is called after each change, before the cluster hears that it was taken, until it returns false.
 type Observer = Box<dyn Fn() -> bool + Send>;
@@ -249,7 +247,7 @@ impl Shared {
         )
     }
 
-    #[cfg(feature = "server")]
+    #[cfg(feature = "sidecar")]
     pub fn answer_all(&self, questions: &[CheckRequest]) -> Option<Vec<CheckResponse>> {
         let asked: Vec<Asked> = questions
             .iter()

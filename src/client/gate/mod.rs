@@ -15,12 +15,11 @@ use tokio::sync::oneshot;
 use tokio_util::sync::DropGuard;
 
 pub(super) use self::held::Asked;
+use refrain_domain::{Decision, Region, SubjectToken};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
+
 use self::{follow::Follower, held::Shared};
 use super::{Allowed, Client, Denied, Error, check::judge};
-use crate::{
-    domain::{Decision, Region, SubjectToken},
-    proto::v1::{CheckRequest, CheckResponse, Identifier},
-};
 
 /// What a gate holds.
 #[derive(Debug, Clone)]
@@ -179,18 +178,21 @@ impl Gate {
         self.0.shared.stopped.cancelled().await;
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    #[doc(hidden)]
+    pub fn client(&self) -> &Client {
         &self.0.shared.client
     }
 
     /// None where only the cluster can tell.
-    pub(crate) fn answer(&self, question: &CheckRequest) -> Option<CheckResponse> {
+    #[doc(hidden)]
+    pub fn answer(&self, question: &CheckRequest) -> Option<CheckResponse> {
         self.0.shared.answer(&self.0.shared.read(question)?)
     }
 
     /// The same for all of them at one revision.
-    #[cfg(feature = "server")]
-    pub(crate) fn answer_all(&self, questions: &[CheckRequest]) -> Option<Vec<CheckResponse>> {
+    #[cfg(feature = "sidecar")]
+    #[doc(hidden)]
+    pub fn answer_all(&self, questions: &[CheckRequest]) -> Option<Vec<CheckResponse>> {
         self.0.shared.answer_all(questions)
     }
 

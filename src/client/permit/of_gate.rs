@@ -2,17 +2,15 @@
 
 use std::sync::{Arc, Mutex};
 
+use refrain_proto::v1::CheckRequest;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{Held, Permit};
 use crate::{
-    client::{
-        Denied, Error,
-        check::judge,
-        gate::{Asked, Gate},
-    },
-    proto::v1::CheckRequest,
+    Denied, Error,
+    check::judge,
+    gate::{Asked, Gate},
 };
 
 /// None where only the cluster can tell.

@@ -6,6 +6,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::{StreamExt as _, stream};
+use refrain_base::limits::{PERMIT_LIFE, PERMIT_PAUSE, PERMIT_RENEWAL};
+use refrain_proto::v1::WatchRequest;
 use tokio::{
     sync::Notify,
     task::AbortHandle,
@@ -13,11 +15,7 @@ use tokio::{
 };
 
 use super::Held;
-use crate::{
-    client::{Client, Seen},
-    limits::{PERMIT_LIFE, PERMIT_PAUSE, PERMIT_RENEWAL},
-    proto::v1::WatchRequest,
-};
+use crate::{Client, Seen};
 
 /// Permits in a call: with 16 identifiers of 512 bytes each, under the 4 MiB that a node accepts.
 const AT_ONCE: usize = 400;

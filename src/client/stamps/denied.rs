@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::stamp::{Denied, StampError};
+use refrain_stamp::{Denied, StampError};
 
 /// Why a stamp is no go-ahead. Each is a denial; [`NoGoAhead::is_worth_asking`] says whether the authority may decide
-/// otherwise, by [`Client::verify_stamp`](crate::client::Client::verify_stamp) or a check.
+/// otherwise, by [`Client::verify_stamp`](crate::Client::verify_stamp) or a check.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoGoAhead {

@@ -2,8 +2,10 @@
 
 use std::collections::HashMap;
 
+use refrain_base::purpose_tree;
+use refrain_proto::v1::ListPurposesResponse;
+
 use super::denied::NoGoAhead;
-use crate::{proto::v1::ListPurposesResponse, purpose_tree};
 
 /// The floors as of `revision`.
 #[derive(Debug, Clone, Default)]
@@ -53,8 +55,9 @@ impl Floors {
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1::Purpose;
+
     use super::*;
-    use crate::proto::v1::Purpose;
 
     fn floors(of_all: u32, purposes: &[(&str, u32)]) -> Floors {
         let purpose = |&(name, schema_floor): &(&str, u32)| Purpose {

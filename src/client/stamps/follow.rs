@@ -4,6 +4,7 @@ use futures::{
     StreamExt as _,
     future::{BoxFuture, OptionFuture},
 };
+use refrain_proto::v1::{EventKind, ListPurposesResponse, ListStampKeysResponse, WatchRequest};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::{
@@ -12,10 +13,7 @@ use super::{
     live::Shared,
     reader,
 };
-use crate::{
-    client::{Error, Seen, builder::Limits, call::Backoff},
-    proto::v1::{EventKind, ListPurposesResponse, ListStampKeysResponse, WatchRequest},
-};
+use crate::{Error, Seen, builder::Limits, call::Backoff};
 
 /// Follows for ever. Whatever breaks is begun anew; until then nothing is a go-ahead.
 pub(super) async fn run(shared: &Shared) {

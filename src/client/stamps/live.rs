@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use refrain_base::limits;
+use refrain_stamp::{AllowedAsOf, KeySet, Offline, Wanted};
 use tokio::{
     sync::watch,
     task::AbortHandle,
@@ -18,11 +20,7 @@ use super::{
     follow,
     ledger::{Ledger, Moment, Terms},
 };
-use crate::{
-    client::{Client, Error},
-    limits,
-    stamp::{AllowedAsOf, KeySet, Offline, Wanted},
-};
+use crate::{Client, Error};
 
 /// Whom the data is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

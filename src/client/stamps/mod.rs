@@ -57,19 +57,18 @@ pub use self::{
     reader::Stamps,
 };
 
+use refrain_proto::v1::{
+    CheckResponse, ListStampKeysRequest, ListStampKeysResponse, VerifyStampRequest,
+    stamp_service_client::StampServiceClient,
+};
+use refrain_stamp::Wanted;
+
 use super::{
     Client,
     builder::Limits,
     check::{Allowed, Denied, judge},
     error::Effect,
     error::Error,
-};
-use crate::{
-    proto::v1::{
-        CheckResponse, ListStampKeysRequest, ListStampKeysResponse, VerifyStampRequest,
-        stamp_service_client::StampServiceClient,
-    },
-    stamp::Wanted,
 };
 
 impl Client {

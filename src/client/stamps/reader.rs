@@ -2,16 +2,16 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use refrain_base::{
+    clock::Millis,
+    limits::{STAMP_KEYS, STAMP_KEYS_MAX_AGE, STAMP_KEYS_PAUSE},
+};
+use refrain_proto::v1::ListStampKeysResponse;
+use refrain_stamp::{AllowedAsOf, Denied, KeySet, Offline, PublicKey, StampError, Wanted};
 use tokio::time::{Instant, timeout};
 
 use super::denied::NoGoAhead;
-use crate::{
-    client::Client,
-    clock::Millis,
-    limits::{STAMP_KEYS, STAMP_KEYS_MAX_AGE, STAMP_KEYS_PAUSE},
-    proto::v1::ListStampKeysResponse,
-    stamp::{AllowedAsOf, Denied, KeySet, Offline, PublicKey, StampError, Wanted},
-};
+use crate::Client;
 
 /// Reads stamps: recognises genuine ones, and returns *allowed as of a revision* or a denial. The former is no go-ahead: the
 /// person may have opted out since. For a go-ahead, use [`LiveStamps`](super::LiveStamps) or ask the authority.
@@ -144,8 +144,10 @@ pub(super) fn key_set(answer: &ListStampKeysResponse, now: Millis) -> Result<Key
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1::StampKey;
+    use refrain_stamp::SigningKey;
+
     use super::*;
-    use crate::{proto::v1::StampKey, stamp::SigningKey};
 
     fn told(keys: Vec<(Vec<u8>, Option<i64>)>) -> ListStampKeysResponse {
         let keys = keys.into_iter().map(|(public_key, until)| StampKey {

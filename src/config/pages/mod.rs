@@ -11,16 +11,13 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use figment::providers::{Format as _, Toml};
+use refrain_admission::is_issuer;
+use refrain_base::limits;
+use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
 use super::ConfigError;
-use crate::{
-    admission::is_issuer,
-    domain::{Namespace, PurposeName},
-    limits,
-};
 
 /// Texts by language and name.
 type Texts = BTreeMap<String, BTreeMap<String, String>>;
@@ -95,7 +92,7 @@ impl Pages {
         let read = || {
             let text =
                 fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
-            let mut pages: Self = Toml::from_str(&text).map_err(|error| error.to_string())?;
+            let mut pages: Self = toml::from_str(&text).map_err(|error| error.to_string())?;
             pages
                 .complete(path.parent().unwrap_or(path))
                 .map(|()| pages)

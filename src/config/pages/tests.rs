@@ -1,7 +1,8 @@
 //! The file of the pages: what it changes, and how it is refused.
 
+use refrain_domain::default_purposes;
+
 use super::{texts::SHIPPED, *};
-use crate::domain::default_purposes;
 
 fn read(text: &str) -> Result<Pages, ConfigError> {
     let folder = tempfile::tempdir().unwrap();

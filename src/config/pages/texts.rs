@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
-use figment::providers::{Format as _, Toml};
+use refrain_domain::{Purpose, default_purposes};
 
 use super::{Pages, Texts};
-use crate::domain::{Purpose, default_purposes};
 
 const ENGLISH: &str = "en";
 
@@ -17,7 +16,7 @@ pub(super) static SHIPPED: LazyLock<Pages> = LazyLock::new(|| {
         include_str!("fr.toml"),
         include_str!("es.toml")
     );
-    Toml::from_str(all).expect("texts")
+    toml::from_str(all).expect("texts")
 });
 
 fn find<'a>(texts: &'a Texts, language: &str, name: &str) -> Option<&'a str> {

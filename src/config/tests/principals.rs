@@ -1,8 +1,9 @@
 //! Reading `[[principal]]`: what is shown is read, and what is bad is named with its place, never with a token.
 
+use refrain_admission::{Bearer, Permission, Shown, TokenHash};
+use refrain_domain::Millis;
+
 use super::{complaint, load, with_file};
-use crate::admission::{Bearer, Permission, Shown, TokenHash};
-use crate::domain::Millis;
 
 /// A good principal, to be spoilt.
 const NEWSLETTER: &str = r#"

@@ -1,24 +1,20 @@
 //! Asking the other members what they are; each answer says how their clocks, their settings and their memory of this node stand.
 
 use futures::future::join_all;
+use refrain_base::limits::DESCRIBE_TIMEOUT;
+use refrain_domain::Millis;
+use refrain_proto::peer::{DescribeReply, DescribeRequest, Envelope};
+use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout};
 use tonic::{Response, Status};
 
 use super::Core;
 use super::clocks::{later, too_far, too_late};
-use crate::consensus::raft::types::Peer;
-use crate::domain::Millis;
-use crate::limits::DESCRIBE_TIMEOUT;
-use crate::proto::peer::{DescribeReply, DescribeRequest, Envelope};
-use crate::storage::off_thread;
+use crate::raft::types::Peer;
 
 impl Core {
     /// Asks a member what it is. Both hear what the other remembers.
-    pub(in crate::consensus) async fn ask(
-        &self,
-        id: u64,
-        peer: &Peer,
-    ) -> Result<DescribeReply, Status> {
+    pub(crate) async fn ask(&self, id: u64, peer: &Peer) -> Result<DescribeReply, Status> {
         let envelope = self.peers.envelope(id);
         let node = self.ask_at(&peer.peer_address, envelope).await?;
         // An older copy of the member hears from this node what it has forgotten.
@@ -29,7 +25,7 @@ impl Core {
     }
 
     /// Asks the node at a peer address what it is.
-    pub(in crate::consensus) async fn ask_at(
+    pub(crate) async fn ask_at(
         &self,
         address: &str,
         envelope: Option<Envelope>,
@@ -46,13 +42,13 @@ impl Core {
     }
 
     /// Whether an answer is from the member `id` of this cluster: another node may have its address by now.
-    pub(in crate::consensus) fn is_from(&self, id: u64, node: &DescribeReply) -> bool {
+    pub(crate) fn is_from(&self, id: u64, node: &DescribeReply) -> bool {
         let own = self.cluster_id();
         node.node_id == id && own.is_some_and(|own| node.cluster_id[..] == own[..])
     }
 
     /// Asks all other members, and notes what they say. Returns the answers of those whose clocks are near the median.
-    pub(in crate::consensus) async fn ask_others(&self) -> Vec<DescribeReply> {
+    pub(crate) async fn ask_others(&self) -> Vec<DescribeReply> {
         let others = self.others();
         let asked = others.iter().map(|(id, peer, _)| async {
             let sent = Instant::now();

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::domain::NodeId;
-use crate::proto::peer::Setting;
+use refrain_domain::NodeId;
+use refrain_proto::peer::Setting;
 
 /// What one node says.
 #[derive(Clone, Copy)]

@@ -7,14 +7,15 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use refrain_base::clock::Entropy;
+use refrain_domain::{Body, Millis, ReplaceKey, Sealer, State};
+use refrain_stamp::SigningKey;
+use refrain_storage::{
+    files::Files,
+    secrets::{Secret, SecretsFile},
+};
 use tokio::sync::Notify;
 use zeroize::Zeroizing;
-
-use crate::clock::Entropy;
-use crate::domain::{Body, Millis, ReplaceKey, Sealer, State};
-use crate::stamp::SigningKey;
-use crate::storage::files::Files;
-use crate::storage::secrets::{Secret, SecretsFile};
 
 /// The secrets of one file, the newest last, each with what was made of it.
 pub struct SecretKeys<K> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::domain::{ChangeGates, RegisteredGate, State};
+use refrain_domain::{ChangeGates, RegisteredGate, State};
 
 /// After so many leases without a word, a gate is struck off.
 const SILENT_LEASES: u32 = 5;

@@ -17,6 +17,14 @@ use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
 use std::time::Duration;
 
 use openraft::{Raft, async_runtime::WatchReceiver as _};
+use refrain_base::clock::{Clock, Entropy};
+use refrain_domain::{
+    Body, EventId, KeyFingerprint, Millis, RequestId, Revision, Sealer, SealingKey, State,
+};
+use refrain_net::{Connector, tls::certificate::Certificate};
+use refrain_proto::peer::Setting;
+use refrain_storage::{files::Files, identity::Identity, journal::Journal, log::Log, space::Space};
+use refrain_telemetry::metrics::Meters;
 use tokio::{sync::watch, time::sleep};
 
 use self::{
@@ -40,15 +48,7 @@ use super::raft::{
     snapshots::Snapshots,
     types::{LogId, Peer, Types, numbers},
 };
-use crate::clock::{Clock, Entropy};
-use crate::domain::{
-    Body, EventId, KeyFingerprint, Millis, RequestId, Revision, Sealer, SealingKey, State,
-};
-use crate::metrics::Meters;
-use crate::net::{Connector, tls::certificate::Certificate};
-use crate::proto::peer::Setting;
-use crate::storage::journal::Journal;
-use crate::storage::{files::Files, identity::Identity, kept::KeptOptOuts, log::Log, space::Space};
+use crate::kept::KeptOptOuts;
 
 /// Tells the settings in force, to be compared with the other members'.
 pub type Settings = Arc<dyn Fn() -> Vec<Setting> + Send + Sync>;

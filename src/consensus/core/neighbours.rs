@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use refrain_proto::peer::{DescribeReply, Setting};
+
 use super::drift::{Drift, Told, drift};
-use crate::proto::peer::{DescribeReply, Setting};
 
 /// The other members, as this node last found them. They are asked every few seconds, see `duties::leadership`.
 #[derive(Default)]

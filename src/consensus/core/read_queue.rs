@@ -1,12 +1,12 @@
 //! Where reads wait for the next round that confirms a read index.
 
+use refrain_base::limits::READS_WAITING;
+use refrain_domain::Millis;
+use refrain_telemetry::traces;
 use tokio::sync::{mpsc, oneshot};
 use tracing::Span;
 
-use crate::consensus::errors::Unavailable;
-use crate::domain::Millis;
-use crate::limits::READS_WAITING;
-use crate::traces;
+use crate::errors::Unavailable;
 
 /// What a round found out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::domain::{
+use refrain_base::limits;
+use refrain_domain::{
     Answered, Judged, Millis, Namespace, Principal, Processed, Proof, PurposeName, Role,
     ServiceName,
 };
-use crate::limits;
-use crate::proto::peer::{Report, ReportedReply};
+use refrain_proto::peer::{Report, ReportedReply};
 
 pub struct Reported(Mutex<Kept>);
 
@@ -155,8 +155,9 @@ impl Reported {
 
 #[cfg(test)]
 mod tests {
+    use refrain_domain::{IdentifierType, SubjectToken, Token};
+
     use super::*;
-    use crate::domain::{IdentifierType, SubjectToken, Token};
 
     fn keep(reported: &Reported, people: &[u8], at: u64) {
         let token = |it: &u8| {

@@ -3,16 +3,16 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashbrown::HashMap;
-use tokio::sync::oneshot;
-
-use crate::consensus::errors::Unavailable;
-use crate::domain::{
-    Namespace, Principal, PurposeName, ReportViolations, ServiceName, ViolationKind, Violations,
-};
-use crate::limits::{
+use refrain_base::limits::{
     FOUND_KINDS, FOUND_WAITING, MONITOR_SERVICES, VIOLATION_SAMPLES_PER_REPORT,
     VIOLATIONS_PER_REPORT,
 };
+use refrain_domain::{
+    Namespace, Principal, PurposeName, ReportViolations, ServiceName, ViolationKind, Violations,
+};
+use tokio::sync::oneshot;
+
+use crate::errors::Unavailable;
 
 /// What makes violations alike.
 type Alike = (
@@ -158,8 +158,9 @@ impl FoundViolations {
 
 #[cfg(test)]
 mod tests {
+    use refrain_domain::fixtures::{subject, violation_report};
+
     use super::*;
-    use crate::domain::fixtures::{subject, violation_report};
 
     fn mailer() -> ServiceName {
         ServiceName::parse("mailer").unwrap()

@@ -6,9 +6,10 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use refrain_base::limits::DUTY_INTERVAL;
+
 use super::ticks;
-use crate::consensus::core::{Core, Parts};
-use crate::limits::DUTY_INTERVAL;
+use crate::core::{Core, Parts};
 
 /// The feature level from which on all do.
 const LEVEL: u32 = 5;

@@ -7,21 +7,23 @@
 use std::io;
 use std::sync::Arc;
 
+use refrain_base::limits::{DUTY_INTERVAL, ERASURE_INTERVAL, REWRAP_TIMEOUT, WRAPPING_KEYS_HELD};
+use refrain_domain::{
+    Body, Revision, RewrapEvidence, RotateWrappingKey, Sealer, State, WRAPPING_RANDOM_BYTES,
+    WrappingId,
+};
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
 use super::ticks;
-use crate::consensus::core::{
-    Core,
-    keys::{WrappingKey, new_secret},
+use crate::{
+    core::{
+        Core,
+        keys::{WrappingKey, new_secret},
+    },
+    raft::room::out_of_room,
+    status::pending_erasure,
 };
-use crate::consensus::raft::room::out_of_room;
-use crate::consensus::status::pending_erasure;
-use crate::domain::{
-    Body, Revision, RewrapEvidence, RotateWrappingKey, Sealer, State, WRAPPING_RANDOM_BYTES,
-    WrappingId,
-};
-use crate::limits::{DUTY_INTERVAL, ERASURE_INTERVAL, REWRAP_TIMEOUT, WRAPPING_KEYS_HELD};
 
 pub async fn erase(core: Arc<Core>) {
     // At an interval: what is applied meanwhile need not wake it each time.

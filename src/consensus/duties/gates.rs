@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use refrain_domain::{Body, ChangeGates, NodeId};
+
 use super::ticks;
-use crate::consensus::core::Core;
-use crate::domain::{Body, ChangeGates, NodeId};
+use crate::core::Core;
 
 /// Also how soon a new leader begins to count its predecessor's leases, if nothing is written.
 const LOOK: Duration = Duration::from_millis(250);

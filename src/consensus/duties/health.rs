@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::limits::{HEALTH_INTERVAL, HEALTH_PROBE_TIMEOUT};
+use refrain_proto::peer::ReadIndexRequest;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::consensus::core::Core;
-use crate::consensus::errors::{Health, Unavailable};
-use crate::consensus::raft::room::Use;
-use crate::limits::{HEALTH_INTERVAL, HEALTH_PROBE_TIMEOUT};
-use crate::proto::peer::ReadIndexRequest;
+use crate::{
+    core::Core,
+    errors::{Health, Unavailable},
+    raft::room::Use,
+};
 
 /// Asks again at an interval, and at once when the leader changes.
 pub async fn watch(core: Arc<Core>) {

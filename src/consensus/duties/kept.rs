@@ -5,18 +5,21 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use openraft::EntryPayload;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
-
-use crate::consensus::core::Core;
-use crate::consensus::errors::{Unavailable, WriteError};
-use crate::consensus::raft::types::{EncodedCommand, from_stored};
-use crate::domain::{
+use refrain_base::limits::{APPEND_BYTES, KEPT_AT_ONCE, KEPT_TIMEOUT, KEPT_UNDER_WAY};
+use refrain_domain::{
     Body, Command, KeyFingerprint, Proposal, PurposeName, RefusalKind, ReportSignal, SetPreference,
     State,
 };
-use crate::limits::{APPEND_BYTES, KEPT_AT_ONCE, KEPT_TIMEOUT, KEPT_UNDER_WAY};
-use crate::storage::{kept::KeptOptOuts, log::Log, off_thread};
+use refrain_storage::{log::Log, off_thread};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    core::Core,
+    errors::{Unavailable, WriteError},
+    kept::KeptOptOuts,
+    raft::types::{EncodedCommand, from_stored},
+};
 
 /// Entries of a log among which the cluster's first command is.
 const FIRST_ENTRIES: u64 = 64;

@@ -5,16 +5,18 @@
 
 use std::sync::Arc;
 
+use refrain_base::limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCKS_INTERVAL, DUTY_INTERVAL};
+use refrain_domain::{NodeId, State};
+use refrain_proto::peer::DescribeReply;
+use refrain_storage::space::ACCEPT_FROM;
 use tokio::time::Instant;
 
 use super::ticks;
-use crate::consensus::core::Core;
-use crate::consensus::errors::{AdminError, Unavailable};
-use crate::consensus::members::changes;
-use crate::domain::{NodeId, State};
-use crate::limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCKS_INTERVAL, DUTY_INTERVAL};
-use crate::proto::peer::DescribeReply;
-use crate::storage::space::ACCEPT_FROM;
+use crate::{
+    core::Core,
+    errors::{AdminError, Unavailable},
+    members::changes,
+};
 
 /// Asks the members at an interval how they are, and at once when this node comes to lead without being able to.
 pub async fn hand_over_when_unfit(core: Arc<Core>) {

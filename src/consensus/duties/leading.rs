@@ -4,14 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::limits::{
+    DUTY_INTERVAL, HALF_DONE_FOR, LEFT_BEHIND_INTERVAL, MEMBERSHIP_RECORD_TIMEOUT, UNRECORDED_FOR,
+};
+use refrain_domain::{
+    Body, Create, Member, NodeId, PeerAddress, Proposal, RecordMembership, State,
+};
 use tokio::time::{Instant, timeout};
 
-use crate::consensus::core::{Core, keys::Signed};
-use crate::consensus::errors::WriteError;
-use crate::consensus::members::{changes, recorded};
-use crate::domain::{Body, Create, Member, NodeId, PeerAddress, Proposal, RecordMembership, State};
-use crate::limits::{
-    DUTY_INTERVAL, HALF_DONE_FOR, LEFT_BEHIND_INTERVAL, MEMBERSHIP_RECORD_TIMEOUT, UNRECORDED_FOR,
+use crate::{
+    core::{Core, keys::Signed},
+    errors::WriteError,
+    members::{changes, recorded},
 };
 
 pub async fn lead(core: Arc<Core>) {
@@ -184,7 +188,7 @@ async fn create(core: &Core) -> Result<(), WriteError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::errors::Unavailable;
+    use crate::errors::Unavailable;
 
     #[tokio::test(start_paused = true)]
     async fn a_command_that_is_not_taken_is_tried_at_an_interval_and_told_once() {

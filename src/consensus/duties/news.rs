@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::limits::NEWS_INTERVAL;
+use refrain_domain::NodeId;
 use tokio::time::Instant;
 
 use super::ticks;
-use crate::consensus::core::Core;
-use crate::domain::NodeId;
-use crate::limits::NEWS_INTERVAL;
+use crate::core::Core;
 
 pub async fn log(core: Arc<Core>) {
     let patience = Duration::from_millis(core.parts.timing.election_timeout_ms.1);

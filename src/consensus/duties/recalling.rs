@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ticks;
-use crate::consensus::core::Core;
-use crate::domain::{
+use refrain_base::limits::{
+    DUTY_INTERVAL, FEED_READ_BYTES, IDENTIFIERS, PURPOSES_PER_REQUEST, RECALLED_IDENTIFIERS,
+};
+use refrain_domain::{
     Body, DatePurposes, Detail, Event, Proposal, Purpose, RecallLinks, Revision, State,
     named_together,
 };
-use crate::limits::{
-    DUTY_INTERVAL, FEED_READ_BYTES, IDENTIFIERS, PURPOSES_PER_REQUEST, RECALLED_IDENTIFIERS,
-};
-use crate::storage::journal::Journal;
-use crate::storage::off_thread;
+use refrain_storage::{journal::Journal, off_thread};
+
+use super::ticks;
+use crate::core::Core;
 
 pub async fn recall(core: Arc<Core>) {
     let mut ticks = ticks(DUTY_INTERVAL);

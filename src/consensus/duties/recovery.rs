@@ -9,16 +9,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::limits::{DUTY_INTERVAL, RECOVERY_PATIENCE, RECOVERY_STEP_TIMEOUT};
+use refrain_domain::{Body, NodeId, Proposal, RaiseFeatureLevel, State};
+use refrain_proto::peer::RecoverRequest;
+use refrain_storage::log::Position;
 use tokio::time::{sleep, timeout};
 
-use crate::consensus::core::Core;
-use crate::consensus::errors::{Unavailable, WriteError};
-use crate::consensus::members::changes;
-use crate::consensus::raft::types::numbers;
-use crate::domain::{Body, NodeId, Proposal, RaiseFeatureLevel, State};
-use crate::limits::{DUTY_INTERVAL, RECOVERY_PATIENCE, RECOVERY_STEP_TIMEOUT};
-use crate::proto::peer::RecoverRequest;
-use crate::storage::log::Position;
+use crate::{
+    core::Core,
+    errors::{Unavailable, WriteError},
+    members::changes,
+    raft::types::numbers,
+};
 
 /// Keeps this node from electing anybody before the others were asked what they remember of it, and while it has less of the log
 /// than it acknowledged.

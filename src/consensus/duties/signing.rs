@@ -3,18 +3,20 @@
 use std::io;
 use std::sync::Arc;
 
+use refrain_base::limits::{DUTY_INTERVAL, STAMP_KEY_PAUSE, STAMP_KEY_TIMEOUT};
+use refrain_domain::{Millis, State};
+use refrain_proof::{JournalSigner, origin};
+use refrain_stamp::SigningKey;
+use refrain_storage::secrets::Secret;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::consensus::core::{
-    Core,
-    keys::{Renewal, Signed, SigningKeys, new_secret},
+use crate::{
+    core::{
+        Core,
+        keys::{Renewal, Signed, SigningKeys, new_secret},
+    },
+    raft::room::out_of_room,
 };
-use crate::consensus::raft::room::out_of_room;
-use crate::domain::{Millis, State};
-use crate::limits::{DUTY_INTERVAL, STAMP_KEY_PAUSE, STAMP_KEY_TIMEOUT};
-use crate::proof::{JournalSigner, origin};
-use crate::stamp::SigningKey;
-use crate::storage::secrets::Secret;
 
 /// What a node needs to make a stamp.
 #[derive(Clone)]

@@ -10,14 +10,16 @@ use std::{collections::BTreeSet, io::ErrorKind, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderRequest};
+use refrain_domain::State;
 use tokio::time::timeout;
 
 use super::ticks;
-use crate::consensus::core::Core;
-use crate::consensus::majority::{self, CONFIRMS_FROM_LEVEL};
-use crate::consensus::peers::network::Link;
-use crate::consensus::raft::types::Vote;
-use crate::domain::State;
+use crate::{
+    core::Core,
+    majority::{self, CONFIRMS_FROM_LEVEL},
+    peers::network::Link,
+    raft::types::Vote,
+};
 
 /// Looks all the time whether heartbeats are missing.
 pub async fn succeed(core: Arc<Core>) {

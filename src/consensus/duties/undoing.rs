@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use super::ticks;
-use crate::consensus::core::Core;
-use crate::domain::{
+use refrain_base::limits::{DUTY_INTERVAL, ENDED_AT_ONCE, FEED_READ_BYTES};
+use refrain_domain::{
     Body, EndUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
 };
-use crate::limits::{DUTY_INTERVAL, ENDED_AT_ONCE, FEED_READ_BYTES};
-use crate::storage::journal::Journal;
-use crate::storage::off_thread;
+use refrain_storage::{journal::Journal, off_thread};
+
+use super::ticks;
+use crate::core::Core;
 
 pub async fn end(core: Arc<Core>) {
     let mut ticks = ticks(DUTY_INTERVAL);

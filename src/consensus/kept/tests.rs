@@ -1,10 +1,11 @@
 //! Torn and damaged files, failing disks, and room.
 
-use super::*;
-use crate::domain::{
+use refrain_domain::{
     IdentifierType, Namespace, Principal, PurposeName, SetPreference, Signal, SubjectToken, Token,
 };
-use crate::storage::memory::{Fate, MemoryFiles, Operation};
+use refrain_storage::memory::{Fate, MemoryFiles, Operation};
+
+use super::*;
 
 fn opt_out(subject: u8) -> Proposal {
     let token = SubjectToken::new(

@@ -4,15 +4,13 @@ use std::sync::Arc;
 
 use async_stream::try_stream;
 use futures::{StreamExt as _, stream::BoxStream};
+use refrain_base::limits::{ADD_REPORT_INTERVAL, ADD_STEP_TIMEOUT, DESCRIBE_TIMEOUT};
+use refrain_domain::Principal;
+use refrain_proto::peer::administer_request::Act;
 use tokio::time::{Instant, sleep};
 
 use super::changes::caught_up;
-use crate::consensus::core::Core;
-use crate::consensus::errors::AdminError;
-use crate::consensus::status::ClusterStatus;
-use crate::domain::Principal;
-use crate::limits::{ADD_REPORT_INTERVAL, ADD_STEP_TIMEOUT, DESCRIBE_TIMEOUT};
-use crate::proto::peer::administer_request::Act;
+use crate::{core::Core, errors::AdminError, status::ClusterStatus};
 
 /// How far the adding of a node is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,9 +87,10 @@ fn lag(found: &ClusterStatus, node_id: u64) -> Option<(u64, bool)> {
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::peer::DescribeReply;
+
     use super::*;
-    use crate::consensus::status::{Member, Role};
-    use crate::proto::peer::DescribeReply;
+    use crate::status::{Member, Role};
 
     fn member(node_id: u64, revision: u64, applied_lag: u64) -> Member {
         Member {

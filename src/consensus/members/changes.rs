@@ -7,16 +7,18 @@ use futures::future::join_all;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
+use refrain_base::limits::{CAUGHT_UP_REVISIONS, DESCRIBE_TIMEOUT, MEMBERS};
+use refrain_domain::{FEATURE_LEVEL, NodeId, Revision, State};
+use refrain_proto::peer::{DescribeReply, InviteRequest};
 use tokio::time::timeout;
 use tonic::Status;
 
 use super::recorded::MemberChange;
-use crate::consensus::core::Core;
-use crate::consensus::errors::{AdminError, Unavailable, WriteError};
-use crate::consensus::raft::types::Peer;
-use crate::domain::{FEATURE_LEVEL, NodeId, Revision, State};
-use crate::limits::{CAUGHT_UP_REVISIONS, DESCRIBE_TIMEOUT, MEMBERS};
-use crate::proto::peer::{DescribeReply, InviteRequest};
+use crate::{
+    core::Core,
+    errors::{AdminError, Unavailable, WriteError},
+    raft::types::Peer,
+};
 
 /// What a node answers that does not lead: ask the one that does.
 pub fn not_leader() -> AdminError {

@@ -4,12 +4,11 @@
 
 use std::sync::Arc;
 
+use refrain_domain::{Body, FEATURE_LEVEL, Principal, Proposal, RaiseFeatureLevel};
+use refrain_proto::peer::administer_request::Act;
 use tokio::time::Instant;
 
-use crate::consensus::core::Core;
-use crate::consensus::errors::AdminError;
-use crate::domain::{Body, FEATURE_LEVEL, Principal, Proposal, RaiseFeatureLevel};
-use crate::proto::peer::administer_request::Act;
+use crate::{core::Core, errors::AdminError};
 
 impl Core {
     /// Raises the feature level to the highest that this program knows, and returns it. From then on no member can go back to a

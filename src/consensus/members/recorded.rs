@@ -1,14 +1,13 @@
 //! What was done with the members becomes events: by whoever asked for it, right after it was done; what was missed, by the cluster.
 
 use openraft::async_runtime::WatchReceiver as _;
-use tokio::time::Instant;
-
-use crate::consensus::core::Core;
-use crate::consensus::raft::types::Peer;
-use crate::domain::{
+use refrain_base::limits::MEMBERSHIP_RECORD_TIMEOUT;
+use refrain_domain::{
     Became, Body, Member, NodeId, PeerAddress, Principal, Proposal, RecordMembership,
 };
-use crate::limits::MEMBERSHIP_RECORD_TIMEOUT;
+use tokio::time::Instant;
+
+use crate::{core::Core, raft::types::Peer};
 
 /// What was done with a member.
 pub struct MemberChange {

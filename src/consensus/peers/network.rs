@@ -13,20 +13,22 @@ use openraft::{
     },
     type_config::alias::SnapshotOf,
 };
+use refrain_base::limits::{
+    APPEND_TIMEOUT, PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT,
+};
+use refrain_proto::peer::{
+    LogPosition, RaftKind, RaftMessage, RaftReply, SnapshotChunk, SnapshotHeader,
+};
+use refrain_storage::log::Position;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
 use tonic::{Code, Response, Status};
 
 use super::Peers;
-use crate::consensus::raft::snapshots::{SnapshotData, Snapshots};
-use crate::consensus::raft::types::{Peer, Types, Vote, numbers};
-use crate::limits::{
-    APPEND_TIMEOUT, PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT,
+use crate::raft::{
+    snapshots::{SnapshotData, Snapshots},
+    types::{Peer, Types, Vote, numbers},
 };
-use crate::proto::peer::{
-    LogPosition, RaftKind, RaftMessage, RaftReply, SnapshotChunk, SnapshotHeader,
-};
-use crate::storage::log::Position;
 
 /// Makes the links that openraft talks through.
 pub struct Network {

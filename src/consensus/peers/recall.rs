@@ -9,19 +9,24 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use refrain_base::{clock::Entropy, limits::HEARD_SAVE_INTERVAL};
+use refrain_proto::peer;
+use refrain_storage::{
+    Refused,
+    files::Files,
+    log::{Log, Position},
+    starts::{Heard, STARTS_FILE, Start, Starts},
+};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::clock::Entropy;
-use crate::consensus::errors::Unavailable;
-use crate::consensus::raft::replica::Replica;
-use crate::consensus::raft::types::{LogId, Peer, Vote};
-use crate::limits::HEARD_SAVE_INTERVAL;
-use crate::proto::peer;
-use crate::storage::Refused;
-use crate::storage::files::Files;
-use crate::storage::log::{Log, Position};
-use crate::storage::starts::{Heard, STARTS_FILE, Start, Starts};
+use crate::{
+    errors::Unavailable,
+    raft::{
+        replica::Replica,
+        types::{LogId, Peer, Vote},
+    },
+};
 
 /// See the module. Clones share it.
 #[derive(Clone)]

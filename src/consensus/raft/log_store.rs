@@ -8,12 +8,12 @@ use openraft::{
     OptionalSend, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
+use refrain_base::limits::APPEND_BYTES;
+use refrain_storage::log::{Done, Log};
 use tokio::sync::oneshot;
 
 use super::replaced::Replaced;
 use super::types::{Entry, LogId, Types, Vote, from_stored, log_id, numbers, to_stored};
-use crate::limits::APPEND_BYTES;
-use crate::storage::log::{Done, Log};
 
 /// The log store that openraft is given.
 #[derive(Clone)]
@@ -180,13 +180,15 @@ mod tests {
     use bytes::Bytes;
     use futures::StreamExt as _;
     use openraft::EntryPayload;
+    use refrain_storage::{
+        files::Files,
+        journal::{Journal, JournalEdge},
+        log::MemoryLog,
+        memory::MemoryFiles,
+    };
 
     use super::*;
-    use crate::consensus::raft::types::EncodedCommand;
-    use crate::storage::files::Files;
-    use crate::storage::journal::{Journal, JournalEdge};
-    use crate::storage::log::MemoryLog;
-    use crate::storage::memory::MemoryFiles;
+    use crate::raft::types::EncodedCommand;
 
     const BYTES: usize = 10 << 10;
 

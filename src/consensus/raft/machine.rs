@@ -8,14 +8,14 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
+use refrain_domain::State;
+use refrain_storage::off_thread;
 use tokio::time::Instant;
 
 use super::replica::Replica;
 use super::room::{Use, out_of_room};
 use super::snapshots::{Content, SnapshotData, Snapshots};
 use super::types::{EncodedReply, LogId, SnapshotMeta, StoredMembership, Types};
-use crate::domain::State;
-use crate::storage::off_thread;
 
 /// The state machine that openraft is given.
 pub struct Machine {

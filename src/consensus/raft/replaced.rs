@@ -8,13 +8,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::EntryPayload;
+use refrain_domain::Command;
+use refrain_storage::{files::Files, journal::Journal, log::LogEntry, replaced::ReplacedEntries};
 
 use super::types::{EncodedCommand, from_stored};
-use crate::domain::Command;
-use crate::storage::files::Files;
-use crate::storage::journal::Journal;
-use crate::storage::log::LogEntry;
-use crate::storage::replaced::ReplacedEntries;
 
 /// Beside the journal that they are taken out of.
 #[derive(Clone)]

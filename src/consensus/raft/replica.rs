@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
+use refrain_domain::{Command, DecodeError, Detail, Revision, State, Trail, encode_reply};
+use refrain_storage::journal::{Journal, JournalEdge};
 use tokio::sync::watch;
-
-use crate::domain::{Command, DecodeError, Detail, Revision, State, Trail, encode_reply};
-use crate::storage::journal::{Journal, JournalEdge};
 
 /// How far a node has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

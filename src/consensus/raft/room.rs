@@ -3,10 +3,9 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use refrain_base::limits::SNAPSHOT_PAUSE;
+use refrain_storage::space::Space;
 use tokio::time::Instant;
-
-use crate::limits::SNAPSHOT_PAUSE;
-use crate::storage::space::Space;
 
 /// What a snapshot needs room for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

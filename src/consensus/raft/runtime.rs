@@ -8,8 +8,7 @@ use openraft::{
     rt::{AsyncRuntime, deterministic_rng::DeterministicRng},
 };
 use openraft_rt_tokio::TokioRuntime;
-
-use crate::clock::{Entropy, SystemEntropy};
+use refrain_base::clock::{Entropy, SystemEntropy};
 
 tokio::task_local! {
     /// What the tasks of one Raft node draw from. They hand it on to those that they spawn.

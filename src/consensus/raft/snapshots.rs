@@ -3,17 +3,20 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
+use refrain_domain::{RestoreError, State};
+use refrain_storage::{
+    Refused,
+    files::Files,
+    journal::JournalEdge,
+    snapshot::{
+        MAX_CHUNK, ReceivedSnapshot, Section, SnapshotPieces, SnapshotReader, SnapshotReceiver,
+        Snapshots as Folder,
+    },
+    space::Space,
+};
+
 use super::room::{Room, Use};
 use super::types::SnapshotMeta;
-use crate::domain::{RestoreError, State};
-use crate::storage::Refused;
-use crate::storage::files::Files;
-use crate::storage::journal::JournalEdge;
-use crate::storage::snapshot::{
-    MAX_CHUNK, ReceivedSnapshot, Section, SnapshotPieces, SnapshotReader, SnapshotReceiver,
-    Snapshots as Folder,
-};
-use crate::storage::space::Space;
 
 /// Everything that a snapshot holds.
 #[derive(Default)]

@@ -5,10 +5,9 @@ use std::{fmt, io};
 use bytes::Bytes;
 use openraft::{EntryPayload, type_config::alias as of};
 use prost::Message as _;
+use refrain_proto::persisted::{Blank, LogPayload, log_payload::Kind};
+use refrain_storage::log::LogEntry;
 use serde::{Deserialize, Serialize};
-
-use crate::proto::persisted::{Blank, LogPayload, log_payload::Kind};
-use crate::storage::log::LogEntry;
 
 openraft::declare_raft_types!(
     /// Refrain's Raft: one leader a term, commands and replies as bytes, tokio.

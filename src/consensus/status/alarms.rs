@@ -1,11 +1,16 @@
 //! What is wrong with a cluster as a whole, told from what its members say of themselves.
 
-use crate::consensus::core::clocks::median;
-use crate::consensus::core::drift::{Drift, Told, drift};
-use crate::consensus::errors::{Health, Unavailable};
-use crate::domain::{Millis, NodeId};
-use crate::limits::{CERTIFICATE_SOON_MS, CLOCK_AHEAD_MS};
-use crate::proto::peer::DescribeReply;
+use refrain_base::limits::{CERTIFICATE_SOON_MS, CLOCK_AHEAD_MS};
+use refrain_domain::{Millis, NodeId};
+use refrain_proto::peer::DescribeReply;
+
+use crate::{
+    core::{
+        clocks::median,
+        drift::{Drift, Told, drift},
+    },
+    errors::{Health, Unavailable},
+};
 
 /// Names the setting that says why a node refuses the configuration that it was given last; it is in no file.
 pub const CONFIG_REFUSED: &str = "refused configuration";
@@ -192,8 +197,9 @@ fn clocks_apart(nodes: &[&DescribeReply]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::peer::StateHash;
+
     use super::*;
-    use crate::proto::peer::StateHash;
 
     fn node(node_id: u64, hashes: &[(u64, u8)]) -> DescribeReply {
         DescribeReply {

@@ -9,10 +9,11 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 pub use self::{alarms::CONFIG_REFUSED, readings::Readings};
+use refrain_domain::{FEATURE_LEVEL, NodeId, State};
+use refrain_proto::peer::{DescribeReply, PendingErasure, StateHash};
+
 use super::core::Core;
 use super::raft::types::Peer;
-use crate::domain::{FEATURE_LEVEL, NodeId, State};
-use crate::proto::peer::{DescribeReply, PendingErasure, StateHash};
 
 /// A cluster, as one of its nodes sees it.
 #[derive(Debug, Clone, PartialEq)]

@@ -1,12 +1,11 @@
 //! What can be read off a node at one moment, for whoever watches it from outside.
 
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_domain::{Millis, Revision, State};
+use refrain_storage::space::ACCEPT_FROM;
 
 use super::waits_for_upgrade;
-use crate::consensus::core::Core;
-use crate::consensus::errors::Health;
-use crate::domain::{Millis, Revision, State};
-use crate::storage::space::ACCEPT_FROM;
+use crate::{core::Core, errors::Health};
 
 /// A node at one moment.
 #[derive(Debug, Clone)]

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt as _;
-
-use super::cluster::{Node, cluster, operator, soon};
-use super::proposals::{opt_out, request_id, token};
-use crate::clock::{Clock, SystemClock};
-use crate::consensus::{Unavailable, WriteError};
-use crate::domain::{
+use refrain_base::clock::{Clock, SystemClock};
+use refrain_domain::{
     Approve, Body, ChangeKind, CommandOutcome, Decision, Millis, Namespace, OverrideTerms,
     Principal, Proposal, Propose, ProposedChange, PurposeName, Question, Reason, Recorded,
     ServiceName,
 };
+
+use super::cluster::{Node, cluster, operator, soon};
+use super::proposals::{opt_out, request_id, token};
+use crate::{Unavailable, WriteError};
 
 /// The system's clock, as far ahead of it as a test says.
 #[derive(Clone, Default)]

@@ -5,26 +5,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use refrain_base::clock::SystemEntropy;
+use refrain_domain::{
+    CommandOutcome, Decision, KeyFingerprint, Millis, Namespace, Principal, PurposeName, Question,
+    Recorded, Refusal, SealingKey, ServiceName,
+};
+use refrain_net::{Connector, Listener};
+use refrain_storage::{identity::Identity, log::MemoryLog, memory::MemoryFiles, space::Space};
+use refrain_telemetry::metrics::Meters;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use tonic::transport::Server;
 
-use crate::clock::SystemEntropy;
-use futures::StreamExt as _;
-
 use super::clocks::SetClock;
 use super::proposals::{opt_out, token};
-use crate::consensus::{AdminError, Consensus, Parts, Peer, Timing, Unavailable, WriteError};
-use crate::domain::{
-    CommandOutcome, Decision, KeyFingerprint, Millis, Namespace, Principal, PurposeName, Question,
-    Recorded, Refusal, SealingKey, ServiceName,
-};
-use crate::metrics::Meters;
-use crate::net::{Connector, Listener};
-use crate::storage::identity::Identity;
-use crate::storage::log::MemoryLog;
-use crate::storage::memory::MemoryFiles;
-use crate::storage::space::Space;
+use crate::{AdminError, Consensus, Parts, Peer, Timing, Unavailable, WriteError};
 
 /// A bound on a hang.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -233,7 +229,7 @@ fn timing(snapshot_log_bytes: u64) -> Timing {
         heartbeat_ms: 50,
         election_timeout_ms: (200, 400),
         snapshot_log_bytes,
-        log_entries_kept: crate::limits::LOG_ENTRIES_KEPT,
+        log_entries_kept: refrain_base::limits::LOG_ENTRIES_KEPT,
         usage_report_ms: 60_000,
         stamp_key_ms: 60_000,
     }

@@ -5,20 +5,24 @@ use std::sync::Arc;
 
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
+use refrain_domain::State;
+use refrain_storage::{
+    data_folder::DataFolder,
+    files::Files,
+    journal::{Journal, JournalEdge},
+    log::{LogOptions, SledLog},
+    space::Space,
+};
 use tempfile::TempDir;
 
-use crate::consensus::raft::log_store::LogStore;
-use crate::consensus::raft::machine::Machine;
-use crate::consensus::raft::replaced::Replaced;
-use crate::consensus::raft::replica::Replica;
-use crate::consensus::raft::snapshots::Snapshots;
-use crate::consensus::raft::types::{SnapshotMeta, Types};
-use crate::domain::State;
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::Files;
-use crate::storage::journal::{Journal, JournalEdge};
-use crate::storage::log::{LogOptions, SledLog};
-use crate::storage::space::Space;
+use crate::raft::{
+    log_store::LogStore,
+    machine::Machine,
+    replaced::Replaced,
+    replica::Replica,
+    snapshots::Snapshots,
+    types::{SnapshotMeta, Types},
+};
 
 struct Disk;
 

@@ -2,18 +2,20 @@
 
 use std::path::Path;
 
+use refrain_base::limits::DUTY_INTERVAL;
+use refrain_domain::{
+    Body, CommandOutcome, EraseEvidence, Evidence, Namespace, ReadEvidence, Recorded, Revision,
+    SEALING_RANDOM_BYTES, SealedEvidence, State,
+};
+use refrain_storage::{
+    files::Files as _,
+    log::Log as _,
+    secrets::{EVIDENCE, Secret},
+};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Node, PATIENCE, cluster, soon};
 use super::proposals::{opt_out, proposal, request_id, token};
-use crate::domain::{
-    Body, CommandOutcome, EraseEvidence, Evidence, Namespace, ReadEvidence, Recorded, Revision,
-    SEALING_RANDOM_BYTES, SealedEvidence, State,
-};
-use crate::limits::DUTY_INTERVAL;
-use crate::storage::files::Files as _;
-use crate::storage::log::Log as _;
-use crate::storage::secrets::{EVIDENCE, Secret};
 
 /// A subject opts in through a node. Brings what proves it, and where it is recorded.
 pub async fn opt_in(node: &Node, subject: u8) -> (SealedEvidence, Revision) {
@@ -55,7 +57,7 @@ async fn settled(nodes: &[Node]) {
     let began = Instant::now();
     loop {
         let status = nodes[0].consensus.status(soon()).await;
-        let pending = |member: &crate::consensus::Member| {
+        let pending = |member: &crate::Member| {
             let report = member.report.as_ref();
             report.is_ok_and(|report| report.pending_erasure.is_none())
         };
@@ -190,7 +192,7 @@ async fn a_second_erasure_waits_and_that_is_told() {
     assert_eq!(
         nodes[0]
             .consensus
-            .with_state(crate::domain::State::evidence_kept),
+            .with_state(refrain_domain::State::evidence_kept),
         0
     );
 }

@@ -1,12 +1,12 @@
 //! Opt-outs that a node takes without a majority are in force once there is one.
 
+use refrain_domain::{Body, Decision, Principal, Proposal, PurposeName, SetPreference, Signal};
 use tokio::time::timeout;
 
 use super::cluster::{Node, PATIENCE, cluster, soon};
 use super::erasure::opt_in;
 use super::proposals::opt_out;
-use crate::consensus::{Unavailable, WriteError};
-use crate::domain::{Body, Decision, Principal, Proposal, PurposeName, SetPreference, Signal};
+use crate::{Unavailable, WriteError};
 
 /// What a link for these purposes asks for.
 fn link(subject: u8, purposes: &[&str]) -> Proposal {

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::clock::Clock as _;
+use refrain_domain::{AddNamespace, Body, Decision, Millis, Namespace, RequestId};
 
 use super::cluster::{Node, cluster, soon};
 use super::proposals::proposal;
 use super::room::until_its_health_is;
-use crate::clock::Clock as _;
-use crate::consensus::peers::network::Link;
-use crate::consensus::{Unavailable, WriteError};
-use crate::domain::{AddNamespace, Body, Decision, Millis, Namespace, RequestId};
+use crate::{Unavailable, WriteError, peers::network::Link};
 
 /// Too little to take writes.
 const FULL: Option<u64> = Some(10 << 20);

@@ -1,21 +1,22 @@
 //! What travels between nodes arrives as it was sent, and what is not meant for a node is refused.
 
-use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
-use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use std::time::Duration;
 
+use openraft::network::{RPCOption, RaftNetworkFactory as _, RaftNetworkV2 as _};
+use openraft::raft::{TransferLeaderRequest, VoteRequest};
+use refrain_net::Connector;
+use refrain_proto::peer::{Envelope, ReadIndexRequest};
+
 use super::cluster::{Node, cluster};
-use crate::consensus::peers::Peers;
-use crate::consensus::peers::network::Network;
-use crate::consensus::raft::types::{Peer, Vote};
-use crate::net::Connector;
-use crate::proto::peer::{Envelope, ReadIndexRequest};
+use crate::{
+    peers::{Peers, network::Network},
+    raft::types::{Peer, Vote},
+};
 
 async fn link(
     node: &Node,
     to: u64,
-) -> <Network as openraft::network::RaftNetworkFactory<crate::consensus::raft::types::Types>>::Network
-{
+) -> <Network as openraft::network::RaftNetworkFactory<crate::raft::types::Types>>::Network {
     let recall = node.consensus.core.recall.clone();
     let peers = Peers::new(Connector::tcp(), 99, node.consensus.cluster_id(), recall);
     let mut network = Network { peers };

@@ -1,7 +1,7 @@
 //! What the tests propose.
 
-use crate::clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy};
-use crate::domain::{
+use refrain_base::clock::{Clock as _, Entropy as _, SystemClock, SystemEntropy};
+use refrain_domain::{
     Body, IdentifierType, Namespace, Principal, Proposal, PurposeName, RequestId, ServiceName,
     SetPreference, SubjectToken, Token,
 };
@@ -36,7 +36,7 @@ pub fn opt_out(subject: u8) -> Proposal {
         tokens: vec![token(subject)],
         opt_out: vec![PurposeName::parse("analytics").unwrap()],
         opt_in: Vec::new(),
-        signal: crate::domain::Signal::User,
+        signal: refrain_domain::Signal::User,
         schema_version: 0,
         service: ServiceName::none(),
         min_revision: 0,

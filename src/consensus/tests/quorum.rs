@@ -8,8 +8,10 @@ use openraft::{ChangeMembers, RaftMetrics};
 use tokio::time::{Instant, timeout};
 
 use super::cluster::{PATIENCE, cluster, operator};
-use crate::consensus::errors::{AdminError, Unavailable};
-use crate::consensus::raft::types::Types;
+use crate::{
+    errors::{AdminError, Unavailable},
+    raft::types::Types,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_left_alone_removes_nobody_and_says_why() {

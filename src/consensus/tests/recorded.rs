@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use refrain_domain::{Became, Detail, Event, Principal};
 use tokio::time::Instant;
 
 use super::cluster::{Node, PATIENCE, add, cluster, operator, soon};
-use crate::consensus::errors::AdminError;
-use crate::consensus::members::changes;
-use crate::domain::{Became, Detail, Event, Principal};
+use crate::{errors::AdminError, members::changes};
 
 /// What was done with members, as the journal of a node tells it once there is so much: by whom, with whom, what.
 async fn told(node: &Node, count: usize) -> Vec<(String, u64, Became)> {

@@ -4,12 +4,15 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use refrain_domain::{AddNamespace, Body, Namespace};
+use refrain_storage::{
+    log::MemoryLog,
+    memory::{MemoryFiles, Operation},
+};
+
 use super::cluster::{Node, PATIENCE, operator, soon};
 use super::proposals::{proposal, request_id};
-use crate::consensus::Health;
-use crate::domain::{AddNamespace, Body, Namespace};
-use crate::storage::log::MemoryLog;
-use crate::storage::memory::{MemoryFiles, Operation};
+use crate::Health;
 
 /// Enough for writes, and less than what has to be left beside a snapshot.
 const SCARCE: u64 = 80 << 20;
@@ -81,7 +84,7 @@ async fn a_snapshot_that_does_not_fit_waits_and_the_node_serves_on() {
         assert_eq!(snapshots(&files), 0);
         node = node.crash_and_restart(OFTEN).await;
         node.ready().await;
-        let namespaces = |state: &crate::domain::State| state.namespaces().count();
+        let namespaces = |state: &refrain_domain::State| state.namespaces().count();
         let kept = node.consensus.with_state(namespaces);
         assert_eq!(kept, 1 + names as usize);
     }
@@ -128,7 +131,10 @@ async fn a_snapshot_from_the_leader_that_does_not_fit_destroys_nothing() {
     drop(follower);
     write(&leader, 5..1_500).await;
     let purged = async {
-        while crate::storage::log::Log::ends(&leader.log).purged.is_none() {
+        while refrain_storage::log::Log::ends(&leader.log)
+            .purged
+            .is_none()
+        {
             write(&leader, 0..0).await;
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -140,12 +146,12 @@ async fn a_snapshot_from_the_leader_that_does_not_fit_destroys_nothing() {
     let mut follower = Node::start_on(&address, log, follows.clone(), 7, OFTEN).await;
     for _ in 0..2 {
         until_its_health_is(&follower, false, "disk_nearly_full").await;
-        let namespaces = |state: &crate::domain::State| state.namespaces().count();
+        let namespaces = |state: &refrain_domain::State| state.namespaces().count();
         assert_eq!(follower.consensus.with_state(namespaces), 6);
         follower = follower.crash_and_restart(OFTEN).await;
     }
     follows.set_free_bytes(None);
     until_its_health_is(&follower, true, "ok").await;
-    let namespaces = |state: &crate::domain::State| state.namespaces().count();
+    let namespaces = |state: &refrain_domain::State| state.namespaces().count();
     assert_eq!(follower.consensus.with_state(namespaces), 1_501);
 }

@@ -6,18 +6,17 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
+use refrain_domain::{
+    Body, Decision, IdentifierType, ImportChunk, ImportRow, Namespace, PurposeName, SubjectToken,
+    Token,
+};
+use refrain_net::{Connection, Connector};
+use refrain_storage::{log::MemoryLog, memory::MemoryFiles};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::cluster::{Node, PATIENCE, operator, soon};
 use super::proposals::{proposal, request_id};
-use crate::domain::{
-    Body, Decision, IdentifierType, ImportChunk, ImportRow, Namespace, PurposeName, SubjectToken,
-    Token,
-};
-use crate::net::{Connection, Connector};
-use crate::storage::log::MemoryLog;
-use crate::storage::memory::MemoryFiles;
 
 /// What a slow link takes at a time.
 const PIECE: usize = 16 << 10;

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use refrain_domain::{AddNamespace, Body, Namespace};
+use refrain_storage::{log::MemoryLog, memory::MemoryFiles};
 use tokio::time::{Instant, sleep};
 
 use super::cluster::{Node, PATIENCE, soon};
 use super::proposals::{proposal, request_id};
-use crate::domain::{AddNamespace, Body, Namespace};
-use crate::storage::log::MemoryLog;
-use crate::storage::memory::MemoryFiles;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_stands_in_for_the_log_behind_it() {

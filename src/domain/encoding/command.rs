@@ -1,11 +1,12 @@
 //! Proposals and commands, and those of their parts that are not stored field by field.
 
+use refrain_proto::persisted::{self, body::Kind};
+
 use super::{DecodeError, Stored, messages, one_of, required};
-use crate::domain::command::{
-    Body, Change, Command, FEATURE_LEVEL, ImportRow, Proposal, SetPreference,
+use crate::{
+    command::{Body, Change, Command, FEATURE_LEVEL, ImportRow, Proposal, SetPreference},
+    evidence::SealedEvidence,
 };
-use crate::domain::evidence::SealedEvidence;
-use crate::proto::persisted::{self, body::Kind};
 
 messages! {
     Proposal = persisted::Proposal { principal, body }

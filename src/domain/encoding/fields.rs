@@ -1,32 +1,38 @@
 //! Which fields of the domain's types are stored in which messages.
 
+use refrain_proto::{
+    persisted,
+    v1::{
+        self, Leaf,
+        leaf::{self, Detail as DetailKind, proposed_change::Change as ChangeKind},
+    },
+};
+
 use super::{DecodeError, Stored, messages, one_of, pairs, required, wrapped};
-use crate::domain::anomaly::{Anomaly, AnomalySettings, ConfigureAnomalies};
-use crate::domain::change::{
-    Approve, Basis, NamespaceSettings, Override, OverrideTerms, Pending, Propose, ProposedChange,
-    SchemaFloor, UndoImport, Unlink, Withdraw,
-};
-use crate::domain::command::{
-    AddNamespace, ConfigureNamespace, Create, DatePurposes, Decision, EndUndone, ImportChunk,
-    LinkIdentifiers, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose,
-    RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
-};
-use crate::domain::erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey};
-use crate::domain::event::{Detail, Event, EventToken, FromList};
-use crate::domain::evidence::{Evidence, WrappedKey};
-use crate::domain::gate::{ChangeGates, RegisteredGate};
-use crate::domain::ids::Revision;
-use crate::domain::member::{Member, RecordMembership, Restored};
-use crate::domain::monitor::{ReportViolations, Sample, Violations};
-use crate::domain::names::{Namespace, Principal, PurposeName, ServiceName};
-use crate::domain::purpose::Purpose;
-use crate::domain::reading::{EvidenceRead, ReadEvidence};
-use crate::domain::region::Region;
-use crate::domain::token::SubjectToken;
-use crate::domain::usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage};
-use crate::proto::persisted;
-use crate::proto::v1::{
-    self, Leaf, leaf, leaf::Detail as DetailKind, leaf::proposed_change::Change as ChangeKind,
+use crate::{
+    anomaly::{Anomaly, AnomalySettings, ConfigureAnomalies},
+    change::{
+        Approve, Basis, NamespaceSettings, Override, OverrideTerms, Pending, Propose,
+        ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
+    },
+    command::{
+        AddNamespace, ConfigureNamespace, Create, DatePurposes, Decision, EndUndone, ImportChunk,
+        LinkIdentifiers, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace,
+        RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
+    },
+    erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
+    event::{Detail, Event, EventToken, FromList},
+    evidence::{Evidence, WrappedKey},
+    gate::{ChangeGates, RegisteredGate},
+    ids::Revision,
+    member::{Member, RecordMembership, Restored},
+    monitor::{ReportViolations, Sample, Violations},
+    names::{Namespace, Principal, PurposeName, ServiceName},
+    purpose::Purpose,
+    reading::{EvidenceRead, ReadEvidence},
+    region::Region,
+    token::SubjectToken,
+    usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage},
 };
 
 // Subjects, purposes, members, keys and evidence.

@@ -1,9 +1,12 @@
 //! Replies: what became of a command, on its way to the node that forwarded it; outcomes are in snapshots too.
 
+use refrain_proto::persisted::{self, outcome::Kind, reply::Result as ReplyResult};
+
 use super::{DecodeError, Stored, messages, pairs, required};
-use crate::domain::outcome::{CommandOutcome, Recorded, Reply};
-use crate::domain::refusal::Refusal;
-use crate::proto::persisted::{self, outcome::Kind, reply::Result as ReplyResult};
+use crate::{
+    outcome::{CommandOutcome, Recorded, Reply},
+    refusal::Refusal,
+};
 
 impl Stored<persisted::Reply> for Reply {
     fn store(&self) -> persisted::Reply {

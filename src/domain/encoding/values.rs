@@ -1,24 +1,24 @@
 //! How single values are stored: numbers, names, ids, tokens, and lists of them.
 
 use bytes::Bytes;
+use refrain_proto::v1::MembershipAct;
 use uuid::Uuid;
 
 use super::{DecodeError, Stored};
-use crate::domain::anomaly::AnomalyKind;
-use crate::domain::change::{ChangeKind, Credential, Parent};
-use crate::domain::command::{Change, Decision, Signal};
-use crate::domain::event::EventKind;
-use crate::domain::evidence::WrappingId;
-use crate::domain::ids::{EventId, Millis, RequestId};
-use crate::domain::member::{Became, PeerAddress};
-use crate::domain::monitor::ViolationKind;
-use crate::domain::names::{
-    IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName,
+use crate::{
+    anomaly::AnomalyKind,
+    change::{ChangeKind, Credential, Parent},
+    command::{Change, Decision, Signal},
+    event::EventKind,
+    evidence::WrappingId,
+    ids::{EventId, Millis, RequestId},
+    member::{Became, PeerAddress},
+    monitor::ViolationKind,
+    names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName},
+    refusal::RefusalKind,
+    region::Region,
+    token::{KeyFingerprint, Role, Token},
 };
-use crate::domain::refusal::RefusalKind;
-use crate::domain::region::Region;
-use crate::domain::token::{KeyFingerprint, Role, Token};
-use crate::proto::v1::MembershipAct;
 
 /// What is stored as it is.
 macro_rules! plain {

@@ -1,8 +1,7 @@
 //! Changes that take two principals, overrides, settings, schema floors and signals.
 
 use super::{hold, hold_both};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// A cluster with one of everything that came later: floors, signals, settings, overrides, keys.
 fn governed() -> Driven {

@@ -1,8 +1,7 @@
 //! Members, their keys for checkpoints, violations, anomalies, and evidence that is erased.
 
 use super::{hold, hold_both};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 #[test]
 fn keys_for_checkpoints() {

@@ -3,8 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::hold;
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// Numbers that depend on no library (splitmix64).
 struct Numbers(u64);

@@ -17,7 +17,7 @@ use super::*;
 
 /// Compares bytes with a golden file of hex lines.
 pub(super) fn hold(file: &str, bytes: &[u8]) {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden/domain");
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/domain");
     let path = folder.join(format!("{file}.hex"));
     let lines = bytes.chunks(32).map(|line| hex::encode(line) + "\n");
     let text: String = lines.collect();

@@ -1,8 +1,7 @@
 //! What came with feature level 3: links, when something was said, and requests of which only the opt-outs were taken.
 
 use super::{hold, hold_both};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn link(driven: &mut Driven, numbers: &[u8]) -> Body {
     Body::LinkIdentifiers(LinkIdentifiers {

@@ -1,8 +1,7 @@
 //! Preferences, purposes and imports: their commands, replies and events, and a snapshot of them.
 
 use super::{hold, hold_both};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// A cluster with one of everything.
 fn cluster() -> Driven {

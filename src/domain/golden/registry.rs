@@ -1,8 +1,7 @@
 //! What came to purposes with feature level 3.
 
 use super::{hold, hold_both};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 #[test]
 fn purposes_that_others_deny_too() {

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::invalid;
-use crate::domain::refusal::Refusal;
+use crate::refusal::Refusal;
 
 /// What encloses an address that was copied from a text, or a cell.
 const AROUND: &[char] = &[

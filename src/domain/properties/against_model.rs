@@ -5,8 +5,7 @@ use proptest::prelude::*;
 use super::model::Model;
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// An outcome without its refusals, and those by row; or the reason of a refusal.
 type Said = Result<(CommandOutcome, Vec<(u64, &'static str)>), &'static str>;

@@ -7,7 +7,7 @@ use proptest::sample::select;
 
 use super::rule_values::*;
 use super::values::*;
-use crate::domain::*;
+use crate::*;
 
 fn bodies() -> impl Strategy<Value = Body> {
     let imports = (

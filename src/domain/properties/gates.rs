@@ -4,8 +4,7 @@ use proptest::prelude::*;
 
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn snapshot(state: &State, trail: &Trail, to: &Subscription, exact_up_to: u64) -> Excerpt {
     let mut pieces = state

@@ -6,8 +6,7 @@ use proptest::prelude::*;
 
 use super::player::Player;
 use super::script::{PURPOSES, SUBJECTS, Step, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// What must be denied: a namespace, a token, a purpose.
 type Denied = BTreeSet<(Namespace, Token, &'static str)>;

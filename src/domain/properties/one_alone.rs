@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use refrain_base::limits;
 
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use crate::{fixtures::*, *};
 
 /// What a command of one principal may open.
 enum Opens<'a> {

@@ -12,8 +12,7 @@ use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 
 use super::player::Player;
 use super::script::{PURPOSES, SUBJECTS, Step, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// When something counts from: a time, and among what has the same, its place in the log; 0 where only the time is known.
 type Moment = (u64, usize);

@@ -1,8 +1,7 @@
 //! Plays a script: turns its steps into commands, one by one.
 
 use super::script::{IMPORTS, NAMESPACES, PRINCIPALS, PURPOSES, REMEMBERED, Step, Wanted};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// Turns the steps of a script into commands, one by one.
 pub(super) struct Player {

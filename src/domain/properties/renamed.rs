@@ -5,8 +5,7 @@ use proptest::prelude::*;
 
 use super::player::Player;
 use super::script::{PURPOSES, SUBJECTS, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// Purposes by the names that scripts have for them, and other names; the second of the last is what the first was called.
 const RENAMED: [(&str, &str); 7] = [
@@ -33,7 +32,10 @@ fn rename(driven: &mut Driven, (from, to): (&str, &str), number: u64) {
         ..driven.command(body)
     };
     let mut aside = driven.state.clone();
-    aside.size_tables(crate::limits::REQUESTS, crate::limits::IMPORTS);
+    aside.size_tables(
+        refrain_base::limits::REQUESTS,
+        refrain_base::limits::IMPORTS,
+    );
     for (event, _) in aside.apply(&command).events {
         driven.state.fold(&event).unwrap();
     }

@@ -4,8 +4,7 @@ use proptest::prelude::*;
 
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 proptest! {
     #[test]

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::values::*;
-use crate::domain::*;
+use crate::*;
 
 pub(super) fn services() -> impl Strategy<Value = ServiceName> {
     "[a-zA-Z0-9._-]{0,128}".prop_map(|text| ServiceName::parse(&text).unwrap())

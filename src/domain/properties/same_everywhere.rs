@@ -4,8 +4,7 @@ use proptest::prelude::*;
 
 use super::player::Player;
 use super::script::{IMPORTS, REMEMBERED, scripts};
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn chunks(state: &State) -> Vec<Vec<u8>> {
     state.chunks().collect()

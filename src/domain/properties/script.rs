@@ -4,8 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// The purposes that scripts speak of: some ship, some may be registered on the way, one never is.
 pub(super) const PURPOSES: [&str; 13] = [

@@ -6,8 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::rule_values::{members, services};
-
-use crate::domain::*;
+use crate::*;
 
 pub(super) fn purpose_names() -> impl Strategy<Value = PurposeName> {
     "[a-z][a-z0-9_]{0,9}(\\.[a-z][a-z0-9_]{0,9}){0,7}|\\*"

@@ -2,11 +2,10 @@
 
 use std::iter;
 
+use refrain_base::limits;
+
 use super::{PurposeId, Registered, Registry};
-use crate::domain::names::PurposeName;
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::limits;
+use crate::{names::PurposeName, purpose::Purpose, refusal::Refusal};
 
 impl Registry {
     /// Every name by which a purpose goes or went, because it or what lies above it was renamed: the current one first, at most 32.

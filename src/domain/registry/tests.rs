@@ -1,7 +1,7 @@
 //! How purposes lie in the tree, and which changes of them widen ALLOW or are refused.
 
 use super::*;
-use crate::domain::purpose::default_purposes;
+use crate::purpose::default_purposes;
 
 fn named(name: &str) -> Purpose {
     Purpose {

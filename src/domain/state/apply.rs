@@ -2,12 +2,14 @@
 
 use super::requests::Answer;
 use super::{State, digest};
-use crate::domain::command::{Body, Command};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::evidence::SealedEvidence;
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::outcome::{Applied, CommandOutcome, Reply};
-use crate::domain::refusal::Refusal;
+use crate::{
+    command::{Body, Command},
+    event::{Detail, Event, EventKind},
+    evidence::SealedEvidence,
+    ids::{EventId, Millis},
+    outcome::{Applied, CommandOutcome, Reply},
+    refusal::Refusal,
+};
 
 /// A command that is being applied. The rules of each kind are beside the table that they change.
 pub struct Apply<'a> {

@@ -6,14 +6,16 @@ use super::State;
 use super::apply::Apply;
 use super::fold::inconsistent;
 use super::registry::{Namespaces, dated};
-use crate::domain::command::{Create, FEATURE_LEVEL, RaiseFeatureLevel};
-use crate::domain::event::{Detail, EventKind};
-use crate::domain::ids::Millis;
-use crate::domain::outcome::Reply;
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::Registry;
-use crate::domain::token::KeyFingerprint;
+use crate::{
+    command::{Create, FEATURE_LEVEL, RaiseFeatureLevel},
+    event::{Detail, EventKind},
+    ids::Millis,
+    outcome::Reply,
+    purpose::Purpose,
+    refusal::Refusal,
+    registry::Registry,
+    token::KeyFingerprint,
+};
 
 /// The registry's schema version in a new cluster.
 const FIRST_SCHEMA_VERSION: u32 = 1;

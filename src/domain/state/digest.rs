@@ -1,15 +1,17 @@
 //! What a request asks for, in 16 bytes: a retry is known by it, and so is an id that is used for something else.
 
 use prost::Message as _;
+use refrain_proto::v1::leaf;
 use sha2::{Digest as _, Sha256};
 
-use crate::domain::change::ChangeKind;
-use crate::domain::command::{Body, Command, SetPreference};
-use crate::domain::encoding::encode;
-use crate::domain::ids::{EventId, RequestId};
-use crate::domain::names::{IdentifierType, ListName, Namespace, PurposeName};
-use crate::domain::token::{SubjectToken, first_half};
-use crate::proto::v1::leaf;
+use crate::{
+    change::ChangeKind,
+    command::{Body, Command, SetPreference},
+    encoding::encode,
+    ids::{EventId, RequestId},
+    names::{IdentifierType, ListName, Namespace, PurposeName},
+    token::{SubjectToken, first_half},
+};
 
 /// Takes parts in, each with its length before it, so that no two lists of parts run into one.
 struct Parts(Sha256);

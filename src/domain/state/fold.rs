@@ -1,9 +1,12 @@
 //! The fold: how an event changes the state; apply uses it, and so does whoever rebuilds a state from its events.
 
+use refrain_base::limits;
+
 use super::{State, push_newest};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::refusal::Refusal;
-use crate::limits;
+use crate::{
+    event::{Detail, Event, EventKind},
+    refusal::Refusal,
+};
 
 impl State {
     /// Takes the next event in. The rules were checked when the event was made; here it only has to fit.

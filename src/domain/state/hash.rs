@@ -7,7 +7,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::State;
-use crate::domain::encoding::{Stored, encode};
+use crate::encoding::{Stored, encode};
 
 /// The first byte of what is hashed, which tells what it is. 1 to 3 are also those of preference records, and so are 20 to 25; a record's row
 /// has zero bytes, a namespace's name never does.
@@ -49,7 +49,7 @@ impl Sum {
     }
 
     /// Adds the hash of a row in its stored form.
-    pub fn stored<M: Message>(&mut self, kind: Row, row: &impl Stored<M>) {
+    pub(crate) fn stored<M: Message>(&mut self, kind: Row, row: &impl Stored<M>) {
         self.row(kind, &[&encode(row)]);
     }
 

@@ -1,19 +1,22 @@
 //! Imports: each goes on where it stopped, however often a part of it is sent.
 
+use refrain_base::limits;
+use refrain_proto::persisted::RememberedImport;
+
 use super::State;
 use super::apply::Apply;
 use super::preferences::{ListRow, SubjectChange};
 use super::registry::NamespaceId;
 use super::remembered::{Entry, Remembered};
-use crate::domain::command::{Elsewhere, ImportChunk, ImportRow, Signal};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::FromList;
-use crate::domain::ids::RequestId;
-use crate::domain::names::{ListName, Namespace, Principal, ServiceName};
-use crate::domain::outcome::{CommandOutcome, Recorded, Reply};
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::RememberedImport;
+use crate::{
+    command::{Elsewhere, ImportChunk, ImportRow, Signal},
+    encoding::{DecodeError, Stored},
+    event::FromList,
+    ids::RequestId,
+    names::{ListName, Namespace, Principal, ServiceName},
+    outcome::{CommandOutcome, Recorded, Reply},
+    refusal::Refusal,
+};
 
 /// The imports, by id.
 pub type Imports = Remembered<Import>;

@@ -2,14 +2,16 @@
 
 use super::State;
 use super::apply::Apply;
-use crate::domain::change::{NamespaceSettings, Parent};
-use crate::domain::command::{Body, Proposal, RaiseFeatureLevel};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::Revision;
-use crate::domain::names::{Namespace, PurposeName, ServiceName};
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::domain::token::SubjectToken;
+use crate::{
+    change::{NamespaceSettings, Parent},
+    command::{Body, Proposal, RaiseFeatureLevel},
+    event::{Detail, Event, EventKind},
+    ids::Revision,
+    names::{Namespace, PurposeName, ServiceName},
+    purpose::Purpose,
+    refusal::Refusal,
+    token::SubjectToken,
+};
 
 impl State {
     /// Takes in what counts of a later event, and returns that as the next ones. An opt-out counts although the person has opted in since,

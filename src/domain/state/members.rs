@@ -1,18 +1,20 @@
 //! Who belongs to the cluster, as it was recorded: what was done with the members is events, each once.
 
+use refrain_base::limits;
+use refrain_proto::{persisted::RuleSection, v1::leaf};
+
 use super::State;
 use super::apply::Apply;
 use super::fold::inconsistent;
 use super::hash::{Row, Sum};
 use super::snapshot::{append, rule_sections};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, EventKind};
-use crate::domain::member::{Member, RecordMembership};
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::RuleSection;
-use crate::proto::v1::leaf;
+use crate::{
+    encoding::{DecodeError, Stored},
+    event::{Detail, EventKind},
+    member::{Member, RecordMembership},
+    outcome::Reply,
+    refusal::Refusal,
+};
 
 impl State {
     /// The members that are recorded, by id. Who belongs to the cluster is for Raft to say: this is what the journal knows of it.

@@ -3,19 +3,24 @@
 //! Nodes make them by themselves, so that there is no request to name: a key that is in use stays so. A node's new key
 //! retires the one before it.
 
+use refrain_base::limits;
+use refrain_proto::{
+    persisted::{KnownJournalKey, KnownStampKey, RuleSection},
+    v1::leaf,
+};
+
 use super::State;
 use super::apply::Apply;
 use super::hash::{Row, Sum};
 use super::snapshot::rule_sections;
-use crate::domain::command::ReplaceKey;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, EventKind};
-use crate::domain::ids::{Millis, Revision};
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::{KnownJournalKey, KnownStampKey, RuleSection};
-use crate::proto::v1::leaf;
+use crate::{
+    command::ReplaceKey,
+    encoding::{DecodeError, Stored},
+    event::{Detail, EventKind},
+    ids::{Millis, Revision},
+    outcome::Reply,
+    refusal::Refusal,
+};
 
 /// A node's public key, which counts from one point on until another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

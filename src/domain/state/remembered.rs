@@ -1,9 +1,12 @@
 //! Ids of requests and imports that are remembered, so that each has one effect: a bounded table.
 
+use refrain_base::limits;
+
 use super::shared_map::SharedMap;
-use crate::domain::ids::{Millis, RequestId};
-use crate::domain::refusal::Refusal;
-use crate::limits;
+use crate::{
+    ids::{Millis, RequestId},
+    refusal::Refusal,
+};
 
 /// What is remembered by an id.
 pub trait Entry: Clone {

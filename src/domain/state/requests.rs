@@ -1,13 +1,16 @@
 //! The requests that are remembered: a retry gets its first answer.
 
+use refrain_base::limits;
+use refrain_proto::persisted::RememberedRequest;
+
 use super::State;
 use super::remembered::{Entry, Remembered};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::ids::{Millis, RequestId};
-use crate::domain::outcome::{CommandOutcome, Recorded, Reply};
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::RememberedRequest;
+use crate::{
+    encoding::{DecodeError, Stored},
+    ids::{Millis, RequestId},
+    outcome::{CommandOutcome, Recorded, Reply},
+    refusal::Refusal,
+};
 
 /// The requests, by id.
 pub type Requests = Remembered<Answer>;

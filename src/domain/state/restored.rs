@@ -5,13 +5,15 @@ use std::mem;
 use std::sync::Arc;
 
 use super::State;
-use crate::domain::change::Override;
-use crate::domain::command::{Body, FEATURE_LEVEL, Proposal, RaiseFeatureLevel};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::{EventId, Millis, RequestId};
-use crate::domain::member::Restored;
-use crate::domain::names::Principal;
-use crate::domain::refusal::Refusal;
+use crate::{
+    change::Override,
+    command::{Body, FEATURE_LEVEL, Proposal, RaiseFeatureLevel},
+    event::{Detail, Event, EventKind},
+    ids::{EventId, Millis, RequestId},
+    member::Restored,
+    names::Principal,
+    refusal::Refusal,
+};
 
 impl State {
     /// Makes this the state of another cluster, and returns the events of that. It has the rules of this program, as every new cluster

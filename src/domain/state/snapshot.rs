@@ -7,17 +7,19 @@ use std::iter;
 use std::sync::Arc;
 
 use prost::Message;
+use refrain_base::limits;
+use refrain_proto::persisted::{
+    HashPoint, ImportSection, RequestSection, RuleSection, StateChunk, StateEnd, StateHeader,
+    UsageSection, state_chunk::Section,
+};
 
 use super::State;
 use super::cluster::Cluster;
 use super::preferences::{Recalled, RecordPlace, Records};
-use crate::domain::command::FEATURE_LEVEL;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::ids::Millis;
-use crate::limits;
-use crate::proto::persisted::{
-    HashPoint, ImportSection, RequestSection, RuleSection, StateChunk, StateEnd, StateHeader,
-    UsageSection, state_chunk::Section,
+use crate::{
+    command::FEATURE_LEVEL,
+    encoding::{DecodeError, Stored},
+    ids::Millis,
 };
 
 /// The layout that this program writes and reads.
@@ -358,11 +360,11 @@ pub fn append<K: Ord, V>(table: &mut BTreeMap<K, V>, key: K, row: V) -> Result<(
 }
 
 /// For the fuzz targets.
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 impl State {
     /// Chunks of a snapshot with the end that they need to be accepted, whatever they hold; `None` where one of them is
     /// refused by itself.
-    pub(crate) fn with_end(mut chunks: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
+    pub fn with_end(mut chunks: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
         let mut state = Self::default();
         let mut last = Last::default();
         for chunk in &chunks {

@@ -2,25 +2,28 @@
 
 use std::sync::Arc;
 
+use refrain_base::limits;
+use refrain_proto::persisted::{self, PendingChange, RuleSection};
+
 use super::State;
 use super::apply::Apply;
 use super::fold::inconsistent;
 use super::hash::{Row, Sum};
 use super::registry::Planned;
 use super::snapshot::{append, rule_sections};
-use crate::domain::change::{
-    Approve, Basis, ChangeKind, Credential, NamespaceSettings, Override, OverrideTerms, Parent,
-    Pending, Propose, ProposedChange, SchemaFloor, Withdraw,
+use crate::{
+    change::{
+        Approve, Basis, ChangeKind, Credential, NamespaceSettings, Override, OverrideTerms, Parent,
+        Pending, Propose, ProposedChange, SchemaFloor, Withdraw,
+    },
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    ids::{EventId, Millis},
+    names::{Namespace, Principal, PurposeName, ServiceName},
+    outcome::Reply,
+    purpose::Purpose,
+    refusal::Refusal,
 };
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::names::{Namespace, Principal, PurposeName, ServiceName};
-use crate::domain::outcome::Reply;
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::{self, PendingChange, RuleSection};
 
 impl Apply<'_> {
     pub fn propose(&mut self, propose: &Propose) -> Reply {

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use refrain_base::limits;
+use refrain_proto::persisted::{self, UsageSection};
+
 use super::State;
 use super::apply::Apply;
 use super::snapshot::{append, soft_sections};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::names::ServiceName;
-use crate::domain::outcome::CommandOutcome;
-use crate::domain::usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage};
-use crate::limits;
-use crate::proto::persisted::{self, UsageSection};
+use crate::{
+    encoding::{DecodeError, Stored},
+    ids::{EventId, Millis},
+    names::ServiceName,
+    outcome::CommandOutcome,
+    usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage},
+};
 
 /// The table.
 #[derive(Debug, Clone, Default)]

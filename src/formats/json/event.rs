@@ -1,12 +1,10 @@
 //! Events as the program and exports write them.
 
+use refrain_proto::v1::Event;
 use serde_json::{Value, json};
 
 use super::{Form, value, with};
-use crate::{
-    proto::v1::Event,
-    words::{moment, word},
-};
+use crate::words::{moment, word};
 
 pub fn kind(event: &Event) -> &'static str {
     word(event.kind().as_str_name(), "EVENT_KIND_")

@@ -1,25 +1,20 @@
 //! The contract's messages as JSON: one mapping, read off their descriptors, for REST, receipts and `--output json`.
 
 pub mod event;
-mod items;
 mod members;
-
-use std::sync::LazyLock;
 
 use prost::{Message, Name};
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor,
-    ReflectMessage as _, Value,
+    DynamicMessage, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _,
+    Value,
 };
 use prost_types::Timestamp;
+use refrain_proto::descriptors::descriptor;
 use serde::{
     Serialize, Serializer,
     ser::{Error as _, SerializeMap},
 };
 
-use crate::proto::v1;
-
-pub(crate) use self::items::is_overfull;
 pub use self::members::{with, without};
 
 /// Where the JSON is read, which decides its form.
@@ -54,28 +49,8 @@ pub fn value<M: Message + Name>(message: &M, form: Form) -> serde_json::Value {
     serde_json::to_value(Json::new(message, form)).unwrap_or_default()
 }
 
-/// The descriptors of the contract.
-#[allow(
-    clippy::expect_used,
-    reason = "`build.rs` made them, and every test reads them"
-)]
-pub(crate) fn contract() -> &'static DescriptorPool {
-    static CONTRACT: LazyLock<DescriptorPool> =
-        LazyLock::new(|| DescriptorPool::decode(v1::DESCRIPTORS).expect("descriptors"));
-    &CONTRACT
-}
-
-#[allow(
-    clippy::expect_used,
-    reason = "`build.rs` makes types and descriptors of the same files"
-)]
-pub(crate) fn descriptor<M: Name>() -> MessageDescriptor {
-    let descriptor = contract().get_message_by_name(&M::full_name());
-    descriptor.expect("a message of the contract")
-}
-
 /// A message whose fields are found by their descriptors.
-pub(crate) fn dynamic<M: Message + Name>(message: &M) -> DynamicMessage {
+pub fn dynamic<M: Message + Name>(message: &M) -> DynamicMessage {
     let mut dynamic = DynamicMessage::new(descriptor::<M>());
     let same = dynamic.transcode_from(message);
     debug_assert!(same.is_ok(), "{same:?}");
@@ -83,7 +58,7 @@ pub(crate) fn dynamic<M: Message + Name>(message: &M) -> DynamicMessage {
 }
 
 /// Whether a text is left out of REST's answers when it is empty. All others are always there.
-pub(crate) fn may_be_missing(field: &FieldDescriptor) -> bool {
+pub fn may_be_missing(field: &FieldDescriptor) -> bool {
     matches!(
         field.full_name().trim_start_matches("refrain.v1."),
         "AddNamespaceResponse.event_id"
@@ -146,7 +121,7 @@ fn is_empty(value: &Value, kind: &Kind) -> bool {
 
 /// The word of an enum's value: its name without what all names of the enum begin with. A number that is not known says
 /// `unspecified`, which nobody takes for an ALLOW.
-pub(crate) fn word(kind: &EnumDescriptor, number: i32, form: Form) -> String {
+pub fn word(kind: &EnumDescriptor, number: i32, form: Form) -> String {
     let unspecified = kind.default_value();
     let prefix = unspecified.name().trim_end_matches("UNSPECIFIED");
     let value = kind
@@ -160,7 +135,7 @@ pub(crate) fn word(kind: &EnumDescriptor, number: i32, form: Form) -> String {
 }
 
 /// The numbers of an enum's values in REST's words, without the one that is not set.
-pub(crate) fn words(kind: &EnumDescriptor) -> Vec<(i32, String)> {
+pub fn words(kind: &EnumDescriptor) -> Vec<(i32, String)> {
     let numbers = kind.values().map(|value| value.number());
     let set = numbers.filter(|number| *number != 0);
     set.map(|number| (number, word(kind, number, Form::Rest)))
@@ -241,12 +216,14 @@ impl Serialize for Member<'_> {
     }
 }
 
-pub(crate) fn is_time(message: &MessageDescriptor) -> bool {
+pub fn is_time(message: &MessageDescriptor) -> bool {
     message.full_name() == "google.protobuf.Timestamp"
 }
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1;
+
     use serde_json::json;
 
     use super::*;

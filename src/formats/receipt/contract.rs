@@ -1,20 +1,17 @@
 //! An event in the words of the contract.
 
 use prost_types::Timestamp;
-
-use crate::{
-    domain::{
-        Anomaly, Detail, Event, EventId, Member, Millis, NodeId, RecordMembership, Role,
-        ServiceName, SubjectToken, Violations,
-    },
-    proto::v1,
+use refrain_domain::{
+    Anomaly, Detail, Event, EventId, Member, Millis, NodeId, RecordMembership, Role, ServiceName,
+    SubjectToken, Violations,
 };
+use refrain_proto::v1;
 
-pub(crate) fn timestamp(at: Millis) -> Timestamp {
+pub fn timestamp(at: Millis) -> Timestamp {
     at.timestamp()
 }
 
-pub(crate) fn event_id(id: Option<EventId>) -> String {
+pub fn event_id(id: Option<EventId>) -> String {
     text(id.as_ref())
 }
 
@@ -27,7 +24,7 @@ fn texts(values: &[impl ToString]) -> Vec<String> {
     values.iter().map(ToString::to_string).collect()
 }
 
-pub(crate) fn event(event: Event) -> v1::Event {
+pub fn event(event: Event) -> v1::Event {
     let decisions = event.decisions.iter();
     let decisions = decisions.map(|(purpose, decided)| v1::PurposeDecision {
         purpose: purpose.to_string(),
@@ -108,7 +105,7 @@ pub(crate) fn event(event: Event) -> v1::Event {
     told
 }
 
-pub(crate) fn token(subject: &SubjectToken, previous_revision: u64) -> v1::EventToken {
+pub fn token(subject: &SubjectToken, previous_revision: u64) -> v1::EventToken {
     v1::EventToken {
         r#type: subject.identifier_type.to_string(),
         token: subject.token.to_string(),
@@ -117,7 +114,7 @@ pub(crate) fn token(subject: &SubjectToken, previous_revision: u64) -> v1::Event
 }
 
 /// The identifiers of one person.
-pub(crate) fn linked(tokens: &[SubjectToken]) -> v1::LinkedIdentifiers {
+pub fn linked(tokens: &[SubjectToken]) -> v1::LinkedIdentifiers {
     let named = tokens.iter().filter(|it| it.role == Role::Named);
     v1::LinkedIdentifiers {
         tokens: named.map(|it| token(it, 0)).collect(),
@@ -157,7 +154,7 @@ fn violations(found: &Violations) -> v1::Violations {
     }
 }
 
-pub(crate) fn counts(totals: Vec<(ServiceName, u64)>) -> Vec<v1::ServiceCount> {
+pub fn counts(totals: Vec<(ServiceName, u64)>) -> Vec<v1::ServiceCount> {
     let count = |(service, count): (ServiceName, u64)| v1::ServiceCount {
         service: service.to_string(),
         count,

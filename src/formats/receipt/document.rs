@@ -21,15 +21,13 @@
 //! `dpv:hasConsent`, which DPV doesn't know, in place of `dpv:hasProcess`, and a context of prefixes alone. They are verified as they are.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain_domain::{Change, Event, Signal};
+use refrain_proto::v1;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{ReceiptInvalid, contract, strict::Strict};
-use crate::{
-    domain::{Change, Event, Signal},
-    json::{self, Form},
-    proto::v1,
-};
+use crate::json::{self, Form};
 
 /// Which table a document is written by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

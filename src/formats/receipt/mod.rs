@@ -3,19 +3,17 @@
 //! What a receipt says to people is worked out from the leaf, the event's bytes in the journal, when it is made; and again when it is
 //! verified. So nothing that can be read in it can differ from what was recorded.
 
-pub(crate) mod contract;
+pub mod contract;
 mod document;
 mod strict;
 
-use crate::{
-    domain::{DecodeError, Event},
-    limits,
-    proof::{
-        Checkpoint, CheckpointInvalid, JournalSigner, NoteInvalid, VerifierKey, VerifierKeys,
-        merkle::Hash, tree,
-    },
-    proto::v1,
+use refrain_base::limits;
+use refrain_domain::{DecodeError, Event};
+use refrain_proof::{
+    Checkpoint, CheckpointInvalid, JournalSigner, NoteInvalid, VerifierKey, VerifierKeys,
+    merkle::Hash, tree,
 };
+use refrain_proto::v1;
 
 /// What was verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,4 +137,4 @@ impl From<NoteInvalid> for ReceiptInvalid {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+pub mod tests;

@@ -3,12 +3,11 @@
 use std::{fs, path::Path};
 
 use proptest::prelude::*;
+use refrain_domain::{fixtures::*, *};
+use refrain_proof::{KnownKey, merkle::leaf_hash, origin, tree::inclusion};
 
 use super::*;
-use crate::domain::fixtures::*;
-use crate::domain::*;
 use crate::json::{self, Form};
-use crate::proof::{KnownKey, merkle::leaf_hash, origin, tree::inclusion};
 
 const CLUSTER: [u8; 16] = [5; 16];
 
@@ -21,7 +20,7 @@ fn keys() -> VerifierKeys {
 }
 
 /// Events with the details that callers see.
-pub(crate) fn events() -> Vec<Event> {
+pub fn events() -> Vec<Event> {
     let mut driven = Driven::empty();
     driven.thinks_for = 1;
     let mut create = Create::new([7; 16], KeyFingerprint([8; 16]));
@@ -74,7 +73,7 @@ fn an_event_shows_each_detail_in_json() {
 
 #[test]
 fn receipts_of_an_earlier_build_are_verified() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/receipts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/receipts");
     let keys = fs::read_to_string(folder.join("keys")).unwrap();
     let keys = VerifierKeys::read(&keys).unwrap();
     for revision in 2..=6 {
@@ -95,7 +94,7 @@ fn story() -> (Vec<Event>, Vec<v1::Receipt>) {
             .iter()
             .map(|leaf| leaf_hash(leaf))
             .collect();
-        let mut peaks = crate::proof::merkle::Peaks::default();
+        let mut peaks = refrain_proof::merkle::Peaks::default();
         peaks.extend(&hashes);
         peaks.root()
     };

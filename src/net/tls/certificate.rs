@@ -11,7 +11,7 @@ use tokio_rustls::TlsAcceptor;
 use x509_parser::{extensions::GeneralName, prelude::FromDer as _, prelude::X509Certificate};
 
 use super::{Unusable, certificates, key_in, provider, roots};
-use crate::net::{Connection, Shown};
+use crate::{Connection, Shown};
 
 /// Where the parts are, in PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]

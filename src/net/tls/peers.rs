@@ -25,7 +25,7 @@ use tokio_rustls::TlsAcceptor;
 use zeroize::Zeroizing;
 
 use super::{Unusable, provider};
-use crate::net::{Connection, Connector};
+use crate::{Connection, Connector};
 
 /// An Ed25519 key in PKCS#8 (RFC 8410, section 7), before its 32 bytes.
 const PKCS8: [u8; 16] = [

@@ -8,16 +8,14 @@ use std::{
 use axum::http::Request;
 use opentelemetry::trace::Span as _;
 use opentelemetry_sdk::error::OTelSdkError;
+use refrain_api::middleware::{Middleware, access::Access};
+use refrain_config::Config;
+use refrain_telemetry::metrics::Meters;
 use tonic::{Status, body::Body};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use super::*;
-use crate::{
-    api::{Access, Middleware},
-    config::Config,
-    metrics::Meters,
-};
 
 /// What a collector does.
 #[derive(Debug, Clone, Copy)]
@@ -161,7 +159,7 @@ async fn a_panic_leaves_its_status_in_the_span_but_no_data() {
     let _default = tracing::subscriber::set_default(gathered);
     let panics = service_fn(|_: Request<Body>| async {
         tracing::error!("about lovelace@example.com");
-        assert!(!crate::traces::on(), "lovelace@example.com");
+        assert!(!refrain_telemetry::traces::on(), "lovelace@example.com");
         Ok::<_, Infallible>(Status::ok("").into_http())
     });
     let deadlines = Config::in_folder("data".as_ref()).deadlines;

@@ -1,12 +1,10 @@
 //! Sets of keys as JSON: ours, others', and none at all.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use refrain_base::limits;
 
 use super::{key, keys};
-use crate::{
-    limits,
-    stamp::{KeySet, PublicKey},
-};
+use crate::{KeySet, PublicKey};
 
 #[test]
 fn a_key_set_survives_json_and_ignores_other_keys() {

@@ -4,9 +4,9 @@ mod key_sets;
 mod properties;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use refrain_base::limits;
 
 use super::{Claims, Denied, KeySet, Offline, SigningKey, StampError, Stamped, Wanted};
-use crate::limits;
 
 const CLUSTER: [u8; 16] = [0xab; 16];
 const NOW: u64 = 1_800_000_000;

@@ -1,12 +1,10 @@
 //! What holds for all stamps, and for all that are none.
 
 use proptest::prelude::*;
+use refrain_base::limits;
 
 use super::{CLUSTER, NOW, header, key, keys};
-use crate::{
-    limits,
-    stamp::{Claims, KeySet, SigningKey, StampError, Stamped, jws},
-};
+use crate::{Claims, KeySet, SigningKey, StampError, Stamped, jws};
 
 fn any_claims() -> impl Strategy<Value = Claims> {
     let token = (1_u16.., any::<[u8; 16]>())

@@ -3,7 +3,7 @@
 use std::{fs, io::Write, os::unix::fs::PermissionsExt, path::Path};
 
 use super::{ASIDE, DataFolder, FolderError, LOCK};
-use crate::storage::files::Files;
+use crate::files::Files;
 
 #[test]
 fn a_second_user_of_the_folder_is_told_who_has_it() {

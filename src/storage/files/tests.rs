@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::Files;
-use crate::storage::{data_folder::DataFolder, memory::MemoryFiles};
+use crate::{data_folder::DataFolder, memory::MemoryFiles};
 
 fn on_each(check: impl Fn(&dyn Files)) {
     check(&MemoryFiles::new());

@@ -1,6 +1,8 @@
 //! Appending the events that the state machine applies.
 
 use bytes::Bytes;
+use refrain_base::Revision;
+use refrain_proof::merkle::{leaf_hash, perfect_root};
 
 use super::{
     Journal, JournalError, MAX_LEAF,
@@ -9,11 +11,7 @@ use super::{
     lock, path,
     tree::{WIDTH, as_index},
 };
-use crate::{
-    domain::Revision,
-    proof::merkle::{leaf_hash, perfect_root},
-    storage::files::Files,
-};
+use crate::files::Files;
 
 impl Journal {
     /// Appends an event, and returns its revision. `evidence` is the sealed evidence that the leaf names by its hash.

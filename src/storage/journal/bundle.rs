@@ -3,16 +3,14 @@
 use std::path::PathBuf;
 
 use bytes::{Buf, BufMut, Bytes};
+use refrain_proof::{
+    merkle::{Hash, leaf_hash, perfect_root},
+    tiles,
+};
 use sha2::{Digest, Sha256};
 
 use super::{edge::Entry, error::JournalError, path};
-use crate::{
-    proof::{
-        merkle::{Hash, leaf_hash, perfect_root},
-        tiles,
-    },
-    storage::{envelope::Envelope, files::Files},
-};
+use crate::{envelope::Envelope, files::Files};
 
 /// The longest leaf in bytes.
 pub const MAX_LEAF: usize = tiles::MAX_ENTRY;

@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
+use refrain_base::Revision;
+use refrain_proof::merkle::{Hash, empty_root, leaf_hash};
 
 use super::tree::{Tree, WIDTH, as_index};
-use crate::{
-    domain::Revision,
-    proof::merkle::{Hash, empty_root, leaf_hash},
-    storage::envelope::Envelope,
-};
+use crate::envelope::Envelope;
 
 const ENVELOPE: Envelope = Envelope {
     kind: b"RFJE\0\0",

@@ -2,7 +2,9 @@
 
 use std::{io, path::PathBuf};
 
-use crate::{domain::Revision, storage::refused::DamagedFile};
+use refrain_base::Revision;
+
+use crate::refused::DamagedFile;
 
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {

@@ -3,7 +3,7 @@
 use std::{io, path::Path};
 
 use super::{error::JournalError, path::MARK, ranges::Ranges};
-use crate::storage::{envelope::Envelope, files::Files};
+use crate::{envelope::Envelope, files::Files};
 
 const ENVELOPE: Envelope = Envelope {
     kind: b"RFJC\0\0",

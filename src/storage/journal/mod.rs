@@ -45,8 +45,10 @@ pub use self::{
     edge::{Entry, JournalEdge},
     error::JournalError,
 };
+use refrain_base::Revision;
+use refrain_proof::merkle::Hash;
+
 use super::files::Files;
-use crate::{domain::Revision, proof::merkle::Hash};
 
 /// The journal of one node.
 pub struct Journal {

@@ -14,7 +14,7 @@ use super::{
     recent::Recent,
     tree::{Tree, as_index, bundles_under},
 };
-use crate::storage::files::Files;
+use crate::files::Files;
 
 /// How many threads verify at most. Also on fewer cores: after a reboot they wait for the disk, two small files for each bundle.
 const MAX_THREADS: u64 = 8;

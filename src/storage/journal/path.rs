@@ -1,8 +1,8 @@
-//! Where the journal's files lie: the paths of C2SP tlog-tiles (see [`proof::path`](crate::proof::path)), under `journal/`.
+//! Where the journal's files lie: the paths of C2SP tlog-tiles (see [`proof::path`](refrain_proof::path)), under `journal/`.
 
 use std::path::PathBuf;
 
-use crate::proof::path::index;
+use refrain_proof::path::index;
 
 /// The file of the durable mark, see [`super::mark`].
 pub(super) const MARK: &str = "journal/complete";

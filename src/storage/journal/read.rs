@@ -1,12 +1,12 @@
 //! Reading events.
 
 use bytes::Bytes;
+use refrain_base::Revision;
 
 use super::{
     Journal, JournalError, bundle, path,
     tree::{WIDTH, as_index},
 };
-use crate::domain::Revision;
 
 impl Journal {
     /// Reads the events from revision `from` to `to`, both included, until their lengths add up to more than
@@ -69,8 +69,8 @@ impl Journal {
     pub fn root_at(
         &self,
         revision: Revision,
-    ) -> Result<Option<crate::proof::merkle::Hash>, JournalError> {
-        use crate::proof::tree::Part;
+    ) -> Result<Option<refrain_proof::merkle::Hash>, JournalError> {
+        use refrain_proof::tree::Part;
 
         let (bundle, count) = (revision / WIDTH, revision % WIDTH);
         let part = Part {

@@ -3,19 +3,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use refrain_base::Revision;
+use refrain_proof::{
+    merkle::Hash,
+    path::Resource,
+    tiles,
+    tree::{Part, inclusion, parts, range_root},
+};
 
 use super::{
     Journal, JournalError,
     tree::{WIDTH, as_index},
-};
-use crate::{
-    domain::Revision,
-    proof::{
-        merkle::Hash,
-        path::Resource,
-        tiles,
-        tree::{Part, inclusion, parts, range_root},
-    },
 };
 
 impl Journal {

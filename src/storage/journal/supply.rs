@@ -1,6 +1,7 @@
 //! Bundles from and for peers, since a node that installed a snapshot fetches what came before it, and events for a backup.
 
 use bytes::Bytes;
+use refrain_base::Revision;
 
 use super::{
     Entry, Journal, JournalError,
@@ -8,7 +9,6 @@ use super::{
     lock, path,
     tree::{WIDTH, as_index},
 };
-use crate::domain::Revision;
 
 /// Files of supplied bundles are synced when this many have gathered, and with the last bundle that was missing.
 const SYNC_EVERY: usize = 1024;

@@ -14,13 +14,11 @@ mod tree;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use refrain_base::Revision;
+use refrain_proof::merkle::{Hash, empty_root, leaf_hash, node_hash};
 
 use super::{Journal, JournalEdge, JournalError};
-use crate::{
-    domain::Revision,
-    proof::merkle::{Hash, empty_root, leaf_hash, node_hash},
-    storage::memory::MemoryFiles,
-};
+use crate::memory::MemoryFiles;
 
 /// The event of a revision: of various lengths, some of them empty.
 fn leaf(revision: Revision) -> Vec<u8> {
@@ -104,7 +102,7 @@ fn read_all(journal: &Journal) -> Vec<Bytes> {
 
 /// Checks that a journal is what a straight run gives, files and all.
 fn assert_straight(journal: &Journal, disk: &MemoryFiles, size: Revision) {
-    use crate::storage::files::Files;
+    use crate::files::Files;
 
     let (straight_disk, straight) = straight(size);
     assert_eq!(journal.size(), size);

@@ -1,8 +1,8 @@
 //! The hashes of the tree that are kept in memory: the root of every full bundle, and the tiles above them.
 
-use crate::proof::merkle::{Hash, Peaks, perfect_root};
+use refrain_proof::merkle::{Hash, Peaks, perfect_root};
 
-pub(super) use crate::proof::path::WIDTH;
+pub(super) use refrain_proof::path::WIDTH;
 
 /// The hash tiles from level 1 up, for a whole number of bundles.
 ///

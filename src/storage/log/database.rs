@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use refrain_telemetry::metrics::Timer;
 use sled::IVec;
 
 use super::assemble::{Assembler, decode};
@@ -14,8 +15,7 @@ use super::guard::guarded;
 use super::record::{Header, Packer, Record, key};
 use super::view::Page;
 use super::{LogEntry, LogOptions, LogStep, Position, Probe, Sizes, damaged};
-use crate::metrics::Timer;
-use crate::storage::envelope::Envelope;
+use crate::envelope::Envelope;
 
 /// Where the records are.
 const RECORDS_TREE: &str = "records";

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::damaged;
-use crate::storage::refused::{Cause, Refused};
+use crate::refused::{Cause, Refused};
 
 thread_local! {
     /// Whether a panic on this thread is caught and reported by [`guarded`] or [`watched`].

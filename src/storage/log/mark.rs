@@ -26,10 +26,12 @@ use bytes::{Buf as _, BufMut as _};
 use super::direct::{self, Aligned, BLOCK};
 use super::record::{Key, Record};
 use super::{LogStep, Position};
-use crate::storage::data_folder::if_present;
-use crate::storage::envelope::{Envelope, EnvelopeError};
-use crate::storage::files::Files;
-use crate::storage::refused::{Cause, Refused};
+use crate::{
+    data_folder::if_present,
+    envelope::{Envelope, EnvelopeError},
+    files::Files,
+    refused::{Cause, Refused},
+};
 
 /// The mark's file, outside the database's folder: it has to notice that folder's loss.
 pub(super) const MARK_FILE: &str = "log.mark";

@@ -12,14 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::metrics::Timer;
+use refrain_telemetry::metrics::Timer;
 
 mod assemble;
 mod committed;
 mod database;
 mod direct;
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 pub mod fuzzed;
 mod guard;
 mod mark;

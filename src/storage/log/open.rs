@@ -12,10 +12,12 @@ use super::record::Record;
 use super::scan::Scan;
 use super::view::View;
 use super::{LogOptions, Position};
-use crate::storage::data_folder::{if_present, sync};
-use crate::storage::files::Files;
-use crate::storage::identity::{self, VOTE_FILE};
-use crate::storage::refused::{Cause, Refused};
+use crate::{
+    data_folder::{if_present, sync},
+    files::Files,
+    identity::{self, VOTE_FILE},
+    refused::{Cause, Refused},
+};
 
 /// The database's folder in the data folder.
 pub(super) const LOG_FOLDER: &str = "log";

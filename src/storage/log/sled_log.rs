@@ -14,8 +14,7 @@ use super::open::{LOG_FOLDER, open};
 use super::queue::Shared;
 use super::writer::Writer;
 use super::{Change, Done, FatalHook, Log, LogEnds, LogEntry, LogOptions, Position};
-use crate::storage::files::Files;
-use crate::storage::refused::Refused;
+use crate::{files::Files, refused::Refused};
 
 /// A log in a data folder. Dropping it finishes what waits.
 pub struct SledLog {

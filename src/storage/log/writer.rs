@@ -13,8 +13,7 @@ use super::mark_writer::MarkWriter;
 use super::queue::{Next, Op, Shared};
 use super::record::{Packer, Record};
 use super::{Change, Done, Position, Sizes};
-use crate::storage::files::Files;
-use crate::storage::identity;
+use crate::{files::Files, identity};
 
 /// How long the storage thread stays awake for the next change: who waits for one batch mostly sends the next at
 /// once, and to be woken costs as much as a good part of a sync.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{Fate, MemoryFiles, Operation};
-use crate::storage::files::Files;
+use crate::files::Files;
 
 fn read(files: &MemoryFiles, path: &str) -> Option<Vec<u8>> {
     files.read(Path::new(path)).unwrap()

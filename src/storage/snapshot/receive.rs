@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{SnapshotReader, Snapshots, format::Parser, path};
-use crate::storage::files::FileWriter;
+use crate::files::FileWriter;
 
 /// A snapshot that is being received. Dropped, it leaves nothing.
 pub struct SnapshotReceiver {

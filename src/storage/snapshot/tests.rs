@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::read::MAX_PIECE;
 use super::{MAX_CHUNK, Section, Snapshots, path};
-use crate::storage::{files::Files, memory::MemoryFiles, refused::DamagedFile};
+use crate::{files::Files, memory::MemoryFiles, refused::DamagedFile};
 
 type Chunks = Vec<(Section, Bytes)>;
 

@@ -7,7 +7,7 @@ use super::{
     format::{BEGINNING, Checksum, Kind, MAX_CHUNK},
     path,
 };
-use crate::storage::files::FileWriter;
+use crate::files::FileWriter;
 
 /// A snapshot that is being written. Dropped before [`SnapshotWriter::finish`], it leaves nothing.
 pub struct SnapshotWriter {

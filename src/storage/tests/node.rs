@@ -9,14 +9,16 @@ use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use super::trace::Trace;
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::Files;
-use crate::storage::identity::Identity;
-use crate::storage::journal::{Journal, JournalEdge, MAX_LEAF};
-use crate::storage::log::{Done, Log as _, LogEntry, LogOptions, Position, Probe, Sizes, SledLog};
-use crate::storage::refused::Cause;
-use crate::storage::secrets::STAMPS;
-use crate::storage::snapshot::{Section, Snapshots};
+use crate::{
+    data_folder::DataFolder,
+    files::Files,
+    identity::Identity,
+    journal::{Journal, JournalEdge, MAX_LEAF},
+    log::{Done, Log as _, LogEntry, LogOptions, Position, Probe, Sizes, SledLog},
+    refused::Cause,
+    secrets::STAMPS,
+    snapshot::{Section, Snapshots},
+};
 
 /// Sizes a hundredth of the real ones, so that a few entries fill segments.
 const SMALL: Sizes = Sizes {

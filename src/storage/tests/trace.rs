@@ -7,9 +7,11 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::{FileWriter, Files};
-use crate::storage::log::{LogStep, Probe};
+use crate::{
+    data_folder::DataFolder,
+    files::{FileWriter, Files},
+    log::{LogStep, Probe},
+};
 
 /// What a disk keeps or loses as one.
 pub const BLOCK: usize = 512;

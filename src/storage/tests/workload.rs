@@ -11,11 +11,13 @@ use zeroize::Zeroizing;
 
 use super::node::{Node, Stand, entry, waiter};
 use super::trace::{DiskStep, Recorder, Trace};
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::Files;
-use crate::storage::identity::Identity;
-use crate::storage::log::{Done, Log as _};
-use crate::storage::secrets::STAMPS;
+use crate::{
+    data_folder::DataFolder,
+    files::Files,
+    identity::Identity,
+    log::{Done, Log as _},
+    secrets::STAMPS,
+};
 
 /// How many operations a life has, once it has begun.
 const OPERATIONS: usize = 60;

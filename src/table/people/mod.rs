@@ -2,7 +2,9 @@
 
 use std::io::{self, Cursor, Read};
 
-use crate::{domain::Region, limits::IDENTIFIERS, proto::v1::Identifier};
+use refrain_base::limits::IDENTIFIERS;
+use refrain_domain::Region;
+use refrain_proto::v1::Identifier;
 
 use super::{
     ABOVE_FIRST, Asked, GUESSED, Refused, Table, Why,
@@ -294,7 +296,7 @@ impl Named {
 }
 
 /// What the fuzz target `tables` calls: each row that is asked about stands in the list as it is given, and they are in order.
-#[cfg(any(test, fuzzing))]
+#[cfg(any(test, feature = "test-util"))]
 pub fn people(data: &[u8]) {
     let asked = Asked {
         purposes: vec!["marketing".to_owned()],

@@ -1,7 +1,7 @@
 //! What is read of a list comes out as it went in, and whoever may be named is asked about.
 
-use crate::proto::v1::identifier::Form as Named;
 use encoding_rs::{Encoding, SHIFT_JIS, WINDOWS_1251, WINDOWS_1252};
+use refrain_proto::v1::identifier::Form as Named;
 
 use super::super::records::RECORD_BYTES_MAX;
 use super::*;

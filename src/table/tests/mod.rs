@@ -3,9 +3,8 @@
 mod choices;
 mod forms;
 
-use crate::proto::v1::{Identifier, identifier::Form};
-
 use proptest::{collection::vec, prelude::*};
+use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{records::RECORD_BYTES_MAX, *};
 

@@ -2,18 +2,16 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Audit;
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_formats::words;
+use refrain_proto::v1::{Event, ListAnomaliesRequest};
 
 use super::{
     chart,
     frame::{Notice, Place, day, table, time},
     person,
     visitor::Visitor,
-};
-use crate::{
-    admission::Permission::Audit,
-    api::{middleware::access::Row, status::Failure},
-    proto::v1::{Event, ListAnomaliesRequest},
-    words,
 };
 
 pub const PLACE: Place = Place {
@@ -61,7 +59,7 @@ pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure
         limit,
         ..Default::default()
     };
-    let found = visitor.api.list_anomalies(visitor.call(LIST)?, request);
+    let found = visitor.web.list_anomalies(visitor.call(LIST)?, request);
     Ok(found.await?.events)
 }
 

@@ -2,6 +2,15 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::{Override, Registry};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_domain::plain;
+use refrain_formats::words;
+use refrain_proto::v1::{
+    self, ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
+    ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
+    WithdrawChangeRequest,
+};
 
 use super::{
     changes,
@@ -9,17 +18,7 @@ use super::{
     overrides,
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::{Override, Registry},
-    api::{fields::Fields, middleware::access::Row, status::Failure},
-    domain::plain,
-    proto::v1::{
-        self, ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
-        ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
-        WithdrawChangeRequest,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/approvals",
@@ -77,13 +76,13 @@ pub async fn waiting(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Overrid
     let (mut changes, mut proposed) = (Vec::new(), Vec::new());
     if visitor.may(LIST.permissions) {
         let listed = visitor
-            .api
+            .web
             .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
         changes = known(listed.await)?.unwrap_or_default().changes;
     }
     if visitor.may_everywhere(Override) {
         let call = visitor.call(overrides::LIST)?;
-        let listed = visitor.api.list_overrides(call, ListOverridesRequest {});
+        let listed = visitor.web.list_overrides(call, ListOverridesRequest {});
         proposed = listed.await?.overrides;
         proposed.retain(|it| it.state() == OverrideState::Proposed);
     }
@@ -126,7 +125,7 @@ fn acts(visitor: &Visitor, kind: &str, id: &str, proposed_by: &str) -> Markup {
 }
 
 pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
-    let (api, id) = (&visitor.api, fields.get("id").to_owned());
+    let (web, id) = (&visitor.web, fields.get("id").to_owned());
     let request_id = String::new();
     let done = async {
         let said = match fields.get("what") {
@@ -136,7 +135,7 @@ pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
                     request_id,
                     change_id,
                 };
-                api.approve_change(visitor.call(APPROVE)?, request).await?;
+                web.approve_change(visitor.call(APPROVE)?, request).await?;
                 "The change is approved, and made."
             }
             "approve-override" => {
@@ -146,7 +145,7 @@ pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
                     override_id,
                 };
                 let call = visitor.call(APPROVE_OVERRIDE)?;
-                api.approve_override(call, request).await?;
+                web.approve_override(call, request).await?;
                 "The override is approved, and in force."
             }
             "withdraw-override" => {
@@ -155,7 +154,7 @@ pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
                     request_id,
                     override_id,
                 };
-                api.revoke_override(visitor.call(REVOKE_OVERRIDE)?, request)
+                web.revoke_override(visitor.call(REVOKE_OVERRIDE)?, request)
                     .await?;
                 "The override is withdrawn."
             }
@@ -165,7 +164,7 @@ pub async fn decide(visitor: Visitor, fields: Fields) -> Response {
                     request_id,
                     change_id,
                 };
-                api.withdraw_change(visitor.call(WITHDRAW)?, request)
+                web.withdraw_change(visitor.call(WITHDRAW)?, request)
                     .await?;
                 "The change is withdrawn."
             }

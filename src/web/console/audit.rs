@@ -7,6 +7,16 @@ use axum::{
 };
 use futures::{FutureExt as _, StreamExt as _, stream};
 use maud::{Markup, html};
+use refrain_admission::{Lasting, Permission::Audit};
+use refrain_api::{
+    EXPORT_PATH,
+    middleware::access::Row,
+    status::{Failure, Input, Transport},
+};
+use refrain_base::clock;
+use refrain_formats::{json, words};
+use refrain_proto::v1::{Event, EventKind, ExportRequest};
+use refrain_table as table;
 
 use super::{
     events,
@@ -14,17 +24,7 @@ use super::{
     person::Who,
     visitor::Visitor,
 };
-use crate::{
-    admission::{Lasting, Permission::Audit},
-    api::{
-        fields::Fields,
-        middleware::access::Row,
-        status::{Failure, Input, Transport},
-    },
-    clock, json,
-    proto::v1::{Event, EventKind, ExportRequest},
-    table, words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/audit",
@@ -37,8 +37,6 @@ pub const PLACE: Place = Place {
 };
 
 const EXPORT: Row = Row::of("AuditService/Export");
-
-pub const EXPORT_PATH: &str = "/console/audit/export";
 
 /// Events that a page shows: the newest of those that match.
 const SHOWN: usize = 20;
@@ -103,7 +101,7 @@ async fn found(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     let wanted = Wanted::of(fields)?;
     let (request, before) = (wanted.request.clone(), fields.number("before"));
     let page = visitor
-        .api
+        .web
         .search(visitor.call(EXPORT)?, request, before, SHOWN, |it| {
             wanted.has(it)
         });
@@ -174,14 +172,17 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     let pieces = async {
         let wanted = Wanted::of(&fields)?;
         let call = visitor.call(EXPORT)?;
-        let place = call
-            .pace
-            .as_ref()
-            .map(|it| it.open(Lasting::Stream))
-            .transpose()?;
-        let mut outdated = Box::pin(visitor.api.parts().principals.outdated(&call.caller).fuse());
+        let place = call.pace().map(|it| it.open(Lasting::Stream)).transpose()?;
+        let mut outdated = Box::pin(
+            visitor
+                .web
+                .parts()
+                .principals
+                .outdated(call.caller())
+                .fuse(),
+        );
         let pieces = visitor
-            .api
+            .web
             .export_of(call, wanted.request.clone(), true)
             .await?;
         // As for any stream: it has its place to its end, and that comes when the principal is changed.

@@ -1,26 +1,24 @@
 //! Changes of purposes, floors and namespaces: what one would do, in words, and proposing one to a second principal.
 
 use maud::{Markup, html};
+use refrain_admission::{Need, Permission, Touches};
+use refrain_api::{
+    convert::{self, answers},
+    middleware::access::Row,
+    status::Failure,
+};
+use refrain_domain::{Namespace, PurposeName, State};
+use refrain_formats::words;
+use refrain_proto::v1::{
+    NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, UndoImport,
+    pending_change::Change,
+};
 
 use super::{
     frame::{Notice, names, sentence, time},
     visitor::Visitor,
 };
-use crate::{
-    admission::{Need, Permission, Touches},
-    api::{
-        convert::{self, answers},
-        fields::Fields,
-        middleware::access::Row,
-        status::Failure,
-    },
-    domain::{Namespace, PurposeName, State},
-    proto::v1::{
-        NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, UndoImport,
-        pending_change::Change,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PROPOSE: Row = Row::of("RegistryService/ProposeChange");
 
@@ -54,7 +52,7 @@ where
         return propose(visitor, fields, change).await.map(Outcome::Done);
     }
     let effect = effect(visitor, &change).await?;
-    if visitor.api.widens(visitor.call(PROPOSE)?, change).await? {
+    if visitor.web.widens(visitor.call(PROPOSE)?, change).await? {
         return Ok(Outcome::Widens(html! {
             p { "Nothing is changed yet. This can turn a no into a yes, so somebody else has to approve it: " a href="#reason" { "say why, and propose it" } "." }
             p { (effect) }
@@ -83,7 +81,7 @@ pub fn told(outcome: Result<Outcome, Failure>, fields: Fields) -> (Notice, Field
 /// The field for why something is proposed; earlier feature levels have no place for that.
 pub fn reason(visitor: &Visitor, typed: &str) -> Markup {
     html! {
-        @if visitor.api.authority().names_all() {
+        @if visitor.web.authority().names_all() {
             label { "Why" small { "For whoever approves it, and for audits. No personal data." }
                 input name="reason" required maxlength="1024" value=(typed);
             }
@@ -115,7 +113,7 @@ pub async fn propose(
         reason: fields.get("reason").to_owned(),
     };
     visitor
-        .api
+        .web
         .propose_change(visitor.call(PROPOSE)?, request)
         .await?;
     Ok(html! { p { "Proposed. It is made once somebody else approves it." } })
@@ -123,7 +121,7 @@ pub async fn propose(
 
 /// What a change means for people and services.
 pub async fn effect(visitor: &Visitor, change: &Change) -> Result<Markup, Failure> {
-    let registry = visitor.api.authority().registry();
+    let registry = visitor.web.authority().registry();
     Ok(html! {
         @match change {
             Change::Purpose(new) => {
@@ -161,7 +159,7 @@ async fn today<T>(
     let (namespace, call) = (convert::namespace(namespace)?, visitor.call(PROPOSE)?);
     let need = Need::within(Permission::Registry, &namespace, Touches::Any);
     let found = visitor
-        .api
+        .web
         .read(&call, need, |state, _| Ok(read(state, &namespace)));
     found.await
 }

@@ -1,8 +1,7 @@
 //! Numbers as a small chart of bars that is its own table.
 
 use maud::{Markup, html};
-
-use crate::words::grouped;
+use refrain_formats::words::grouped;
 
 /// A bar for each name.
 pub fn bars(title: &str, numbers: &[(String, u64)]) -> Markup {

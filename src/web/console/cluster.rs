@@ -2,21 +2,19 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Cluster;
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_doctor::{Severity, examine};
+use refrain_domain::{Namespace, Refusal};
+use refrain_formats::words::size;
+use refrain_proto::v1::{
+    EventKind, Identifier, ListEventsRequest, Member, StatusRequest, StatusResponse,
+    identifier::Form,
+};
 
 use super::{
     frame::{Notice, Place, age, failed, prose, sentence, table, time},
     visitor::{SERVICE, Visitor},
-};
-use crate::{
-    admission::Permission::Cluster,
-    api::{middleware::access::Row, status::Failure},
-    doctor::{Severity, examine},
-    domain::{Namespace, Refusal},
-    proto::v1::{
-        EventKind, Identifier, ListEventsRequest, Member, StatusRequest, StatusResponse,
-        identifier::Form,
-    },
-    words::size,
 };
 
 pub const PLACE: Place = Place {
@@ -42,7 +40,7 @@ pub async fn show(visitor: Visitor) -> Response {
 
 pub async fn status(visitor: &Visitor) -> Result<StatusResponse, Failure> {
     let call = visitor.call(STATUS)?;
-    visitor.api.status(call, StatusRequest {}).await
+    visitor.web.status(call, StatusRequest {}).await
 }
 
 fn content(found: &StatusResponse) -> Markup {
@@ -97,11 +95,11 @@ async fn probe(visitor: &Visitor) -> Markup {
         ..Default::default()
     };
     // Without a majority it would keep the page waiting that says why.
-    let is_ready = visitor.api.authority().health().borrow().ready;
+    let is_ready = visitor.web.authority().health().borrow().ready;
     let (true, Ok(call)) = (is_ready, visitor.call(EVENTS)) else {
         return html! {};
     };
-    let last = match visitor.api.list_events(call, request).await {
+    let last = match visitor.web.list_events(call, request).await {
         Ok(mut page) => page.events.pop(),
         Err(Failure::Refused(Refusal::NamespaceUnknown { .. })) => None,
         Err(Failure::Denied(_)) => return html! {},

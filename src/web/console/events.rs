@@ -1,13 +1,11 @@
 //! Events in words, as several pages show them.
 
 use maud::{Markup, html};
+use refrain_domain::plain;
+use refrain_formats::words;
+use refrain_proto::v1::{Event, EventKind};
 
 use super::frame::{names, table, time};
-use crate::{
-    domain::plain,
-    proto::v1::{Event, EventKind},
-    words,
-};
 
 /// What services did against the rules.
 pub fn violations(events: &[Event]) -> Markup {

@@ -11,10 +11,13 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::{Stream, StreamExt as _, stream};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use prost_types::Timestamp;
+use refrain_admission::Permission;
+use refrain_api::status::Failure;
+use refrain_domain::plain;
+use refrain_formats::words;
 use sha2::{Digest as _, Sha256};
 
 use super::{PLACES, visitor::Visitor};
-use crate::{admission::Permission, api::status::Failure, domain::plain, words};
 
 const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("script.js");

@@ -2,6 +2,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_api::status::Failure;
+use refrain_proto::v1::OverrideState;
 
 use super::{
     anomalies, approvals, cluster, events,
@@ -9,12 +11,11 @@ use super::{
     overrides, person, services,
     visitor::Visitor,
 };
-use crate::{api::status::Failure, proto::v1::OverrideState};
 
 pub const PLACE: Place = Place {
     path: "/console",
     name: "Today",
-    permissions: &crate::admission::Permission::ALL,
+    permissions: &refrain_admission::Permission::ALL,
     elsewhere: &[
         "refrain changes list",
         "refrain violations",

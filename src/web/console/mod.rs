@@ -31,10 +31,11 @@ use axum::{
     routing::{get, post},
 };
 
-pub use self::audit::EXPORT_PATH;
+use refrain_admission::SIGNED_ON;
+use refrain_api::EXPORT_PATH;
+
 use self::{frame::Place, visitor::Visitor};
-use super::Api;
-use crate::admission::SIGNED_ON;
+use super::WebState;
 
 /// The menu.
 const PLACES: [&Place; 11] = [
@@ -51,7 +52,7 @@ const PLACES: [&Place; 11] = [
     &cluster::PLACE,
 ];
 
-pub fn routes() -> Router<Api> {
+pub fn routes() -> Router<WebState> {
     Router::new()
         .route(home::PLACE.path, get(home::show))
         .route("/console/", get(home::show))
@@ -85,7 +86,7 @@ pub fn routes() -> Router<Api> {
         .route(services::PLACE.path, get(services::show))
         .route(anomalies::PLACE.path, get(anomalies::show))
         .route(audit::PLACE.path, get(audit::show))
-        .route(audit::EXPORT_PATH, get(audit::export).post(audit::export))
+        .route(EXPORT_PATH, get(audit::export).post(audit::export))
         .route(cluster::PLACE.path, get(cluster::show))
         .route("/console/revision", get(revision))
         .route("/console/sign-in", get(home::show).post(sign_in::enter))
@@ -97,7 +98,7 @@ pub fn routes() -> Router<Api> {
 
 /// Up to which event this node has applied the log: an open page asks whether there is anything new.
 async fn revision(visitor: Visitor) -> (StatusCode, String) {
-    let authority = visitor.api.authority();
+    let authority = visitor.web.authority();
     let is_ready = authority.health().borrow().ready;
     let status = if is_ready {
         StatusCode::OK

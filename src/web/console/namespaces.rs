@@ -2,21 +2,20 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Check;
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_formats::words;
+use refrain_proto::v1::{
+    AddNamespaceRequest, ConfigureNamespaceRequest, ListNamespacesRequest, NamespaceChange,
+    NamespaceSettings, pending_change::Change,
+};
 
 use super::{
     changes::{self, NONE, Outcome, has_parent},
     frame::{Notice, Place, names, sentence, table},
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::Check,
-    api::{fields::Fields, middleware::access::Row, status::Failure},
-    proto::v1::{
-        AddNamespaceRequest, ConfigureNamespaceRequest, ListNamespacesRequest, NamespaceChange,
-        NamespaceSettings, pending_change::Change,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/namespaces",
@@ -37,7 +36,7 @@ const CONFIGURE: Row = Row::of("RegistryService/ConfigureNamespace");
 
 async fn all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>, Failure> {
     let listed = visitor
-        .api
+        .web
         .list_namespaces(visitor.call(LIST)?, ListNamespacesRequest {})
         .await?;
     Ok(listed.namespaces.into_iter().zip(listed.settings).collect())
@@ -173,7 +172,7 @@ async fn take(visitor: &Visitor, fields: &Fields) -> Result<Outcome, Failure> {
             namespace: fields.get("new").to_owned(),
         };
         let done = visitor
-            .api
+            .web
             .add_namespace(visitor.call(ADD)?, request)
             .await?;
         let said = if done.changed {
@@ -214,7 +213,7 @@ async fn take(visitor: &Visitor, fields: &Fields) -> Result<Outcome, Failure> {
             settings,
         };
         visitor
-            .api
+            .web
             .configure_namespace(visitor.call(CONFIGURE)?, request)
             .await?;
         Ok(html! { p { "The settings are saved." } })

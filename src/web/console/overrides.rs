@@ -2,26 +2,24 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Override as MayOverride;
+use refrain_api::{
+    middleware::access::Row,
+    status::{Failure, Input},
+};
+use refrain_base::limits;
+use refrain_domain::plain;
+use refrain_formats::words;
+use refrain_proto::v1::{
+    ListOverridesRequest, Override, OverrideScope, OverrideState, ProposeOverrideRequest,
+    RevokeOverrideRequest,
+};
 
 use super::{
     frame::{Notice, Place, age, at, known, names, time},
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::Override as MayOverride,
-    api::{
-        fields::Fields,
-        middleware::access::Row,
-        status::{Failure, Input},
-    },
-    domain::plain,
-    limits,
-    proto::v1::{
-        ListOverridesRequest, Override, OverrideScope, OverrideState, ProposeOverrideRequest,
-        RevokeOverrideRequest,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/overrides",
@@ -84,7 +82,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
 /// Those that were approved: all that are in force, then the newest that are over.
 pub async fn standing(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
     let listed = visitor
-        .api
+        .web
         .list_overrides(visitor.call(LIST)?, ListOverridesRequest {});
     let mut all = listed.await?.overrides;
     all.retain(|it| it.state() != OverrideState::Proposed);
@@ -180,7 +178,7 @@ pub async fn act(visitor: Visitor, fields: Fields) -> Response {
                 override_id: fields.get("id").to_owned(),
             };
             let call = visitor.call(REVOKE)?;
-            visitor.api.revoke_override(call, request).await?;
+            visitor.web.revoke_override(call, request).await?;
             return Ok("The override has ended: the opt-outs hold again.");
         }
         let hours = fields.typed("hours")?.ok_or(Input::NumberInvalid)?;
@@ -196,7 +194,7 @@ pub async fn act(visitor: Visitor, fields: Fields) -> Response {
             expires_at: Some(at(visitor.now() + i64::from(hours) * 3_600)),
         };
         let call = visitor.call(PROPOSE)?;
-        visitor.api.propose_override(call, request).await?;
+        visitor.web.propose_override(call, request).await?;
         Ok("Proposed. It suspends nothing until somebody else approves it.")
     };
     let done: Result<&str, Failure> = done.await;

@@ -2,26 +2,24 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Check;
+use refrain_api::{
+    middleware::access::Row,
+    status::{Failure, Input},
+};
+use refrain_domain::plain;
+use refrain_formats::words;
+use refrain_proto::v1::{
+    ListPurposesRequest, Purpose, PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest,
+    pending_change::Change,
+};
 
 use super::{
     changes::{self, Outcome},
     frame::{Notice, Place, table},
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::Check,
-    api::{
-        fields::Fields,
-        middleware::access::Row,
-        status::{Failure, Input},
-    },
-    domain::plain,
-    proto::v1::{
-        ListPurposesRequest, Purpose, PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest,
-        pending_change::Change,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/purposes",
@@ -52,7 +50,7 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 /// `widens`: what the fields say takes two principals.
 async fn content(visitor: &Visitor, fields: &Fields, widens: bool) -> Result<Markup, Failure> {
     let listed = visitor
-        .api
+        .web
         .list_purposes(visitor.call(LIST)?, ListPurposesRequest {});
     let listed = listed.await?;
     let chosen = listed
@@ -169,7 +167,7 @@ async fn take(visitor: &Visitor, fields: &Fields) -> Result<Outcome, Failure> {
     }
     // What the form doesn't show stays as it is, also in a proposal.
     let listed = visitor
-        .api
+        .web
         .list_purposes(visitor.call(LIST)?, ListPurposesRequest {})
         .await?;
     let stands = listed
@@ -204,7 +202,7 @@ async fn put(visitor: &Visitor, purpose: Purpose, dry_run: bool) -> Result<Marku
         purpose: Some(purpose),
         dry_run,
     };
-    let done = visitor.api.put_purpose(visitor.call(PUT)?, request).await?;
+    let done = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
     if !dry_run {
         return Ok(
             html! { p { code { (name) } @if done.changed { " is saved." } @else { " was like that already." } } },
@@ -238,7 +236,7 @@ async fn set_floor(
         dry_run,
     };
     let done = visitor
-        .api
+        .web
         .set_schema_floor(visitor.call(FLOOR)?, request)
         .await?;
     Ok(html! {

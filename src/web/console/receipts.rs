@@ -5,13 +5,12 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_formats::receipt;
+use refrain_proto::v1::GetReceiptRequest;
 
 use super::{audit, frame::Notice, visitor::Visitor};
-use crate::{
-    api::{fields::Fields, middleware::access::Row, status::Failure},
-    proto::v1::GetReceiptRequest,
-    receipt,
-};
+use crate::fields::Fields;
 
 const RECEIPT: Row = Row::of("JournalService/GetReceipt");
 
@@ -21,7 +20,7 @@ pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Field
             revision,
             namespace: fields.get("namespace").to_owned(),
         };
-        let found = visitor.api.get_receipt(visitor.call(RECEIPT)?, request);
+        let found = visitor.web.get_receipt(visitor.call(RECEIPT)?, request);
         let receipt = found.await?.receipt.ok_or(Failure::Panicked)?;
         receipt::to_json(&receipt).map_err(|_| Failure::Panicked)
     };

@@ -4,21 +4,19 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::Audit;
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_formats::words;
+use refrain_proto::v1::{
+    Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore, ServiceSeen,
+};
 
 use super::{
     chart, events,
     frame::{Notice, Place, sentence, table, time},
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::Audit,
-    api::{fields::Fields, middleware::access::Row, status::Failure},
-    proto::v1::{
-        Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore,
-        ServiceSeen,
-    },
-    words,
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/services",
@@ -47,14 +45,14 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 }
 
 async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
-    let api = &visitor.api;
-    let services = api.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
+    let web = &visitor.web;
+    let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
     let mut services = services.await?.services;
     let request = GetScoresRequest {
         service: String::new(),
         hours: HOURS,
     };
-    let scores = api.get_scores(visitor.call(SCORES)?, request).await?.scores;
+    let scores = web.get_scores(visitor.call(SCORES)?, request).await?.scores;
     let scores: BTreeMap<&str, &ServiceScore> =
         scores.iter().map(|it| (it.service.as_str(), it)).collect();
     let violations = violations(visitor, service, 50).await?;
@@ -137,7 +135,7 @@ pub async fn violations(
         ..Default::default()
     };
     let found = visitor
-        .api
+        .web
         .list_violations(visitor.call(VIOLATIONS)?, request);
     Ok(found.await?.events)
 }

@@ -6,12 +6,9 @@ use chacha20poly1305::{
     KeyInit as _, XChaCha20Poly1305,
     aead::{Aead as _, Payload},
 };
+use refrain_base::limits;
+use refrain_domain::{Millis, derive};
 use zeroize::Zeroizing;
-
-use crate::{
-    domain::{Millis, derive},
-    limits,
-};
 
 /// The cookie of a session.
 pub const SESSION: &str = "refrain_session";

@@ -6,6 +6,10 @@ use axum::{
     response::Response,
 };
 use maud::{Markup, html};
+use refrain_admission::{Bearer, Shown};
+use refrain_api::status::Failure;
+use refrain_base::limits;
+use refrain_domain::Millis;
 use zeroize::Zeroizing;
 
 use super::{
@@ -15,25 +19,20 @@ use super::{
     sign_on,
     visitor::is_encrypted,
 };
-use crate::{
-    admission::{Bearer, Shown},
-    api::{Api, fields::Fields, status::Failure},
-    domain::Millis,
-    limits,
-};
+use crate::{WebState, fields::Fields};
 
 /// Asks for a token, or leads to the company's sign-on. `ended`: there was a session.
-pub fn first(api: &Api, ended: bool, next: &str) -> Response {
+pub fn first(web: &WebState, ended: bool, next: &str) -> Response {
     let said = ended.then_some("Your session has ended, and nothing was changed. Sign in again.");
-    form(api, said, next)
+    form(web, said, next)
 }
 
-pub fn form(api: &Api, said: Option<&str>, next: &str) -> Response {
+pub fn form(web: &WebState, said: Option<&str>, next: &str) -> Response {
     let content = html! {
         @if let Some(said) = said {
             p.notice.bad role="alert" { (said) }
         }
-        @for issuer in sign_on::issuers(api) {
+        @for issuer in sign_on::issuers(web) {
             p { a.button href=(sign_on::begins_at(&issuer, next)) { "Sign in with " (sign_on::name(&issuer)) } }
         }
         form method="post" action="/console/sign-in" {
@@ -77,10 +76,10 @@ fn said(status: StatusCode, title: &str, why: &str) -> Response {
 }
 
 /// Begins a session for whoever has a principal's token.
-pub async fn enter(State(api): State<Api>, headers: HeaderMap, fields: Fields) -> Response {
+pub async fn enter(State(web): State<WebState>, headers: HeaderMap, fields: Fields) -> Response {
     let token = fields.get("token").as_bytes();
     welcome(
-        &api,
+        &web,
         token,
         None,
         fields.get("next"),
@@ -90,13 +89,13 @@ pub async fn enter(State(api): State<Api>, headers: HeaderMap, fields: Fields) -
 
 /// Begins a session, if the token proves a principal. `signed_on`: the company's sign-on has given it just now.
 pub fn welcome(
-    api: &Api,
+    web: &WebState,
     token: &[u8],
     signed_on: Option<Millis>,
     next: &str,
     encrypted: bool,
 ) -> Response {
-    let parts = api.parts();
+    let parts = web.parts();
     // To the page, never to an act of it, whose fields are lost: an export without them has everybody's events.
     let pages = PLACES.iter().map(|it| it.path);
     let page = pages
@@ -107,7 +106,7 @@ pub fn welcome(
     if let Err(why) = parts.principals.authenticate(&shown, false) {
         let why = Failure::from(why).to_string();
         return form(
-            api,
+            web,
             Some(&format!("You can't sign in with that: {why}.")),
             next,
         );
@@ -120,10 +119,10 @@ pub fn welcome(
         signed_on,
         token: Zeroizing::new(token.to_vec()),
     };
-    let session = api.guarded().session.seal(SESSION, &held, nonce);
+    let session = web.shared.session.seal(SESSION, &held, nonce);
     let Some(session) = session else {
         let why = "The token is too long for a session: use the program `refrain` with it.";
-        return form(api, Some(why), next);
+        return form(web, Some(why), next);
     };
     with_cookie(frame::to(next), SESSION, &session, encrypted)
 }

@@ -9,6 +9,10 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use form_urlencoded::byte_serialize;
+use refrain_admission::{Configuration, Issuer};
+use refrain_base::limits::{ISSUER_ANSWER_BYTES, ISSUER_TIMEOUT, SIGNING_ON_MS};
+use refrain_domain::Millis;
+use refrain_net::web::Web;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -19,13 +23,7 @@ use super::{
     session::{self, Held, SIGNING_ON},
     sign_in::{form, welcome, with_cookie},
 };
-use crate::{
-    admission::{Configuration, Issuer},
-    api::{Api, fields::Fields},
-    domain::Millis,
-    limits::{ISSUER_ANSWER_BYTES, ISSUER_TIMEOUT, SIGNING_ON_MS},
-    net::web::Web,
-};
+use crate::{WebState, fields::Fields};
 
 /// The page that leads to an issuer.
 pub const BEGIN: &str = "/console/sign-on";
@@ -40,8 +38,8 @@ struct Begun {
 }
 
 /// The issuers with which people can sign in.
-pub fn issuers(api: &Api) -> Vec<Arc<Issuer>> {
-    let principals = api.parts().principals.now();
+pub fn issuers(web: &WebState) -> Vec<Arc<Issuer>> {
+    let principals = web.parts().principals.now();
     let issuers = principals.issuers().iter();
     let issuers = issuers.filter(|it| it.redirect_url.is_some());
     issuers.cloned().collect()
@@ -59,19 +57,19 @@ pub fn begins_at(issuer: &Issuer, next: &str) -> String {
 }
 
 /// Sends the browser to the issuer.
-pub async fn begin(State(api): State<Api>, fields: Fields) -> Response {
+pub async fn begin(State(web): State<WebState>, fields: Fields) -> Response {
     let next = fields.get("next");
-    match lead_there(&api, fields.get("issuer"), next).await {
+    match lead_there(&web, fields.get("issuer"), next).await {
         Ok(there) => there,
-        Err(error) => away(&api, &error, next),
+        Err(error) => away(&web, &error, next),
     }
 }
 
-async fn lead_there(api: &Api, issuer: &str, next: &str) -> anyhow::Result<Response> {
-    let (issuer, redirect_url) = find(api, issuer)?;
+async fn lead_there(web: &WebState, issuer: &str, next: &str) -> anyhow::Result<Response> {
+    let (issuer, redirect_url) = find(web, issuer)?;
     let url = {
         let issuer = Arc::clone(&issuer);
-        let found = asked(api, move || configuration(&issuer)).await?;
+        let found = asked(web, move || configuration(&issuer)).await?;
         found.1.authorization_endpoint
     };
     let url = url.context("it doesn't say where people sign in")?;
@@ -80,21 +78,21 @@ async fn lead_there(api: &Api, issuer: &str, next: &str) -> anyhow::Result<Respo
         "people would sign in at no https address"
     );
     let mut random = [0; 32 + 24];
-    api.parts().entropy.fill(&mut random);
+    web.parts().entropy.fill(&mut random);
     let (verifier, nonce) = random.split_at(32);
     let begun = Begun {
         issuer: issuer.url.clone(),
         verifier: URL_SAFE_NO_PAD.encode(verifier),
         next: next.to_owned(),
     };
-    let Millis(now) = api.parts().clock.now();
+    let Millis(now) = web.parts().clock.now();
     let held = Held {
         until: Millis(now + SIGNING_ON_MS),
         signed_on: None,
         token: Zeroizing::new(serde_json::to_vec(&begun)?),
     };
     let nonce = nonce.try_into()?;
-    let cookie = api.guarded().session.seal(SIGNING_ON, &held, nonce);
+    let cookie = web.shared.session.seal(SIGNING_ON, &held, nonce);
     let cookie = cookie.context("the address to return to is too long")?;
     let fields = [
         ("response_type", "code"),
@@ -116,32 +114,32 @@ async fn lead_there(api: &Api, issuer: &str, next: &str) -> anyhow::Result<Respo
 
 /// Takes whoever comes back from the issuer.
 pub async fn end(
-    State(api): State<Api>,
+    State(web): State<WebState>,
     headers: axum::http::HeaderMap,
     fields: Fields,
 ) -> Response {
-    let parts = api.parts();
+    let parts = web.parts();
     let now = parts.clock.now();
     let cookie = session::sent(&headers, SIGNING_ON);
     // Nobody is signed in by a link that somebody else has sent.
     let own = cookie.filter(|it| digest(it) == fields.get("state"));
-    let held = own.and_then(|it| api.guarded().session.open(SIGNING_ON, it, now));
+    let held = own.and_then(|it| web.shared.session.open(SIGNING_ON, it, now));
     let begun = held.and_then(|it| serde_json::from_slice::<Begun>(&it.token).ok());
     let Some(begun) = begun else {
         let why = "That sign-in didn't begin in this browser, or it took too long. Try again.";
-        return form(&api, Some(why), "/console");
+        return form(&web, Some(why), "/console");
     };
     if fields.has("error") {
         let why = [fields.get("error"), fields.get("error_description")].join(" ");
         let why = format!("Your company's sign-on refused it: {}", why.trim());
-        return form(&api, Some(&why), &begun.next);
+        return form(&web, Some(&why), &begun.next);
     }
-    match redeem(&api, &begun, fields.get("code").to_owned()).await {
+    match redeem(&web, &begun, fields.get("code").to_owned()).await {
         Ok((token, encrypted)) => {
-            let answer = welcome(&api, token.as_bytes(), Some(now), &begun.next, encrypted);
+            let answer = welcome(&web, token.as_bytes(), Some(now), &begun.next, encrypted);
             with_cookie(answer, SIGNING_ON, "", encrypted)
         }
-        Err(error) => away(&api, &error, &begun.next),
+        Err(error) => away(&web, &error, &begun.next),
     }
 }
 
@@ -152,12 +150,12 @@ struct Redeemed {
 }
 
 /// Makes a token of a code. Also returns whether browsers reach the console over TLS.
-async fn redeem(api: &Api, begun: &Begun, code: String) -> anyhow::Result<(String, bool)> {
-    let (issuer, redirect_url) = find(api, &begun.issuer)?;
+async fn redeem(web: &WebState, begun: &Begun, code: String) -> anyhow::Result<(String, bool)> {
+    let (issuer, redirect_url) = find(web, &begun.issuer)?;
     let encrypted = is_encrypted(&redirect_url);
     let verifier = begun.verifier.clone();
-    let token = asked(api, move || {
-        let (web, configuration) = configuration(&issuer)?;
+    let token = asked(web, move || {
+        let (http, configuration) = configuration(&issuer)?;
         let url = configuration.token_endpoint.as_deref();
         let url = url.context("it doesn't say where a code becomes a token")?;
         ensure!(
@@ -191,7 +189,7 @@ async fn redeem(api: &Api, begun: &Begun, code: String) -> anyhow::Result<(Strin
             }
         }
         let authorization = authorization.as_ref().map(|it| it.as_str());
-        let answer = web.post(url, authorization, &form)?;
+        let answer = http.post(url, authorization, &form)?;
         let answer: Redeemed = serde_json::from_slice(&answer).context("it gives no `id_token`")?;
         Ok(answer.id_token)
     });
@@ -199,8 +197,8 @@ async fn redeem(api: &Api, begun: &Begun, code: String) -> anyhow::Result<(Strin
 }
 
 /// An issuer of a principal with which people can sign in, and where it sends them back to.
-fn find(api: &Api, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
-    let mut issuers = issuers(api).into_iter();
+fn find(web: &WebState, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
+    let mut issuers = issuers(web).into_iter();
     let issuer = issuers.find(|it| it.url == url);
     let issuer = issuer.context("nobody signs in to the console with that issuer")?;
     let redirect_url = issuer.redirect_url.clone().unwrap_or_default();
@@ -208,23 +206,23 @@ fn find(api: &Api, url: &str) -> anyhow::Result<(Arc<Issuer>, String)> {
 }
 
 fn configuration(issuer: &Issuer) -> anyhow::Result<(Web, Configuration)> {
-    let web = Web::new(
+    let http = Web::new(
         issuer.ca_file.as_deref(),
         issuer.is_here(),
         ISSUER_TIMEOUT,
         ISSUER_ANSWER_BYTES,
     )?;
-    let (text, _) = web.get(&issuer.configuration_url())?;
+    let (text, _) = http.get(&issuer.configuration_url())?;
     let configuration = Configuration::read(issuer, &text)?;
-    Ok((web, configuration))
+    Ok((http, configuration))
 }
 
 /// Asks an issuer, beside the calls. Anybody can begin to sign in, so only some at a time are served.
 async fn asked<T: Send + 'static>(
-    api: &Api,
+    web: &WebState,
     ask: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let permit = Arc::clone(&api.0.signing_on).try_acquire_owned();
+    let permit = Arc::clone(&web.shared.signing_on).try_acquire_owned();
     let permit = permit.context("too many people sign in at this moment")?;
     let answer = spawn_blocking(move || {
         let _permit = permit;
@@ -234,13 +232,13 @@ async fn asked<T: Send + 'static>(
 }
 
 /// For when the issuer can't be used. Only the log says why: nobody is known yet.
-fn away(api: &Api, error: &anyhow::Error, next: &str) -> Response {
+fn away(web: &WebState, error: &anyhow::Error, next: &str) -> Response {
     tracing::warn!(
         why = format!("{error:#}"),
         "nobody can sign in with an issuer"
     );
     let why = "Your company's sign-on can't be used at the moment; the node's log says why. Try again, or sign in with a token.";
-    form(api, Some(why), next)
+    form(web, Some(why), next)
 }
 
 fn digest(text: &str) -> String {

@@ -6,26 +6,23 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use tokio::time::Instant;
+use refrain_admission::{Bearer, Caller, Need, Permission, Unauthenticated};
+use refrain_api::{
+    Call,
+    middleware::access::{self, Row},
+    status::Failure,
+};
+use refrain_base::limits;
 
 use super::{session, sign_in};
-use crate::{
-    admission::{Bearer, Caller, Need, Permission, Unauthenticated},
-    api::{
-        Api, Call,
-        fields::Fields,
-        middleware::access::{self, Row},
-        status::Failure,
-    },
-    limits,
-};
+use crate::{WebState, fields::Fields};
 
 /// What the console is called among the services.
 pub const SERVICE: &str = "refrain-console";
 
 /// Somebody who may see pages: known by a session, by the connection's certificate, or on a node without principals by the address.
 pub struct Visitor {
-    pub api: Api,
+    pub web: WebState,
     call: Call,
     /// Whether there is a session to end.
     pub signed_in: bool,
@@ -36,54 +33,52 @@ pub struct Visitor {
 impl Visitor {
     /// Whether the visitor has one of these permissions at all: what one can't do isn't shown.
     pub fn may(&self, permissions: &[Permission]) -> bool {
-        access::has_one(&self.call.caller, permissions).is_ok()
+        access::has_one(self.call.caller(), permissions).is_ok()
     }
 
     /// Whether that is so for all namespaces and purposes, as approving takes it.
     pub fn may_everywhere(&self, permission: Permission) -> bool {
         let needs = Need::everywhere(permission).into();
-        self.api
+        self.web
             .authority()
-            .admit(&self.call.caller, &needs)
+            .admit(self.call.caller(), &needs)
             .is_ok()
     }
 
     pub fn name(&self) -> &str {
-        self.call.caller.principal().as_str()
+        self.call.caller().principal().as_str()
     }
 
     /// Pages are made of today's purposes, so no schema floor refuses them.
     pub fn schema_version(&self) -> u32 {
-        self.api.authority().registry().schema_version()
+        self.web.authority().registry().schema_version()
     }
 
     /// Seconds since 1970.
     pub fn now(&self) -> i64 {
-        i64::try_from(self.api.parts().clock.now().0 / 1_000).unwrap_or(i64::MAX)
+        i64::try_from(self.web.parts().clock.now().0 / 1_000).unwrap_or(i64::MAX)
     }
 
     /// A call that the visitor may make, as if it had come by gRPC or REST.
     pub fn call(&self, row: Row) -> Result<Call, Failure> {
-        access::has_one(&self.call.caller, row.permissions)?;
-        if let Some(pace) = &self.call.pace {
-            pace.call(Instant::now())?;
-        }
+        access::has_one(self.call.caller(), row.permissions)?;
+        self.call.take_call()?;
         Ok(self.call.clone())
     }
 }
 
-impl FromRequestParts<Api> for Visitor {
+impl FromRequestParts<WebState> for Visitor {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Response> {
+    async fn from_request_parts(parts: &mut Parts, web: &WebState) -> Result<Self, Response> {
         let cookie = session::sent(&parts.headers, session::SESSION);
-        let now = api.parts().clock.now();
-        let session = cookie.and_then(|it| api.guarded().session.open(session::SESSION, it, now));
+        let now = web.parts().clock.now();
+        let session = cookie.and_then(|it| web.shared.session.open(session::SESSION, it, now));
         let bearer = match &session {
             Some(held) => Bearer::Token(&held.token),
             None => Bearer::Missing,
         };
-        let (principals, insecure) = (&api.parts().principals, api.parts().insecure);
+        let (principals, insecure) = (&web.parts().principals, web.parts().insecure);
         let caller = if let Some(held) = &session
             && let Some(begun) = held.signed_on
         {
@@ -100,32 +95,29 @@ impl FromRequestParts<Api> for Visitor {
                 | Unauthenticated::Proxied { .. }
                 | Unauthenticated::IssuerAway { .. }),
             ) => return Err(sign_in::refused(&why.into())),
-            Err(_) => return Err(sign_in::first(api, cookie.is_some(), parts.uri.path())),
+            Err(_) => return Err(sign_in::first(web, cookie.is_some(), parts.uri.path())),
         };
         if is_local(&caller) && !names_this_machine(&parts.headers, &parts.uri) {
             return Err(sign_in::renamed());
         }
+        let pace = principals.pace(&caller);
         Ok(Self {
-            api: api.clone(),
-            call: Call {
-                deadline: api.deadline(&parts.headers),
-                pace: principals.pace(&caller),
-                caller,
-            },
+            web: web.clone(),
+            call: Call::new(caller, web.deadline(&parts.headers), pace),
             signed_in: session.is_some(),
-            revision: api.authority().revision(),
+            revision: web.authority().revision(),
         })
     }
 }
 
-impl FromRequest<Api> for Fields {
+impl FromRequest<WebState> for Fields {
     type Rejection = Response;
 
-    async fn from_request(request: Request, api: &Api) -> Result<Self, Response> {
+    async fn from_request(request: Request, web: &WebState) -> Result<Self, Response> {
         if *request.method() != Method::POST {
             return Ok(Self::of_query(request.uri()));
         }
-        let until = api.deadline(request.headers()).step();
+        let until = web.deadline(request.headers()).step();
         let read = Self::read(request.into_body(), limits::FORM_BYTES, until).await;
         read.map_err(|failure| sign_in::refused(&failure))
     }

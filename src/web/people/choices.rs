@@ -2,22 +2,20 @@
 
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::{Markup, html};
+use refrain_admission::Caller;
+use refrain_api::{
+    Call,
+    calls::link::of_page,
+    convert,
+    signed::link::{Link, PageLink},
+    status::{Failure, Input},
+};
+use refrain_authority::Taken;
+use refrain_domain::{CommandOutcome, Signal, SubjectToken};
+use refrain_proto::v1::{Evidence, SetOptInRequest};
 
 use super::{
     holder::Holder, mailer, one_click, reader::Reader, receipts, site, switches::Switches,
-};
-use crate::{
-    admission::Caller,
-    api::{
-        Call,
-        calls::link::of_page,
-        convert,
-        signed::link::{Link, PageLink},
-        status::{Failure, Input},
-    },
-    authority::Taken,
-    domain::{CommandOutcome, Signal, SubjectToken},
-    proto::v1::{Evidence, SetOptInRequest},
 };
 
 pub async fn visit(
@@ -30,21 +28,17 @@ pub async fn visit(
     reader.for_site = link.for_site;
     let holder = Holder {
         subject: reader
-            .api
+            .web
             .subject(&link.who.namespace, link.who.identifiers.clone())?,
-        call: Call {
-            caller: Caller::link(of_page(link.for_site))?,
-            deadline: reader.deadline,
-            pace: None,
-        },
+        call: Call::new(Caller::link(of_page(link.for_site))?, reader.deadline, None),
         link,
     };
     if mailer::is_asked(reader) {
-        return mailer::ask(reader, &reader.api.written(holder.subject.tokens), text).await;
+        return mailer::ask(reader, &reader.web.written(holder.subject.tokens), text).await;
     }
     if !reader.posts() {
         if reader.for_site && reader.query.has("follow") {
-            return Ok(site::follow(reader.api.clone(), holder));
+            return Ok(site::follow(reader.web.clone(), holder));
         }
         return holder.show(reader, StatusCode::OK, "", &html! {}).await;
     }
@@ -58,15 +52,15 @@ pub async fn visit(
 
 impl Holder {
     async fn switches(&self, reader: &Reader) -> Result<Option<Switches>, Failure> {
-        let api = &reader.api;
+        let web = &reader.web;
         // Of the time at which she looks, so that the form lifts no opt-out that is said again later.
-        let request_id = api
+        let request_id = web
             .request_id_of_knowing("", reader.deadline.step())
             .await?;
         // A service may know her by one identifier alone.
         let mut each = Vec::new();
         for tokens in SubjectToken::identifiers(&self.subject.tokens).collect::<Vec<_>>() {
-            each.push(self.standing(api, tokens).await?);
+            each.push(self.standing(web, tokens).await?);
         }
         let each: Option<Vec<_>> = each.into_iter().collect();
         Ok(each.map(|it| Switches::new(reader, &it, request_id)))
@@ -87,13 +81,13 @@ impl Holder {
 
     /// A no is taken from an expired link too, and kept if it can't be recorded now.
     async fn turn_off(&self, reader: &Reader, purpose: &str) -> Result<Response, Failure> {
-        let (api, namespace) = (&reader.api, &self.subject.namespace);
+        let (web, namespace) = (&reader.web, &self.subject.namespace);
         let link = Link {
             namespace: namespace.clone(),
-            tokens: api.written(self.subject.tokens.clone()),
+            tokens: web.written(self.subject.tokens.clone()),
             purposes: convert::purposes(&reader.form.all("off"))?,
         };
-        let (purposes, taken) = api
+        let (purposes, taken) = web
             .opt_out_by(link, Vec::new(), Signal::User, reader.deadline.step())
             .await?;
         // That it was taken is said also if her choices can't be shown.
@@ -101,7 +95,7 @@ impl Holder {
             && reader.wants_page()
             && let Ok(Some(switches)) = self.switches(reader).await
         {
-            let (receipt, _) = api.receipt_of(&self.call, namespace, done).await;
+            let (receipt, _) = web.receipt_of(&self.call, namespace, done).await;
             let said = receipts::saved(reader, receipt.as_ref());
             return Ok(page(
                 reader,
@@ -142,7 +136,7 @@ impl Holder {
             }),
             // So that a form which is sent again lifts no opt-out that came since.
             if_last_revision: Some(reader.form.number("last_revision")),
-            schema_version: reader.api.authority().registry().schema_version(),
+            schema_version: reader.web.authority().registry().schema_version(),
             service: "refrain-page".to_owned(),
             receipt: true,
             ..Default::default()
@@ -154,7 +148,7 @@ impl Holder {
             "REQUEST_ID_EXPIRED",
             "REQUEST_ID_REUSED",
         ];
-        let (code, said) = match reader.api.set_opt_in(self.call.clone(), request).await {
+        let (code, said) = match reader.web.set_opt_in(self.call.clone(), request).await {
             Ok(done) => (
                 StatusCode::OK,
                 receipts::saved(reader, done.receipt.as_ref()),

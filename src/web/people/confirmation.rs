@@ -2,17 +2,17 @@
 
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::html;
+use refrain_api::status::{Failure, Input};
 
 use super::reader::Reader;
-use crate::api::status::{Failure, Input};
 
 /// What the page's button sends, and no mail program.
 const CONFIRM: (&str, &str) = ("Confirm", "Yes");
 
 pub async fn visit(reader: &mut Reader, text: &str, body: Body) -> Result<Response, Failure> {
-    let opt_in = reader.api.to_confirm(text, reader.deadline.step()).await?;
+    let opt_in = reader.web.to_confirm(text, reader.deadline.step()).await?;
     reader.namespace = opt_in.namespace.to_string();
-    let purposes = reader.list(&reader.api.described(&opt_in.opt_in));
+    let purposes = reader.list(&reader.web.described(&opt_in.opt_in));
     if !reader.posts() {
         let content = html! {
             (purposes)
@@ -26,7 +26,7 @@ pub async fn visit(reader: &mut Reader, text: &str, body: Body) -> Result<Respon
         return Err(Input::LinkBodyInvalid.into());
     }
     let confirmed = reader
-        .api
+        .web
         .confirm(opt_in, reader.seen(), reader.deadline.step());
     let Err(failure) = confirmed.await else {
         let content = html! { (purposes) p.note { (reader.text("confirmed_note")) } };

@@ -12,20 +12,18 @@ use axum::{
     response::Response,
 };
 use maud::html;
+use refrain_api::{
+    convert,
+    signed::link::Link,
+    status::{Failure, Input},
+};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::Signal;
+use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
 
 use super::{one_click, reader::Reader};
-use crate::{
-    api::{
-        convert,
-        signed::link::Link,
-        status::{Failure, Input},
-    },
-    authority::Unavailable,
-    domain::Signal,
-    limits,
-    proto::v1::{Identifier, identifier::Form},
-};
 
 /// When the current minute began, and how many opt-outs came in it.
 pub struct Minute(Mutex<(Instant, u32)>);
@@ -74,19 +72,19 @@ async fn fill(reader: &mut Reader, name: &str, body: Body) -> Result<Response, F
             r#type: "email".to_owned(),
             form: Some(Form::Value(reader.form.get("email").to_owned())),
         }];
-        let children = reader.api.in_children(&reader.namespace, &address);
-        if let Ok(subject) = reader.api.changed_subject(&reader.namespace, address) {
-            reader.api.0.public.forms.count()?;
+        let children = reader.web.in_children(&reader.namespace, &address);
+        if let Ok(subject) = reader.web.changed_subject(&reader.namespace, address) {
+            reader.web.shared.public.forms.count()?;
             link.tokens = subject.tokens;
             let (purposes, taken) = reader
-                .api
+                .web
                 .opt_out_by(link, children, Signal::User, deadline)
                 .await?;
             // Without a receipt: it would tell a stranger whether the address is known.
             return Ok(one_click::done(reader, &purposes, &taken, &html! {}));
         }
     }
-    let purposes = reader.api.offered(&link, deadline).await?;
+    let purposes = reader.web.offered(&link, deadline).await?;
     let content = html! {
         (reader.list(&purposes))
         @if reader.posts() { p.said role="alert" { (reader.text("form_invalid")) } }

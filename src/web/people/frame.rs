@@ -6,14 +6,12 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use refrain_api::status::{Failure, Input};
+use refrain_config::pages::{Brand, Color};
+use refrain_domain::{PurposeName, Refusal};
 use sha2::{Digest as _, Sha256};
 
 use super::reader::Reader;
-use crate::{
-    api::status::{Failure, Input},
-    config::pages::{Brand, Color},
-    domain::{PurposeName, Refusal},
-};
 
 /// What every answer of a link carries, page or not.
 const HEADERS: [(HeaderName, HeaderValue); 4] = [

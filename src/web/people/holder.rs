@@ -1,16 +1,16 @@
 //! What the holder of a short-lived link may know.
 
-use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        convert::{Subject, answers},
-        signed::link::PageLink,
-        status::Failure,
-    },
-    domain::{PurposeName, Question, ServiceName, SubjectToken},
-    proto::v1::GetPreferencesResponse,
+use refrain_admission::{Need, Permission};
+use refrain_api::{
+    Call,
+    convert::{Subject, answers},
+    signed::link::PageLink,
+    status::Failure,
 };
+use refrain_domain::{PurposeName, Question, ServiceName, SubjectToken};
+use refrain_proto::v1::GetPreferencesResponse;
+
+use crate::WebState;
 
 /// Whoever holds a link, and whom it is about.
 pub struct Holder {
@@ -23,14 +23,14 @@ impl Holder {
     /// Her choices under some of her tokens; none once the link has expired, by the time that ends consents too.
     pub async fn standing(
         &self,
-        api: &Api,
+        web: &WebState,
         tokens: &[SubjectToken],
     ) -> Result<Option<GetPreferencesResponse>, Failure> {
         let namespace = &self.subject.namespace;
         let need = Need::over(Permission::Check, Some(namespace));
-        let found = api.read_by(
+        let found = web.read_by(
             &self.call,
-            self.call.deadline.one_of_many(),
+            self.call.deadline().one_of_many(),
             need,
             |state, at| {
                 let question = Question {

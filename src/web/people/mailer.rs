@@ -10,21 +10,17 @@ use axum::{http::StatusCode, response::Response};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hmac::{Hmac, Mac as _};
 use maud::{Markup, html};
+use refrain_api::status::{Failure, Input};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::{SubjectToken, Token};
+use refrain_net::web::Web;
 use serde_json::json;
 use sha2::Sha256;
 use tokio::{sync::Semaphore, task::spawn_blocking, time::Instant};
 
 use super::reader::Reader;
-use crate::{
-    api::{
-        Api,
-        status::{Failure, Input},
-    },
-    authority::Unavailable,
-    domain::{SubjectToken, Token},
-    limits,
-    net::web::Web,
-};
+use crate::WebState;
 
 /// Whom the mailer was told of lately, so that a forwarded link floods nobody's mailbox.
 pub struct Mailed {
@@ -91,7 +87,7 @@ pub async fn ask(
     link: &str,
 ) -> Result<Response, Failure> {
     let who = tokens.first().ok_or(Input::LinkUnknown)?.token;
-    let mailed = &reader.api.0.public.mailed;
+    let mailed = &reader.web.shared.public.mailed;
     let place = Arc::clone(&mailed.calls).try_acquire_owned();
     let place = place.map_err(|_| Unavailable::Overloaded)?;
     if mailed.begin(who)? {
@@ -105,11 +101,11 @@ pub async fn ask(
             "language": reader.language,
         });
         let body = json!({ "type": "page_link.requested", "data": data }).to_string();
-        let api = reader.api.clone();
+        let web = reader.web.clone();
         // To its end, also if the browser goes away.
         let told = spawn_blocking(move || {
-            let told = tell(&api, &body);
-            api.0.public.mailed.end(who, told.is_ok());
+            let told = tell(&web, &body);
+            web.shared.public.mailed.end(who, told.is_ok());
             drop(place);
             told.map_err(|error| {
                 tracing::warn!(
@@ -130,14 +126,14 @@ pub async fn ask(
 }
 
 /// Signed as Standard Webhooks are.
-fn tell(api: &Api, body: &str) -> anyhow::Result<()> {
-    let mailer = api
+fn tell(web: &WebState, body: &str) -> anyhow::Result<()> {
+    let mailer = web
         .parts()
         .pages
         .mailer
         .as_ref()
         .context("the file of `pages` names no mailer")?;
-    let (id, at) = (api.request_id("")?, api.parts().clock.now().0 / 1_000);
+    let (id, at) = (web.request_id("")?, web.parts().clock.now().0 / 1_000);
     let mac =
         Hmac::<Sha256>::new_from_slice(&mailer.secret)?.chain_update(format!("{id}.{at}.{body}"));
     let headers = [

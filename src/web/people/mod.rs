@@ -25,11 +25,12 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
     routing::get,
 };
+use refrain_base::limits;
 use tokio::sync::Semaphore;
 
 use self::reader::Reader;
-use super::{Api, status::Transport};
-use crate::limits;
+use crate::WebState;
+use refrain_api::status::Transport;
 
 /// What the public has this node do at the moment.
 pub struct Bounds {
@@ -51,7 +52,7 @@ impl Bounds {
 }
 
 /// What mail programs hang on to a link, such as a slash, a full stop or `>`, does no harm.
-pub fn routes() -> Router<Api> {
+pub fn routes() -> Router<WebState> {
     let visit = || get(visit).post(visit).fallback(other_method);
     Router::new()
         .route("/u/refrain.js", get(site::script))
@@ -82,10 +83,10 @@ async fn visit(mut reader: Reader, given: Given, body: Body) -> Response {
         ));
     }
     let text = link_in(given);
-    let api = reader.api.clone();
-    let answer = if let Some(link) = api.parts().link_key.read(&text) {
+    let web = reader.web.clone();
+    let answer = if let Some(link) = web.parts().link_key.read(&text) {
         one_click::visit(&mut reader, link, &text).await
-    } else if let Some(link) = api.guarded().link.read_page(&text) {
+    } else if let Some(link) = web.parts().opt_in_link_key.read_page(&text) {
         Box::pin(choices::visit(&mut reader, link, &text, body)).await
     } else {
         confirmation::visit(&mut reader, &text, body).await

@@ -5,32 +5,30 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use maud::{Markup, html};
+use refrain_api::{calls::KEPT, signed::link::Link, status::Failure};
+use refrain_authority::Taken;
+use refrain_domain::{PurposeName, Signal};
 
 use super::{mailer, reader::Reader};
-use crate::{
-    api::{calls::KEPT, signed::link::Link, status::Failure},
-    authority::Taken,
-    domain::{PurposeName, Signal},
-};
 
 /// The field and its value that RFC 8058 has a mail program send, and that the page's button sends.
 const UNSUBSCRIBE: (&str, &str) = ("List-Unsubscribe", "One-Click");
 
 pub async fn visit(reader: &mut Reader, link: Link, text: &str) -> Result<Response, Failure> {
     reader.namespace = link.namespace.to_string();
-    let (api, deadline) = (&reader.api, reader.deadline.step());
+    let (web, deadline) = (&reader.web, reader.deadline.step());
     if mailer::is_asked(reader) {
         return mailer::ask(reader, &link.tokens, text).await;
     }
     // Whoever sends this has the link, and that says enough: mail programs differ in what they write into the body. None of them sends it again,
     // so the node keeps what it can't record now.
     if reader.posts() {
-        let (purposes, taken) = api
+        let (purposes, taken) = web
             .opt_out_by(link, Vec::new(), Signal::ListUnsubscribe, deadline)
             .await?;
         return Ok(done(reader, &purposes, &taken, &mailer::offer(reader)));
     }
-    let purposes = api.offered(&link, deadline).await?;
+    let purposes = web.offered(&link, deadline).await?;
     let content = html! {
         (reader.list(&purposes))
         (reader.button("unsubscribe_button", [UNSUBSCRIBE]))

@@ -7,18 +7,17 @@ use axum::{
     extract::FromRequestParts,
     http::{HeaderMap, Method, header, request::Parts},
 };
+use refrain_api::{middleware::deadline::Deadline, status::Failure};
+use refrain_base::limits;
+use refrain_config::pages::{Brand, Pages};
+use refrain_domain::plain;
+use refrain_net::Remote;
+use refrain_proto::v1::Evidence;
 
-use crate::{
-    api::{Api, fields::Fields, middleware::deadline::Deadline, status::Failure},
-    config::pages::{Brand, Pages},
-    domain::plain,
-    limits,
-    net::Remote,
-    proto::v1::Evidence,
-};
+use crate::{WebState, fields::Fields};
 
 pub struct Reader {
-    pub api: Api,
+    pub web: WebState,
     pub request: Parts,
     pub deadline: Deadline,
     pub language: String,
@@ -31,10 +30,10 @@ pub struct Reader {
     pub for_site: bool,
 }
 
-impl FromRequestParts<Api> for Reader {
+impl FromRequestParts<WebState> for Reader {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, web: &WebState) -> Result<Self, Infallible> {
         let query = Fields::of_query(&parts.uri);
         let wanted = format!(
             "{},{}",
@@ -42,10 +41,10 @@ impl FromRequestParts<Api> for Reader {
             said(&parts.headers, "accept-language")
         );
         Ok(Self {
-            api: api.clone(),
+            web: web.clone(),
             request: parts.clone(),
-            deadline: api.deadline(&parts.headers),
-            language: api.parts().pages.language_for(&wanted).to_owned(),
+            deadline: web.deadline(&parts.headers),
+            language: web.parts().pages.language_for(&wanted).to_owned(),
             query,
             form: Fields::default(),
             namespace: String::new(),
@@ -67,7 +66,7 @@ fn is(given: &str, kind: &str) -> bool {
 
 impl Reader {
     pub fn pages(&self) -> &Pages {
-        &self.api.parts().pages
+        &self.web.parts().pages
     }
 
     pub fn brand(&self) -> &Brand {

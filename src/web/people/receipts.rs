@@ -2,22 +2,19 @@
 
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::{Markup, html};
+use refrain_api::{
+    convert::answers,
+    status::{Failure, Input, Transport},
+};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::{Change, Event};
+use refrain_formats::{receipt, words};
+use refrain_proof::VerifierKeys;
+use refrain_proto::v1::Receipt;
 
 use super::reader::Reader;
-use crate::{
-    api::{
-        convert::answers,
-        download::download,
-        fields::Fields,
-        status::{Failure, Input, Transport},
-    },
-    authority::Unavailable,
-    domain::{Change, Event},
-    limits,
-    proof::VerifierKeys,
-    proto::v1::Receipt,
-    receipt, words,
-};
+use crate::{download::download, fields::Fields};
 
 /// Says that a change is made.
 pub fn saved(reader: &Reader, receipt: Option<&Receipt>) -> Markup {
@@ -40,9 +37,9 @@ pub async fn visit(reader: Reader, body: Body) -> Response {
 }
 
 async fn verify(reader: &Reader, body: Body) -> Result<Response, Failure> {
-    let place = reader.api.0.public.verifications.try_acquire();
+    let place = reader.web.shared.public.verifications.try_acquire();
     let _place = place.map_err(|_| Unavailable::Overloaded)?;
-    let keys = reader.api.journal_keys_text(&reader.deadline).await?;
+    let keys = reader.web.journal_keys_text(&reader.deadline).await?;
     let form = html! {
         form method="post" enctype="multipart/form-data" {
             label { (reader.text("verify_file")) input type="file" name="file" required; }
@@ -79,7 +76,7 @@ fn proven(reader: &Reader, event: &Event) -> Markup {
             @let purposes: Vec<_> = changes.iter().filter(|it| it.1 == change).map(|it| it.0.clone()).collect();
             @if !purposes.is_empty() {
                 h2 { (reader.text(heading)) }
-                (reader.list(&reader.api.described(&purposes)))
+                (reader.list(&reader.web.described(&purposes)))
             }
         }
     }

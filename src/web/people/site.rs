@@ -7,11 +7,13 @@ use axum::{
     http::header,
     response::{IntoResponse as _, Response},
 };
+use refrain_base::limits::EVENT_SOURCE_RETRY;
+use refrain_proto::v1::Decision;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use super::holder::Holder;
-use crate::{api::Api, limits::EVENT_SOURCE_RETRY, proto::v1::Decision};
+use crate::WebState;
 
 const SCRIPT: &str = include_str!("refrain.js");
 const _: () = assert!(SCRIPT.len() < 3_000);
@@ -29,13 +31,13 @@ pub async fn script() -> Response {
 }
 
 /// Server-sent events with the purposes that are allowed: at each change of hers, and at intervals, by which the script knows that they hold.
-pub fn follow(api: Api, holder: Holder) -> Response {
-    let place = Arc::clone(&api.0.public.followers).try_acquire_owned();
+pub fn follow(web: WebState, holder: Holder) -> Response {
+    let place = Arc::clone(&web.shared.public.followers).try_acquire_owned();
     let events = async_stream::stream! {
-        let last_change = || api.authority().last_change(&holder.subject.namespace, &holder.subject.tokens);
+        let last_change = || web.authority().last_change(&holder.subject.namespace, &holder.subject.tokens);
         loop {
             let seen = last_change();
-            let standing = holder.standing(&api, &holder.subject.tokens).await;
+            let standing = holder.standing(&web, &holder.subject.tokens).await;
             let stays = place.is_ok() && matches!(standing, Ok(Some(_)));
             // Without an answer, nothing is allowed.
             let decisions = standing.iter().flatten().flat_map(|it| &it.decisions);
@@ -45,7 +47,7 @@ pub fn follow(api: Api, holder: Holder) -> Response {
             yield Ok::<_, Infallible>(format!("retry: {}\ndata: {data}\n\n", EVENT_SOURCE_RETRY.as_millis()));
             let again = Instant::now() + EVENT_SOURCE_RETRY;
             loop {
-                if !stays || timeout(LOOK, api.parts().drain.cancelled()).await.is_ok() {
+                if !stays || timeout(LOOK, web.parts().drain.cancelled()).await.is_ok() {
                     return;
                 }
                 if last_change() != seen || Instant::now() >= again {

@@ -3,14 +3,12 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use refrain_base::limits;
+use refrain_domain::{PurposeName, RequestId};
+use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
 use sha2::{Digest as _, Sha256};
 
 use super::reader::Reader;
-use crate::{
-    domain::{PurposeName, RequestId},
-    limits,
-    proto::v1::{Decision, GetPreferencesResponse, Reason},
-};
 
 pub struct Switches {
     /// By name, so that the parts of a purpose follow it.
@@ -49,7 +47,7 @@ impl Switches {
         for one in standing.iter().flat_map(|it| &it.decisions) {
             decided.entry(&one.purpose).or_default().push(one);
         }
-        let registry = reader.api.authority().registry();
+        let registry = reader.web.authority().registry();
         let (mut all, mut always) = (Vec::new(), Vec::new());
         for (name, decided) in decided {
             let Some(purpose) = PurposeName::parse(name)

@@ -6,25 +6,25 @@ use axum::{
     body::{Body, to_bytes},
     http::{HeaderValue, Request, Response, StatusCode, Uri, header},
 };
+use refrain_admission::{Entry, Grant, Permission, Permissions, Principals, Roster, TokenHash};
+use refrain_api::{Edge, Parts};
+use refrain_authority::Authority;
+use refrain_base::{
+    clock::{SystemClock, SystemEntropy},
+    limits,
+};
+use refrain_config::Deadlines;
+use refrain_consensus::{self as consensus, Consensus, Peer, Timing};
+use refrain_domain::{Principal, SealingKey, TokenKey, decision_id::DecisionKey};
+use refrain_feed::Feed;
+use refrain_net::Connector;
+use refrain_storage::{identity::Identity, log::MemoryLog, memory::MemoryFiles, space::Space};
+use refrain_telemetry::metrics::Meters;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
 use super::input::{choice, pieces};
-use crate::{
-    admission::{Entry, Grant, Permission, Permissions, Principals, Roster, TokenHash},
-    api::{Edge, Parts},
-    authority::Authority,
-    clock::{SystemClock, SystemEntropy},
-    config::Deadlines,
-    consensus::{self, Consensus, Peer, Timing},
-    domain::{Principal, SealingKey, TokenKey, decision_id::DecisionKey},
-    feed::Feed,
-    limits,
-    metrics::Meters,
-    net::Connector,
-    storage::{identity::Identity, log::MemoryLog, memory::MemoryFiles, space::Space},
-};
 
 /// A bound on a hang: nothing that is called here waits for anything.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -112,10 +112,10 @@ async fn service() -> Service {
         token_key,
         token_key_admits_peers: true,
         decision_key: DecisionKey::derive(&[7; 32]),
-        link_key: crate::api::LinkKey::derive(&[7; 32]),
-        guarded: crate::api::Guarded::derive(&[7; 32]),
-        pages: crate::config::pages::Pages::default(),
-        proxies: crate::config::proxies::Rules::new(),
+        link_key: refrain_api::LinkKey::derive(&[7; 32]),
+        opt_in_link_key: refrain_api::LinkKey::derive(&[7; 32]),
+        pages: refrain_config::pages::Pages::default(),
+        proxies: refrain_config::proxies::Rules::new(),
         clock,
         entropy: Arc::new(entropy),
         deadlines: Deadlines {
@@ -129,7 +129,8 @@ async fn service() -> Service {
         meters: Meters::default(),
         drain,
     };
-    let edge = Edge::new(parts, 16, true).expect("an edge");
+    let edge =
+        Edge::new(parts, 16, true, |api| refrain_web::routes(api, &[7; 32])).expect("an edge");
     edge.service()
 }
 

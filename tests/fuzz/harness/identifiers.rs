@@ -2,15 +2,14 @@
 
 use std::fmt::Display;
 
-use super::input::choice;
-use crate::{
-    clock,
-    domain::{
-        IdentifierType, Namespace, Principal, PurposeName, Refusal, RequestId, ServiceName, Token,
-        decision_id::{DecisionKey, Scope},
-        normalise,
-    },
+use refrain_base::clock;
+use refrain_domain::{
+    IdentifierType, Namespace, Principal, PurposeName, Refusal, RequestId, ServiceName, Token,
+    decision_id::{DecisionKey, Scope},
+    normalise,
 };
+
+use super::input::choice;
 
 /// What is taken is taken again as it is shown, and an identifier is normalised once and for all.
 pub fn identifiers(data: &[u8]) {

@@ -25,6 +25,7 @@ pub use self::{
     state::{commands, encodings, state_chunks},
     stored::{journal, small_files, snapshots},
 };
-pub use crate::{
-    api::signed::fuzzed::links, config::settings, storage::log::fuzzed::log_records, table::tables,
-};
+pub use refrain_api::signed::fuzzed::links;
+pub use refrain_config::settings;
+pub use refrain_storage::log::fuzzed::log_records;
+pub use refrain_table::tables;

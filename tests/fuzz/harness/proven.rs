@@ -1,10 +1,9 @@
 //! Signed notes, verifier keys, receipts, paths of tiles: what verifiers read.
 
+use refrain_formats::receipt;
+use refrain_proof::{Checkpoint, JournalSigner, VerifierKey, VerifierKeys, path::Resource};
+
 use super::input::choice;
-use crate::{
-    proof::{Checkpoint, JournalSigner, VerifierKey, VerifierKeys, path::Resource},
-    receipt,
-};
 
 /// The journal of the kept inputs.
 const ORIGIN: &str = "refrain/05050505050505050505050505050505";

@@ -2,9 +2,9 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ed25519_dalek::Signer as _;
+use refrain_stamp::{Claims, KeySet, Offline, SigningKey, StampError, Stamped, Wanted};
 
 use super::input::{choice, pieces};
-use crate::stamp::{Claims, KeySet, Offline, SigningKey, StampError, Stamped, Wanted};
 
 /// The cluster of the kept inputs, and a time at which their stamps count.
 const CLUSTER: [u8; 16] = [7; 16];

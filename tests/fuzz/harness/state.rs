@@ -2,11 +2,12 @@
 
 use std::{convert::Infallible, fmt::Debug};
 
-use super::input::{choice, pieces};
-use crate::domain::{
+use refrain_domain::{
     Body, Command, Create, DecodeError, Event, EventId, KeyFingerprint, Millis, Principal,
     Proposal, State, decode_reply, encode_reply,
 };
+
+use super::input::{choice, pieces};
 
 /// The stored encodings: what is read is written so that the same is read again, and then the same bytes are written.
 pub fn encodings(data: &[u8]) {

@@ -7,19 +7,17 @@ use std::{
 };
 
 use bytes::Bytes;
+use refrain_domain::State;
+use refrain_storage::{
+    files::Files,
+    identity::{self, IDENTITY_FILE, Identity, VOTE_FILE},
+    journal::{Journal, JournalEdge},
+    memory::MemoryFiles,
+    secrets::STAMPS,
+    snapshot::{MAX_CHUNK, Section, Snapshots},
+};
 
 use super::input::{choice, pieces};
-use crate::{
-    domain::State,
-    storage::{
-        files::Files,
-        identity::{self, IDENTITY_FILE, Identity, VOTE_FILE},
-        journal::{Journal, JournalEdge},
-        memory::MemoryFiles,
-        secrets::STAMPS,
-        snapshot::{MAX_CHUNK, Section, Snapshots},
-    },
-};
 
 /// Appends the checksum that has bytes accepted: hardly any input has the right one.
 fn sealed(bytes: &[u8]) -> Vec<u8> {

@@ -29,7 +29,7 @@ const TARGETS: [(&str, Target); 17] = [
 
 fn folder(of: &str) -> PathBuf {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    folder.join("tests/fuzz").join(of)
+    folder.join("..").join(of)
 }
 
 #[test]

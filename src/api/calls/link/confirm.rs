@@ -1,17 +1,17 @@
 //! Double opt-in: an opt-in counts when the person has confirmed it by a link that was sent to her own address.
 
+use refrain_admission::{Caller, Need, Permission};
+use refrain_authority::Until;
+use refrain_base::limits;
+use refrain_domain::{
+    Body, Principal, Proposal, PurposeName, Refusal, ServiceName, SetPreference, Signal,
+};
+use refrain_proto::v1::{Evidence, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Caller, Need, Permission},
-    api::{
-        Api, Call, convert,
-        status::{Failure, Input},
-    },
-    authority::Until,
-    domain::{Body, Principal, Proposal, PurposeName, Refusal, ServiceName, SetPreference, Signal},
-    limits,
-    proto::v1::{Evidence, SetPreferencesRequest, SetPreferencesResponse},
+    Api, Call, convert,
+    status::{Failure, Input},
 };
 
 impl Api {
@@ -71,7 +71,7 @@ impl Api {
         let deadline = call.deadline.step();
         // Members of earlier versions know the token key's alone.
         let key = if self.admits_gates(deadline).await? {
-            &self.guarded().link
+            &self.parts().opt_in_link_key
         } else {
             &self.parts().link_key
         };
@@ -98,7 +98,7 @@ impl Api {
         text: &str,
         deadline: Instant,
     ) -> Result<SetPreference, Failure> {
-        let mut signed = self.guarded().link.read_confirmation(text);
+        let mut signed = self.parts().opt_in_link_key.read_confirmation(text);
         if signed.is_none()
             && let Some(earlier) = self.parts().link_key.read_confirmation(text)
         {

@@ -2,22 +2,22 @@
 
 mod confirm;
 
+use refrain_admission::{Caller, Need, Needs, Permission};
+use refrain_authority::Taken;
+use refrain_base::limits;
+use refrain_domain::{
+    Body, Elsewhere, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal,
+};
+use refrain_proto::v1::{
+    CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
+    GetTokensRequest,
+};
 use tokio::time::Instant;
 
 use crate::{
-    admission::{Caller, Need, Needs, Permission},
-    api::{
-        Api, Call, convert,
-        signed::link::{Link, PageLink},
-        status::{Failure, Input},
-    },
-    authority::Taken,
-    domain::{Body, Elsewhere, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal},
-    limits,
-    proto::v1::{
-        CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
-        GetTokensRequest,
-    },
+    Api, Call, convert,
+    signed::link::{Link, PageLink},
+    status::{Failure, Input},
 };
 
 /// What a link can opt its subject out of now: a purpose may have become essential since the link was made.
@@ -102,7 +102,7 @@ impl Api {
         };
         who.identifiers = self.get_tokens(call, who.clone()).await?.tokens;
         let until = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
-        let signed = self.guarded().link.write_page(&PageLink {
+        let signed = self.parts().opt_in_link_key.write_page(&PageLink {
             who,
             until,
             for_site: request.for_site,

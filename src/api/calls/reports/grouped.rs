@@ -3,10 +3,9 @@
 use std::iter::from_fn;
 
 use prost::Message as _;
-
-use crate::{
-    limits::{MESSAGE_BYTES, REPORTS},
-    proto::v1::{FoundViolation, RefusedReport, ReportProcessingRequest, ReportProcessingResponse},
+use refrain_base::limits::{MESSAGE_BYTES, REPORTS};
+use refrain_proto::v1::{
+    FoundViolation, RefusedReport, ReportProcessingRequest, ReportProcessingResponse,
 };
 
 /// Some batches as one.
@@ -84,8 +83,9 @@ pub fn split(
 
 #[cfg(test)]
 mod tests {
+    use refrain_proto::v1::Processing;
+
     use super::*;
-    use crate::proto::v1::Processing;
 
     fn batch(reports: usize, purpose: &str) -> ReportProcessingRequest {
         let report = Processing {

@@ -6,6 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use refrain_admission::{Need, Needs, Permission, Touches};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::{Event, Judged, Processed, Refusal, State};
+use refrain_feed::Head;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -14,15 +19,8 @@ use tokio::{
 use tracing::Instrument as _;
 
 use crate::{
-    admission::{Need, Needs, Permission, Touches},
-    api::{
-        Api, Call,
-        status::{Failure, Input},
-    },
-    authority::Unavailable,
-    domain::{Event, Judged, Processed, Refusal, State},
-    feed::Head,
-    limits,
+    Api, Call,
+    status::{Failure, Input},
 };
 
 /// A report with its place in the batch, and its subject's events if they are needed to judge it.

@@ -1,15 +1,14 @@
 //! `ListProcessing`: what services did with one person's data, and under which decision.
 
+use refrain_admission::{Need, Permission};
+use refrain_domain::{Millis, Role, Token};
+use refrain_proto::v1::{ListProcessingRequest, ListProcessingResponse, ReportedProcessing};
+
 use crate::{
-    admission::{Need, Permission},
-    api::{
-        Api, Call,
-        calls::{check_namespace, preferences::asked_about},
-        convert::{Subject, answers},
-        status::Failure,
-    },
-    domain::{Millis, Role, Token},
-    proto::v1::{ListProcessingRequest, ListProcessingResponse, ReportedProcessing},
+    Api, Call,
+    calls::{check_namespace, preferences::asked_about},
+    convert::{Subject, answers},
+    status::Failure,
 };
 
 impl Api {

@@ -9,6 +9,11 @@ mod summary;
 use std::time::Instant;
 
 use futures::{FutureExt as _, Stream, StreamExt as _};
+use refrain_admission::{Needs, Permission};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::{Namespace, Processed, PurposeName, Refusal, ServiceName, decision_id::Scope};
+use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use tokio::time::Instant as Deadline;
 use tonic::{Status, Streaming};
 
@@ -19,15 +24,8 @@ use self::{
     summary::{answer, violations},
 };
 use crate::{
-    admission::{Needs, Permission},
-    api::{
-        Api, Call, convert,
-        status::{Failure, Input, Transport},
-    },
-    authority::Unavailable,
-    domain::{Namespace, Processed, PurposeName, Refusal, ServiceName, decision_id::Scope},
-    limits,
-    proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse},
+    Api, Call, convert,
+    status::{Failure, Input, Transport},
 };
 
 /// Answers each batch in turn, until the stream ends or the node drains. Batches that arrived meanwhile are judged together:

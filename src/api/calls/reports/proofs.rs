@@ -2,15 +2,14 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use crate::{
-    api::calls::stamps::are_among,
-    domain::{
-        Answered, Decision, Millis, Proof, PurposeName, Registry, StampKey,
-        decision_id::{DecisionKey, Scope},
-    },
-    limits,
-    stamp::{Claims, KeySet, PublicKey, StampError, Stamped},
+use refrain_base::limits;
+use refrain_domain::{
+    Answered, Decision, Millis, Proof, PurposeName, Registry, StampKey,
+    decision_id::{DecisionKey, Scope},
 };
+use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
+
+use crate::calls::stamps::are_among;
 
 /// What decision ids and stamps are verified with.
 pub struct Proofs<'a> {
@@ -101,11 +100,10 @@ fn is_for(claims: &Claims, scope: &Scope<'_>, names: &[PurposeName]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use refrain_domain::{IdentifierType, Namespace, SubjectToken, Token};
+    use refrain_stamp::SigningKey;
+
     use super::*;
-    use crate::{
-        domain::{IdentifierType, Namespace, SubjectToken, Token},
-        stamp::SigningKey,
-    };
 
     const NOW: u64 = 1_700_000_000;
 

@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, btree_map::Entry};
 
-use super::judging::{JudgedReport, RefusedReports};
-use crate::{
-    api::convert::answers,
-    domain::{
-        Judged, Namespace, Principal, PurposeName, Sample, ServiceName, SubjectToken,
-        ViolationKind, Violations,
-    },
-    proto::v1::{FoundViolation, ItemError, RefusedReport, ReportProcessingResponse},
+use refrain_domain::{
+    Judged, Namespace, Principal, PurposeName, Sample, ServiceName, SubjectToken, ViolationKind,
+    Violations,
 };
+use refrain_proto::v1::{FoundViolation, ItemError, RefusedReport, ReportProcessingResponse};
+
+use super::judging::{JudgedReport, RefusedReports};
+use crate::convert::answers;
 
 pub fn answer(judged: &[JudgedReport], mut refused: RefusedReports) -> ReportProcessingResponse {
     let index = |place: usize| u32::try_from(place).unwrap_or(u32::MAX);

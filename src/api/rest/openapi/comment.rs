@@ -1,8 +1,8 @@
 //! The contract's comments, as descriptions of what REST takes and gives.
 
 use prost_reflect::{FieldDescriptor, FileDescriptor};
-
-use crate::json::{self, Form};
+use refrain_formats::json::{self, Form};
+use refrain_proto::descriptors;
 
 /// What comments say of gRPC, and what REST has in its place.
 const REWORDED: [(&str, &str); 6] = [
@@ -20,7 +20,8 @@ pub(super) fn describe(field: &FieldDescriptor) -> String {
     let pointed = own.strip_prefix("As in ").and_then(|rest| {
         let end = rest.find(|next: char| !next.is_alphanumeric());
         let (message, rest) = rest.split_at(end?);
-        let message = json::contract().get_message_by_name(&format!("refrain.v1.{message}"))?;
+        let message =
+            descriptors::contract().get_message_by_name(&format!("refrain.v1.{message}"))?;
         let there = describe(&message.get_field_by_name(field.name())?);
         Some((there, rest.trim_start_matches([' ', '.', ',', ';'])))
     });
@@ -52,7 +53,7 @@ fn in_json(word: &str) -> String {
     let is_of_name = |next: char| next.is_ascii_uppercase() || next.is_ascii_digit() || next == '_';
     let name = word.trim_matches(|next| !is_of_name(next));
     let values = || {
-        json::contract().all_enums().find_map(|kind| {
+        descriptors::contract().all_enums().find_map(|kind| {
             let value = kind.get_value_by_name(name)?;
             Some(json::word(&kind, value.number(), Form::Rest))
         })

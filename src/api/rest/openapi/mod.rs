@@ -5,6 +5,7 @@ mod schema;
 
 use std::sync::Arc;
 
+use refrain_proto::descriptors;
 use serde_json::{Value, json};
 
 use self::{
@@ -16,7 +17,6 @@ use super::{
     request::{HEADERS, takes_header},
     route::Route,
 };
-use crate::json;
 
 /// The document of these routes.
 pub(super) fn document(routes: &[Arc<Route>]) -> serde_json::Result<Value> {
@@ -85,7 +85,7 @@ fn parameters(route: &Route, by_hand: &Value) -> Vec<Value> {
 /// What a route takes and gives.
 fn operation(route: &Route, parameters: &[Value]) -> Value {
     let (service, method) = route.call.split_once('/').unwrap_or_default();
-    let service = json::contract().get_service_by_name(&format!("refrain.v1.{service}"));
+    let service = descriptors::contract().get_service_by_name(&format!("refrain.v1.{service}"));
     let method = service.and_then(|it| it.methods().find(|it| it.name() == method));
     let Some(method) = method else {
         return Value::Null;

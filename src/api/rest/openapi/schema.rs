@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use refrain_formats::json;
+use refrain_proto::descriptors;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -10,7 +12,6 @@ use super::{
     comment::{comment, describe},
     patch,
 };
-use crate::json;
 
 /// What references to schemas begin with.
 const SCHEMAS: &str = "#/components/schemas/";
@@ -136,7 +137,7 @@ fn schema(name: &str) -> Value {
         (None, None) => (name, Sent::Answer),
     };
     let full_name = format!("refrain.v1.{message}");
-    if let Some(kind) = json::contract().get_enum_by_name(&full_name) {
+    if let Some(kind) = descriptors::contract().get_enum_by_name(&full_name) {
         let words = json::words(&kind).into_iter().map(|(_, word)| word);
         return json!({
             "type": "string",
@@ -144,7 +145,7 @@ fn schema(name: &str) -> Value {
             "description": comment(&kind.parent_file(), kind.path()),
         });
     }
-    let Some(message) = json::contract().get_message_by_name(&full_name) else {
+    let Some(message) = descriptors::contract().get_message_by_name(&full_name) else {
         return Value::Null;
     };
     let description = comment(&message.parent_file(), message.path());

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::{StatusCode, body::Bytes};
-use refrain::node::limits;
+use refrain_base::limits;
 use zeroize::Zeroizing;
 
 use crate::cli::program::{ClientArgs, Failure, http::Server};

@@ -7,17 +7,15 @@ use std::{
     path::Path,
 };
 
-use refrain::{
-    node::limits,
-    proof::{
-        Checkpoint, VerifierKey, VerifierKeys,
-        growing::{Growing, Tile},
-        merkle::{Hash, leaf_hash},
-        path::{Resource, WIDTH},
-        tiles,
-        tree::{consistency, extends, parts, range_root},
-    },
+use refrain::proof::{
+    Checkpoint, VerifierKey, VerifierKeys,
+    growing::{Growing, Tile},
+    merkle::{Hash, leaf_hash},
+    path::{Resource, WIDTH},
+    tiles,
+    tree::{consistency, extends, parts, range_root},
 };
+use refrain_base::limits;
 use serde_json::json;
 
 use super::{VerifyArgs, fetch::Log};

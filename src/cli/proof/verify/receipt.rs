@@ -2,13 +2,9 @@
 
 use std::path::Path;
 
-use refrain::{
-    node::{
-        domain::{Change, Event},
-        receipt::{self, Verified},
-    },
-    proof::VerifierKeys,
-};
+use refrain::proof::VerifierKeys;
+use refrain_domain::{Change, Event};
+use refrain_formats::receipt::{self, Verified};
 use serde_json::json;
 
 use crate::cli::program::{Ended, Failure, Good, Output, grouped};

@@ -1,7 +1,9 @@
 //! What each kind of event does to stamps of before.
 
+use refrain_proto::v1::EventKind;
+
 use super::{Time, event, judge, live};
-use crate::{client::stamps::NoGoAhead, proto::v1::EventKind};
+use crate::stamps::NoGoAhead;
 
 #[test]
 fn every_kind_of_event_denies_unless_it_is_known_not_to() {

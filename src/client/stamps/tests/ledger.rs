@@ -2,16 +2,14 @@
 
 use std::time::Duration;
 
+use refrain_base::{clock::Millis, limits};
+use refrain_proto::v1::{Event, EventKind, EventToken, Heartbeat};
+
 use super::{
     BOUND, Ledger, Moment, NOON, REMEMBERED, Time, broken, heartbeat, judge, ledger, live, opt_out,
     token,
 };
-use crate::{
-    client::{Seen, stamps::NoGoAhead},
-    clock::Millis,
-    limits,
-    proto::v1::{Event, EventKind, EventToken, Heartbeat},
-};
+use crate::{Seen, stamps::NoGoAhead};
 
 #[test]
 fn nothing_goes_ahead_before_the_watch_is_live() {

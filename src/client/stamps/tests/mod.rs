@@ -6,15 +6,13 @@ mod properties;
 
 use std::time::Duration;
 
+use refrain_base::clock::Millis;
+use refrain_proto::v1::{Event, EventKind, EventToken, Heartbeat};
 use tokio::time::Instant;
 
 use super::NoGoAhead;
 use super::ledger::{Ledger, Moment, Terms};
-use crate::{
-    client::Seen,
-    clock::Millis,
-    proto::v1::{Event, EventKind, EventToken, Heartbeat},
-};
+use crate::Seen;
 
 const BOUND: Duration = Duration::from_secs(3);
 const REMEMBERED: usize = 100;

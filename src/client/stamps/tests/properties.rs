@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::{Time, broken, event, heartbeat, ledger, token};
-use crate::client::stamps::ledger::{Ledger, Terms};
+use crate::stamps::ledger::{Ledger, Terms};
 
 /// What happens, in the cluster or on the way from it.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! What the model finds out of the ordinary: it keeps every time, and counts anew each time.
 
 use super::{Model, Past};
-use crate::domain::*;
+use crate::*;
 
 /// What the model remembers for it.
 #[derive(Default)]

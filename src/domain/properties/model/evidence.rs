@@ -1,7 +1,7 @@
 //! Evidence in the model: which events have some that can be opened.
 
 use super::{Answer, Model};
-use crate::domain::*;
+use crate::*;
 
 /// An event with evidence.
 pub(super) struct Proven {
@@ -23,7 +23,7 @@ impl Model {
     }
 
     /// The revisions of the events whose evidence can be opened.
-    pub(in crate::domain::properties) fn proven(&self) -> Vec<Revision> {
+    pub(in crate::properties) fn proven(&self) -> Vec<Revision> {
         self.proven.iter().map(|it| it.revision).collect()
     }
 

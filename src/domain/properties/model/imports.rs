@@ -2,7 +2,7 @@
 
 use super::super::script::IMPORTS;
 use super::{Answer, Model};
-use crate::domain::*;
+use crate::*;
 
 impl Model {
     pub(super) fn import(&mut self, command: &Command, chunk: &ImportChunk) -> Answer {

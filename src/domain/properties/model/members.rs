@@ -1,7 +1,7 @@
 //! Who belongs to the cluster, by the model: the last that was said of each node.
 
 use super::Model;
-use crate::domain::*;
+use crate::*;
 
 impl Model {
     /// It counts where it was not known already.

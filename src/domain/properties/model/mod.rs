@@ -8,7 +8,7 @@ mod purposes;
 mod rules;
 mod writes;
 
-use crate::domain::*;
+use crate::*;
 
 /// One change of one subject at one purpose.
 struct Past {

@@ -1,7 +1,7 @@
 //! What a purpose put into the registry does to the model.
 
 use super::{Model, covered};
-use crate::domain::*;
+use crate::*;
 
 impl Model {
     /// What is wrong with a purpose whatever stands.

@@ -1,7 +1,7 @@
 //! Signals, floors, and what needs two principals, in the model.
 
 use super::{Answer, Lifting, Model, Past, Waiting, covered};
-use crate::domain::*;
+use crate::*;
 
 impl Model {
     pub(super) fn floor(&self, at: &str) -> u32 {

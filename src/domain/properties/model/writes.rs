@@ -2,7 +2,7 @@
 
 use super::super::script::REMEMBERED;
 use super::{Answer, Model, Past, covered};
-use crate::domain::*;
+use crate::*;
 
 fn first_repeat<T: PartialEq>(items: &[T]) -> bool {
     (0..items.len()).any(|a| (0..a).any(|b| items[a] == items[b]))
@@ -21,7 +21,7 @@ fn content(command: &Command) -> (Principal, Body) {
 
 impl Model {
     /// What [`State::apply`] should answer.
-    pub(in crate::domain::properties) fn apply(&mut self, command: &Command) -> Answer {
+    pub(in crate::properties) fn apply(&mut self, command: &Command) -> Answer {
         self.log_time = self.log_time.max(command.received_at.0);
         self.end_overrides();
         self.end_imports();

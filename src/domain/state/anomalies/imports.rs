@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use refrain_base::limits;
+
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
-use crate::domain::anomaly::{Anomaly, AnomalyKind};
-use crate::domain::ids::{Millis, RequestId};
-use crate::domain::names::Principal;
-use crate::limits;
+use crate::{
+    anomaly::{Anomaly, AnomalyKind},
+    ids::{Millis, RequestId},
+    names::Principal,
+};
 
 /// The feature level from which on an import is over when the same caller begins the next.
 const LEVEL: u32 = 7;

@@ -6,23 +6,24 @@ mod snapshot;
 
 use std::collections::VecDeque;
 
+use imports::ImportSizes;
+use recent::{Recent, Subject};
+use refrain_base::limits;
+use refrain_proto::persisted::RuleSection;
+
 use super::apply::Apply;
 use super::hash::{Row, Sum};
 use super::registry::NamespaceId;
 use super::{State, push_newest};
-use crate::domain::anomaly::{
-    Anomaly, AnomalyKind, AnomalySettings, ConfigureAnomalies, FIRST_ANOMALY_SETTINGS,
+use crate::{
+    anomaly::{Anomaly, AnomalyKind, AnomalySettings, ConfigureAnomalies, FIRST_ANOMALY_SETTINGS},
+    encoding::DecodeError,
+    event::{Detail, Event, EventKind},
+    ids::{Millis, Revision},
+    names::{Namespace, Principal},
+    outcome::Reply,
+    token::SubjectToken,
 };
-use crate::domain::encoding::DecodeError;
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::{Millis, Revision};
-use crate::domain::names::{Namespace, Principal};
-use crate::domain::outcome::Reply;
-use crate::domain::token::SubjectToken;
-use crate::limits;
-use crate::proto::persisted::RuleSection;
-use imports::ImportSizes;
-use recent::{Recent, Subject};
 
 /// Where the numbers begin from which ids of anomalies are derived: far from an import's rows, and from the ends of overrides.
 const ORDINALS: u64 = 1 << 63;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::super::registry::NamespaceId;
-use crate::domain::names::Principal;
-use crate::domain::token::Token;
+use crate::{names::Principal, token::Token};
 
 /// What is counted by.
 pub trait Key: Ord + Clone {

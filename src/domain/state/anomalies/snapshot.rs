@@ -1,14 +1,17 @@
 //! What was counted lately and found out of the ordinary, as sections of a snapshot, and back.
 
+use refrain_proto::persisted::{self, CountedSecond, RecentCount, RunningImport, UsageSection};
+
 use super::super::registry::NamespaceId;
 use super::super::snapshot::{append, soft_sections};
 use super::imports::ImportSize;
 use super::recent::{Counted, Subject};
 use super::{Anomalies, FoundAnomaly};
-use crate::domain::anomaly::AnomalyKind;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::ids::{Millis, RequestId};
-use crate::proto::persisted::{self, CountedSecond, RecentCount, RunningImport, UsageSection};
+use crate::{
+    anomaly::AnomalyKind,
+    encoding::{DecodeError, Stored},
+    ids::{Millis, RequestId},
+};
 
 impl Anomalies {
     pub fn sections(&self) -> impl Iterator<Item = UsageSection> + '_ {

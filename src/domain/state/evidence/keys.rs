@@ -2,16 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use refrain_base::limits;
+use refrain_proto::persisted::{self, Rotation, UsageSection};
+
 use super::super::push_newest;
 use super::super::registry::NamespaceId;
 use super::super::shared_map::SharedMap;
 use super::super::snapshot::{append, soft_sections};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::evidence::{WrappedKey, WrappingId};
-use crate::domain::ids::Revision;
-use crate::domain::token::{SubjectToken, Token};
-use crate::limits;
-use crate::proto::persisted::{self, Rotation, UsageSection};
+use crate::{
+    encoding::{DecodeError, Stored},
+    evidence::{WrappedKey, WrappingId},
+    ids::Revision,
+    token::{SubjectToken, Token},
+};
 
 /// Bytes of a token in a snapshot.
 pub const TOKEN_BYTES: usize = 18;

@@ -2,27 +2,30 @@
 
 mod keys;
 
+use keys::{KeptKey, TOKEN_BYTES};
+use refrain_base::limits;
+use refrain_proto::persisted::UsageSection;
+
 use super::State;
 use super::apply::Apply;
 use super::registry::NamespaceId;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::evidence::{WrappedKey, WrappingId};
-use crate::domain::ids::Revision;
-use crate::domain::outcome::{CommandOutcome, Reply};
-use crate::domain::reading::{EvidenceRead, ReadEvidence};
-use crate::domain::refusal::Refusal;
-use crate::domain::token::Token;
-use crate::limits;
-use crate::proto::persisted::UsageSection;
-use keys::{KeptKey, TOKEN_BYTES};
+use crate::{
+    encoding::{DecodeError, Stored},
+    erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
+    event::{Detail, Event, EventKind},
+    evidence::{WrappedKey, WrappingId},
+    ids::Revision,
+    outcome::{CommandOutcome, Reply},
+    reading::{EvidenceRead, ReadEvidence},
+    refusal::Refusal,
+    token::Token,
+};
 
 pub use keys::EvidenceKeys;
 
 impl State {
     /// The revision of the last event that erased evidence; 0 for none.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "test-util"))]
     pub fn evidence_erased_at(&self) -> Revision {
         self.evidence.erased_at
     }

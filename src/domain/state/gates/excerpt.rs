@@ -4,19 +4,21 @@ use std::sync::OnceLock;
 
 use fastbloom::BloomFilter;
 use hashbrown::HashMap;
+use refrain_proto::v1::{GateChanges, GatePosition};
 
 use super::super::State;
 use super::super::preferences::{Question, Reason, Records, Verdict, regions};
 use super::super::registry::NamespaceId;
 use super::scope::{Scope, fingerprint, read_records};
-use crate::domain::command::Decision;
-use crate::domain::gate::Subscription;
-use crate::domain::ids::Millis;
-use crate::domain::names::{Namespace, PurposeName, ServiceName};
-use crate::domain::naming::Naming;
-use crate::domain::region::Region;
-use crate::domain::token::{SubjectToken, TokenKey};
-use crate::proto::v1::{GateChanges, GatePosition};
+use crate::{
+    command::Decision,
+    gate::Subscription,
+    ids::Millis,
+    names::{Namespace, PurposeName, ServiceName},
+    naming::Naming,
+    region::Region,
+    token::{SubjectToken, TokenKey},
+};
 
 /// A full filter takes one in 280 for somebody of whom something stands; a new one, with a third of its room free, one in 1,900.
 const BITS_A_TOKEN: usize = 12;

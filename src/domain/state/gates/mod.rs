@@ -6,17 +6,20 @@ mod trail;
 
 use std::collections::BTreeMap;
 
+use refrain_base::limits;
+use refrain_proto::persisted::StateHeader;
+
 use super::State;
 use super::apply::Apply;
 use super::snapshot::append;
-use crate::domain::command::GATES;
-use crate::domain::encoding::{DecodeError, Stored as _};
-use crate::domain::gate::{ChangeGates, RegisteredGate};
-use crate::domain::names::ServiceName;
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::StateHeader;
+use crate::{
+    command::GATES,
+    encoding::{DecodeError, Stored as _},
+    gate::{ChangeGates, RegisteredGate},
+    names::ServiceName,
+    outcome::Reply,
+    refusal::Refusal,
+};
 
 pub use excerpt::Excerpt;
 pub use trail::Trail;

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 use std::iter;
 
+use refrain_proto::v1::{GateChanges, GatePosition, GetGateSnapshotResponse};
+
 use super::super::State;
 use super::super::preferences::{Key, Record, record, regions};
 use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
-use crate::domain::gate::Subscription;
-use crate::domain::ids::Millis;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
-use crate::proto::v1::{GateChanges, GatePosition, GetGateSnapshotResponse};
+use crate::{gate::Subscription, ids::Millis, refusal::Refusal, registry::PurposeId};
 
 /// A record's row, and the time that is noted of it.
 const RECORD_BYTES: usize = record::ROW_BYTES + 8;

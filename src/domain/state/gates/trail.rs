@@ -3,16 +3,18 @@
 use std::collections::VecDeque;
 
 use prost::Message as _;
+use refrain_base::limits;
+use refrain_proto::v1::{GateChanges, GatePosition};
 
 use super::super::State;
 use super::super::preferences::Key;
-use crate::domain::command::Command;
-use crate::domain::event::EventKind;
-use crate::domain::gate::Subscription;
-use crate::domain::ids::{EventId, Revision};
-use crate::domain::outcome::Applied;
-use crate::limits;
-use crate::proto::v1::{GateChanges, GatePosition};
+use crate::{
+    command::Command,
+    event::EventKind,
+    gate::Subscription,
+    ids::{EventId, Revision},
+    outcome::Applied,
+};
 
 /// In keys of 20 bytes: how much is remembered, what a command takes by itself, and how much is told at once.
 const KEPT: usize = 1 << 20;

@@ -1,16 +1,19 @@
 //! Whether something was processed by right: a report of it held against what stood at that time.
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::super::preferences::{Key, Record, Records};
 use super::super::registry::NamespaceId;
-use crate::domain::change::Override;
-use crate::domain::event::Event;
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::monitor::{Answered, Judged, Processed, Proof, ViolationKind};
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
-use crate::domain::token::SubjectToken;
-use crate::limits;
+use crate::{
+    change::Override,
+    event::Event,
+    ids::{EventId, Millis},
+    monitor::{Answered, Judged, Processed, Proof, ViolationKind},
+    refusal::Refusal,
+    registry::PurposeId,
+    token::SubjectToken,
+};
 
 impl State {
     /// Judges a report by what stood when it was processed. Where the subject's preferences have changed since, its events up to then

@@ -6,25 +6,28 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
+use refrain_base::limits;
+use refrain_proto::persisted::{
+    self, EndedOverride, FloorTime, FoundViolations, MonitoredHour, OverrideApproval, UsageSection,
+};
+
 use super::apply::Apply;
 use super::fold::inconsistent;
 use super::snapshot::{append, soft_sections};
 use super::usage::LastReports;
 use super::{State, push_newest};
-use crate::domain::change::Override;
-use crate::domain::command::TELLS_ALL;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::{EventId, Millis, Revision};
-use crate::domain::monitor::{ReportViolations, Score, Tally, Violations};
-use crate::domain::names::{Namespace, PurposeName, ServiceName};
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::domain::validate::fits;
-use crate::limits;
-use crate::proto::persisted::{
-    self, EndedOverride, FloorTime, FoundViolations, MonitoredHour, OverrideApproval, UsageSection,
+use crate::{
+    change::Override,
+    command::TELLS_ALL,
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    ids::{EventId, Millis, Revision},
+    monitor::{ReportViolations, Score, Tally, Violations},
+    names::{Namespace, PurposeName, ServiceName},
+    outcome::Reply,
+    refusal::Refusal,
+    registry::{PurposeId, Registry},
+    validate::fits,
 };
 
 /// Milliseconds of an hour.

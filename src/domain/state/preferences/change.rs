@@ -5,16 +5,18 @@ use super::super::apply::Apply;
 use super::super::registry::{NamespaceId, Namespaces};
 use super::record::{Key, Mark, Record};
 use super::records::Records;
-use crate::domain::command::{Body, Change, Elsewhere, ReportSignal, SetPreference, Signal};
-use crate::domain::event::{Detail, Event, EventKind, EventToken};
-use crate::domain::evidence::SealedEvidence;
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::names::{Namespace, ServiceName};
-use crate::domain::outcome::{CommandOutcome, Recorded, Reply};
-use crate::domain::refusal::Refusal;
-use crate::domain::region::Region;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::domain::token::SubjectToken;
+use crate::{
+    command::{Body, Change, Elsewhere, ReportSignal, SetPreference, Signal},
+    event::{Detail, Event, EventKind, EventToken},
+    evidence::SealedEvidence,
+    ids::{EventId, Millis},
+    names::{Namespace, ServiceName},
+    outcome::{CommandOutcome, Recorded, Reply},
+    refusal::Refusal,
+    region::Region,
+    registry::{PurposeId, Registry},
+    token::SubjectToken,
+};
 
 /// The feature level from which on an opt-out covers all that the person means by it.
 const LEVEL: u32 = 3;
@@ -25,8 +27,8 @@ pub struct SubjectChange<'a> {
     pub namespace: &'a Namespace,
     pub namespace_id: NamespaceId,
     pub tokens: &'a [SubjectToken],
-    pub opt_out: Vec<PurposeId>,
-    pub opt_in: Vec<PurposeId>,
+    pub(crate) opt_out: Vec<PurposeId>,
+    pub(crate) opt_in: Vec<PurposeId>,
     pub signal: Signal,
     /// When the person said it, if the request tells.
     pub expressed_at: Option<Millis>,
@@ -41,7 +43,7 @@ pub struct SubjectChange<'a> {
 
 impl SubjectChange<'_> {
     /// Each purpose with what is to stand there.
-    pub fn marks(&self) -> impl Iterator<Item = (PurposeId, Mark)> + '_ {
+    pub(crate) fn marks(&self) -> impl Iterator<Item = (PurposeId, Mark)> + '_ {
         let out = Mark::of(Change::OptOut, self.signal);
         let opt_out = self.opt_out.iter().map(move |id| (*id, out));
         opt_out.chain(self.opt_in.iter().map(|id| (*id, Mark::OptIn)))

@@ -1,21 +1,24 @@
 //! Which record decides, and what an override suspends.
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::gather::Gathered;
 use super::record::{Key, Mark, Record};
 use super::records::SubjectRecords;
-use crate::domain::change::Override;
-use crate::domain::command::Decision;
-use crate::domain::ids::{EventId, Millis, Revision};
-use crate::domain::names::{Namespace, PurposeName, ServiceName};
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::domain::region::Region;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::domain::token::{Role, SubjectToken};
-use crate::domain::validate::check_tokens;
-use crate::limits;
+use crate::{
+    change::Override,
+    command::Decision,
+    ids::{EventId, Millis, Revision},
+    names::{Namespace, PurposeName, ServiceName},
+    purpose::Purpose,
+    refusal::Refusal,
+    region::Region,
+    registry::{PurposeId, Registry},
+    token::{Role, SubjectToken},
+    validate::check_tokens,
+};
 
 /// Why a decision is what it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -147,7 +150,7 @@ impl State {
     }
 
     /// Decides over all tokens, with overrides or as if there were none.
-    pub fn verdict(
+    pub(crate) fn verdict(
         &self,
         question: &Question<'_>,
         namespace: NamespaceId,
@@ -346,7 +349,7 @@ pub struct Said<'a> {
 pub struct Refused<'a> {
     pub by: &'a Record,
     /// The purpose that was asked for, or a part of it.
-    pub at: PurposeId,
+    pub(crate) at: PurposeId,
 }
 
 impl Refused<'_> {
@@ -359,7 +362,7 @@ impl Refused<'_> {
 
 impl State {
     /// The newest of what stands against a purpose.
-    pub fn refused<'a>(&self, said: Said<'a>, purpose: PurposeId) -> Option<Refused<'a>> {
+    pub(crate) fn refused<'a>(&self, said: Said<'a>, purpose: PurposeId) -> Option<Refused<'a>> {
         let mut newest: Option<Refused<'a>> = None;
         self.each_refused(said, purpose, |it| newest = Some(it.or_newer(newest)));
         newest
@@ -395,7 +398,7 @@ impl State {
     }
 
     /// The opt-out that covers all of a purpose, or one of another purpose that denies it too.
-    pub fn refused_at<'a>(&self, said: Said<'a>, at: PurposeId) -> Option<Refused<'a>> {
+    pub(crate) fn refused_at<'a>(&self, said: Said<'a>, at: PurposeId) -> Option<Refused<'a>> {
         let registry = &*self.registry;
         if let Some(by) = said.refusal(registry, at) {
             return Some(Refused { by, at });
@@ -455,7 +458,7 @@ impl<'a> Said<'a> {
 
     /// The record that decides about a purpose: what denies it; without that, the newest opt-in; without one, an opt-in that waits for the
     /// person to confirm it.
-    pub fn decider(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn decider(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
         if self.is_nothing() {
             return None;
         }
@@ -471,7 +474,7 @@ impl<'a> Said<'a> {
     }
 
     /// Visits each record that denies a purpose and that no newer opt-in lifts from between it and the purpose. Returns the newest opt-in.
-    pub fn each_refusal(
+    pub(crate) fn each_refusal(
         self,
         registry: &Registry,
         purpose: PurposeId,
@@ -530,7 +533,7 @@ impl<'a> Said<'a> {
 
 impl<'a> SubjectRecords<'a> {
     /// As [`Said::decider`], of one namespace and where no consent ends.
-    pub fn decider(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn decider(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
         self.alone().decider(registry, purpose)
     }
 

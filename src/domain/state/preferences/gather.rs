@@ -4,8 +4,10 @@ use super::super::registry::NamespaceId;
 use super::decide::Said;
 use super::record::{Key, Mark, Record};
 use super::records::{Records, SubjectRecords};
-use crate::domain::ids::{Millis, Revision};
-use crate::domain::token::{Role, SubjectToken};
+use crate::{
+    ids::{Millis, Revision},
+    token::{Role, SubjectToken},
+};
 
 /// What stands under the tokens of one identifier, of each place the newest. Unused where it has one token and nothing is listed: its records are
 /// read where they lie.

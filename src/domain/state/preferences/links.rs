@@ -1,5 +1,7 @@
 //! Which identifiers are one person's: each names the next of them and the last one the first, in a ring.
 
+use refrain_base::limits;
+use refrain_proto::persisted::UsageSection;
 use sha2::{Digest as _, Sha256};
 
 use super::super::State;
@@ -8,12 +10,12 @@ use super::super::registry::{LINKED_TYPES, NamespaceId, Namespaces};
 use super::super::snapshot::batches;
 use super::record::Key;
 use super::records::Records;
-use crate::domain::encoding::DecodeError;
-use crate::domain::event::Event;
-use crate::domain::names::Namespace;
-use crate::domain::token::{Role, SubjectToken, Token};
-use crate::limits;
-use crate::proto::persisted::UsageSection;
+use crate::{
+    encoding::DecodeError,
+    event::Event,
+    names::Namespace,
+    token::{Role, SubjectToken, Token},
+};
 
 /// Bytes of a link's row.
 const LINK_BYTES: usize = 39;
@@ -289,7 +291,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::fixtures::*;
+    use crate::fixtures::*;
 
     fn identifier(n: u8) -> Identifier {
         let token = Token {

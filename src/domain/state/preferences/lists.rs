@@ -4,16 +4,18 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::{Listed, NamespaceId};
 use super::record::{Key, Record};
-use crate::domain::change::UndoImport;
-use crate::domain::command::{EndUndone, SetPreference, Signal};
-use crate::domain::event::{Detail, Event, EventKind, EventToken, FromList};
-use crate::domain::evidence::SealedEvidence;
-use crate::domain::ids::{EventId, Millis};
-use crate::domain::names::{ListName, Namespace, ServiceName};
-use crate::domain::outcome::{CommandOutcome, Recorded, Reply};
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
-use crate::domain::token::SubjectToken;
+use crate::{
+    change::UndoImport,
+    command::{EndUndone, SetPreference, Signal},
+    event::{Detail, Event, EventKind, EventToken, FromList},
+    evidence::SealedEvidence,
+    ids::{EventId, Millis},
+    names::{ListName, Namespace, ServiceName},
+    outcome::{CommandOutcome, Recorded, Reply},
+    refusal::Refusal,
+    registry::PurposeId,
+    token::SubjectToken,
+};
 
 /// The feature level from which on lists are kept apart.
 const LEVEL: u32 = 4;

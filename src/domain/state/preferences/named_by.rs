@@ -2,15 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use refrain_base::limits;
+use refrain_proto::persisted::UsageSection;
+
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
 use super::record::Key;
 use super::records::Records;
-use crate::domain::encoding::DecodeError;
-use crate::domain::token::{SubjectToken, Token};
-use crate::limits;
-use crate::proto::persisted::UsageSection;
+use crate::{
+    encoding::DecodeError,
+    token::{SubjectToken, Token},
+};
 
 /// Bytes of the row that tells which imports made a link.
 const ROW_BYTES: usize = 28;

@@ -5,14 +5,16 @@ use super::super::apply::Apply;
 use super::super::registry::{NamespaceId, Namespaces};
 use super::change::SubjectChange;
 use super::links::{Identifier, Joins};
-use crate::domain::change::Unlink;
-use crate::domain::command::{LinkIdentifiers, RecallLinks};
-use crate::domain::event::{Detail, Event, EventKind, FromList};
-use crate::domain::ids::{EventId, Revision};
-use crate::domain::names::{Namespace, ServiceName};
-use crate::domain::outcome::{CommandOutcome, Reply};
-use crate::domain::refusal::Refusal;
-use crate::domain::token::SubjectToken;
+use crate::{
+    change::Unlink,
+    command::{LinkIdentifiers, RecallLinks},
+    event::{Detail, Event, EventKind, FromList},
+    ids::{EventId, Revision},
+    names::{Namespace, ServiceName},
+    outcome::{CommandOutcome, Reply},
+    refusal::Refusal,
+    token::SubjectToken,
+};
 
 /// Where the numbers begin from which ids of these events are derived: far from an import's rows, and below those of anomalies.
 const ORDINALS: u64 = 1 << 62;

@@ -7,11 +7,13 @@ use super::super::State;
 use super::super::registry::NamespaceId;
 use super::decide::{Question, Verdict};
 use super::record::{Key, Mark, Record};
-use crate::domain::command::Change;
-use crate::domain::ids::{EventId, Millis, Revision};
-use crate::domain::names::{IdentifierType, ListName, Namespace, PurposeName};
-use crate::domain::refusal::Refusal;
-use crate::domain::token::{Role, SubjectToken, Token};
+use crate::{
+    command::Change,
+    ids::{EventId, Millis, Revision},
+    names::{IdentifierType, ListName, Namespace, PurposeName},
+    refusal::Refusal,
+    token::{Role, SubjectToken, Token},
+};
 
 /// A record that stands.
 #[derive(Debug, Clone, PartialEq, Eq)]

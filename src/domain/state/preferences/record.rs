@@ -4,11 +4,13 @@ use uuid::Uuid;
 
 use super::super::registry::NamespaceId;
 use super::named_by::NamedBy;
-use crate::domain::command::{Change, Signal};
-use crate::domain::event::{Event, EventKind};
-use crate::domain::ids::{EventId, Millis, Revision};
-use crate::domain::registry::PurposeId;
-use crate::domain::token::Token;
+use crate::{
+    command::{Change, Signal},
+    event::{Event, EventKind},
+    ids::{EventId, Millis, Revision},
+    registry::PurposeId,
+    token::Token,
+};
 
 /// Bytes of a row. With the padding of SHA-256 they fill one block exactly, which makes the state's hash cheap.
 pub const ROW_BYTES: usize = 55;
@@ -144,7 +146,7 @@ impl Key {
 
 impl Record {
     /// Packs a record. Revisions and times past 48 bits do not occur: apply caps the one and cannot reach the other.
-    pub fn new(
+    pub(crate) fn new(
         purpose: PurposeId,
         mark: Mark,
         event_id: EventId,
@@ -161,7 +163,7 @@ impl Record {
         }
     }
 
-    pub fn purpose(&self) -> PurposeId {
+    pub(crate) fn purpose(&self) -> PurposeId {
         PurposeId(u16::from_be_bytes(self.purpose))
     }
 
@@ -215,7 +217,7 @@ impl Record {
     }
 
     /// Where it stands among the records of its subject: at most one has a place.
-    pub fn place(&self) -> (PurposeId, bool) {
+    pub(crate) fn place(&self) -> (PurposeId, bool) {
         (self.purpose(), self.signalled())
     }
 

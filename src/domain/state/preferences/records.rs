@@ -5,6 +5,7 @@ use std::iter;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use refrain_proto::persisted::UsageSection;
 use sha2::{Digest as _, Sha256};
 
 use super::super::State;
@@ -18,11 +19,12 @@ use super::record::{
 };
 use super::regions::{REGION_ROW_BYTES, region_hash};
 use super::table::Table;
-use crate::domain::encoding::DecodeError;
-use crate::domain::ids::{Millis, Revision};
-use crate::domain::region::Region;
-use crate::domain::registry::PurposeId;
-use crate::proto::persisted::UsageSection;
+use crate::{
+    encoding::DecodeError,
+    ids::{Millis, Revision},
+    region::Region,
+    registry::PurposeId,
+};
 
 /// How many shards there are: a power of two.
 const SHARDS: usize = 1_024;
@@ -413,7 +415,7 @@ fn hash(key: &Key, record: &Record) -> [u8; 32] {
 
 impl State {
     /// Takes records back, which come in the order of [`Records::iter`]; `last` is the place of the one before.
-    pub fn restore_records(
+    pub(crate) fn restore_records(
         &mut self,
         rows: &[u8],
         last: &mut Option<RecordPlace>,
@@ -527,17 +529,17 @@ impl<'a> SubjectRecords<'a> {
     }
 
     /// What the person said at exactly this purpose.
-    pub fn at(self, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
         self.in_place((purpose, false))
     }
 
     /// What a signal said at exactly this purpose.
-    pub fn signalled_at(self, purpose: PurposeId) -> Option<&'a Record> {
+    pub(crate) fn signalled_at(self, purpose: PurposeId) -> Option<&'a Record> {
         self.in_place((purpose, true))
     }
 
     /// What stands at a purpose, said by a signal or by the person.
-    pub fn in_place(self, place: (PurposeId, bool)) -> Option<&'a Record> {
+    pub(crate) fn in_place(self, place: (PurposeId, bool)) -> Option<&'a Record> {
         self.iter().find(|record| record.place() == place)
     }
 
@@ -551,8 +553,7 @@ impl<'a> SubjectRecords<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::domain::ids::EventId;
-    use crate::domain::token::Token;
+    use crate::{ids::EventId, token::Token};
 
     fn key(n: u8) -> Key {
         let token = Token {

@@ -1,5 +1,6 @@
 //! Where people are, as far as changes of their preferences told.
 
+use refrain_proto::persisted::UsageSection;
 use sha2::{Digest as _, Sha256};
 
 use super::super::State;
@@ -8,10 +9,7 @@ use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
 use super::record::Key;
 use super::records::Records;
-use crate::domain::encoding::DecodeError;
-use crate::domain::region::Region;
-use crate::domain::token::Token;
-use crate::proto::persisted::UsageSection;
+use crate::{encoding::DecodeError, region::Region, token::Token};
 
 /// Bytes of a region's row.
 const ROW_BYTES: usize = 26;

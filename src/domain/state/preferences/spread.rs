@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
@@ -9,14 +11,15 @@ use super::change::SubjectChange;
 use super::links::Identifier;
 use super::record::{Key, Record};
 use super::records::SubjectRecords;
-use crate::domain::command::Signal;
-use crate::domain::event::{Detail, Event, EventKind, EventToken};
-use crate::domain::ids::{EventId, Millis, Revision};
-use crate::domain::names::{Namespace, ServiceName};
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::domain::token::SubjectToken;
-use crate::limits;
+use crate::{
+    command::Signal,
+    event::{Detail, Event, EventKind, EventToken},
+    ids::{EventId, Millis, Revision},
+    names::{Namespace, ServiceName},
+    refusal::Refusal,
+    registry::{PurposeId, Registry},
+    token::SubjectToken,
+};
 
 /// The feature level from which on an opt-in lifts what was said again before it at the same time.
 const LEVEL: u32 = 6;
@@ -285,7 +288,7 @@ impl Apply<'_> {
 
 impl<'a> SubjectRecords<'a> {
     /// Whether the person is out of a purpose and has consented to nothing beneath it since.
-    pub fn is_out(self, registry: &Registry, purpose: PurposeId) -> bool {
+    pub(crate) fn is_out(self, registry: &Registry, purpose: PurposeId) -> bool {
         let standing = self.at(purpose).filter(|it| it.refuses());
         standing.is_some_and(|standing| {
             let mut consents = self.consents(registry, purpose);
@@ -317,7 +320,7 @@ impl<'a> SubjectRecords<'a> {
     }
 
     /// The person's opt-ins that lift an opt-out of a purpose somewhere: there, beneath, and where such opt-outs deny too.
-    pub fn consents(
+    pub(crate) fn consents(
         self,
         registry: &Registry,
         purpose: PurposeId,

@@ -1,15 +1,18 @@
 //! Whether a change says anything that doesn't stand already.
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::change::SubjectChange;
 use super::decide::Said;
 use super::record::{Key, Mark, Record};
 use super::records::SubjectRecords;
-use crate::domain::ids::Millis;
-use crate::domain::names::Namespace;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::domain::token::SubjectToken;
-use crate::limits;
+use crate::{
+    ids::Millis,
+    names::Namespace,
+    registry::{PurposeId, Registry},
+    token::SubjectToken,
+};
 
 impl State {
     /// The newest record of those that say already what a change says; none where it would change anything, or where one of
@@ -120,7 +123,7 @@ impl State {
 
 impl SubjectRecords<'_> {
     /// Whether a row says anything that its list doesn't say already. Without a time it tells of the moment when the person first stood there.
-    pub fn is_news_of_list(self, purpose: PurposeId, told: Option<Millis>) -> bool {
+    pub(crate) fn is_news_of_list(self, purpose: PurposeId, told: Option<Millis>) -> bool {
         let standing = self.at(purpose);
         let standing = standing.filter(|it| it.refuses() && !it.mark().is_linked());
         standing.is_none_or(|standing| told.is_some_and(|at| standing.said_at() < at))
@@ -128,7 +131,12 @@ impl SubjectRecords<'_> {
 
     /// Whether the person has opted in at a purpose later than a request tells. Where neither consent ends it makes no difference, and
     /// the older one is recorded too.
-    pub fn has_newer_consent(self, purpose: PurposeId, told: Option<Millis>, ends: bool) -> bool {
+    pub(crate) fn has_newer_consent(
+        self,
+        purpose: PurposeId,
+        told: Option<Millis>,
+        ends: bool,
+    ) -> bool {
         let own = self.at(purpose).filter(|own| own.opts_in());
         own.zip(told).is_some_and(|(own, told)| {
             own.said_at() > told && (ends || own.valid_until().is_some())
@@ -137,7 +145,7 @@ impl SubjectRecords<'_> {
 
     /// Whether what is marked at a purpose changes anything here. A signal doesn't where the person has consented since; a row of a list
     /// that tells when the person opted out doesn't where the person has said something there since.
-    pub fn takes(
+    pub(crate) fn takes(
         self,
         registry: &Registry,
         purpose: PurposeId,

@@ -157,7 +157,7 @@ mod tests {
 
     use super::super::super::registry::NamespaceId;
     use super::*;
-    use crate::domain::token::Token;
+    use crate::token::Token;
 
     /// As somebody may make tokens up: they differ in a few bits.
     fn key(n: u32) -> Key {

@@ -5,9 +5,11 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::change::SubjectChange;
 use super::record::Key;
-use crate::domain::command::{Body, SetPreference};
-use crate::domain::outcome::{CommandOutcome, Reply};
-use crate::domain::refusal::Refusal;
+use crate::{
+    command::{Body, SetPreference},
+    outcome::{CommandOutcome, Reply},
+    refusal::Refusal,
+};
 
 impl State {
     /// Whether a command brings opt-outs that have to be taken.

@@ -1,13 +1,16 @@
 //! What an event says of the decisions that follow from it, so that nobody who reads events has to know the rules.
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::decide::Question;
-use crate::domain::command::{Change, Decision};
-use crate::domain::event::{Event, EventKind};
-use crate::domain::names::{PurposeName, ServiceName};
-use crate::domain::registry::PurposeId;
-use crate::domain::token::SubjectToken;
-use crate::limits;
+use crate::{
+    command::{Change, Decision},
+    event::{Event, EventKind},
+    names::{PurposeName, ServiceName},
+    registry::PurposeId,
+    token::SubjectToken,
+};
 
 impl State {
     /// Adds to the event that came last how it leaves the purposes that it is about. `tokens` are its own, as the request has them: where the

@@ -2,16 +2,19 @@
 
 use std::iter;
 
+use refrain_base::limits;
+
 use super::super::State;
 use super::change::SubjectChange;
 use super::decide::Said;
 use super::record::{Key, Record};
-use crate::domain::change::OverrideTerms;
-use crate::domain::command::{SetPreference, Signal};
-use crate::domain::ids::Millis;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
-use crate::limits;
+use crate::{
+    change::OverrideTerms,
+    command::{SetPreference, Signal},
+    ids::Millis,
+    refusal::Refusal,
+    registry::PurposeId,
+};
 
 /// The feature level from which on this is checked, and repeats are noted for it.
 const LEVEL: u32 = 2;
@@ -30,7 +33,11 @@ impl State {
     ///
     /// Who names the subject's last revision has seen all that made an event, and no clock is asked about that. Of a repeat,
     /// which makes none, only the times tell.
-    pub fn check_opt_in(&self, set: &SetPreference, opt_in: &[PurposeId]) -> Result<(), Refusal> {
+    pub(crate) fn check_opt_in(
+        &self,
+        set: &SetPreference,
+        opt_in: &[PurposeId],
+    ) -> Result<(), Refusal> {
         // When the person said it is what counts, if that is told: whoever writes it down later has seen more than the person had.
         let told = set.expressed_at.filter(|_| self.covers_the_person());
         if told.is_some_and(|at| at.0 > self.log_time.0.saturating_add(limits::REQUEST_ID_AHEAD_MS))

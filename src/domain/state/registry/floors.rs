@@ -3,21 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use refrain_proto::{persisted::RuleSection, v1};
+
 use super::super::State;
 use super::super::apply::Apply;
 use super::super::hash::{Row, Sum};
 use super::super::snapshot::rule_sections;
-use crate::domain::change::SchemaFloor;
-use crate::domain::command::SetSchemaFloor;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::Millis;
-use crate::domain::names::PurposeName;
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::{PurposeId, Registry};
-use crate::proto::persisted::RuleSection;
-use crate::proto::v1;
+use crate::{
+    change::SchemaFloor,
+    command::SetSchemaFloor,
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    ids::Millis,
+    names::PurposeName,
+    outcome::Reply,
+    refusal::Refusal,
+    registry::{PurposeId, Registry},
+};
 
 /// The floors, none of them 0. The cluster's own stands at `*`, which is above every purpose.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -92,7 +94,7 @@ impl State {
     }
 
     /// Where a floor stands.
-    pub fn floor_place(&self, purpose: Option<&PurposeName>) -> Result<PurposeId, Refusal> {
+    pub(crate) fn floor_place(&self, purpose: Option<&PurposeName>) -> Result<PurposeId, Refusal> {
         purpose.map_or(Ok(PurposeId::ROOT), |name| self.purpose_id(name))
     }
 

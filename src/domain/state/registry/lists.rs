@@ -3,17 +3,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use refrain_base::limits;
+use refrain_proto::persisted::{ImportedList, RuleSection};
+
 use super::super::State;
 use super::super::fold::inconsistent;
 use super::super::snapshot::rule_sections;
 use super::namespaces::{NamespaceId, Namespaces};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Event, FromList};
-use crate::domain::ids::{EventId, Revision};
-use crate::domain::names::{ListName, Namespace};
-use crate::domain::refusal::Refusal;
-use crate::limits;
-use crate::proto::persisted::{ImportedList, RuleSection};
+use crate::{
+    encoding::{DecodeError, Stored},
+    event::{Event, FromList},
+    ids::{EventId, Revision},
+    names::{ListName, Namespace},
+    refusal::Refusal,
+};
 
 /// A list, in the row of its place.
 #[derive(Debug, Clone)]

@@ -5,22 +5,23 @@ use std::iter;
 use std::sync::Arc;
 
 use prost::Message;
+use refrain_proto::{persisted::PurposeSection, v1::leaf};
 
 use super::super::State;
 use super::super::apply::Apply;
 use super::super::hash::{Row, Sum};
 use super::super::snapshot::batches;
-use crate::domain::command::{DatePurposes, PutPurpose, RenamePurpose};
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::ids::{Millis, Revision};
-use crate::domain::names::PurposeName;
-use crate::domain::outcome::{CommandOutcome, Reply};
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::{Plan, PurposeId, Registry};
-use crate::proto::persisted::PurposeSection;
-use crate::proto::v1::leaf;
+use crate::{
+    command::{DatePurposes, PutPurpose, RenamePurpose},
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    ids::{Millis, Revision},
+    names::PurposeName,
+    outcome::{CommandOutcome, Reply},
+    purpose::Purpose,
+    refusal::Refusal,
+    registry::{Plan, PurposeId, Registry},
+};
 
 /// What is recorded of when a purpose got its meaning: the revision, and 0 before feature level 3.
 pub fn dated(at: (Revision, Millis), feature_level: u32) -> (Revision, Millis) {
@@ -43,12 +44,12 @@ impl State {
     }
 
     /// The id of a purpose, or of `*`.
-    pub fn purpose_id(&self, name: &PurposeName) -> Result<PurposeId, Refusal> {
+    pub(crate) fn purpose_id(&self, name: &PurposeName) -> Result<PurposeId, Refusal> {
         self.registry.id(name).ok_or_else(|| unknown(name))
     }
 
     /// A purpose with its id; not `*`.
-    pub fn purpose(&self, name: &PurposeName) -> Result<(PurposeId, &Purpose), Refusal> {
+    pub(crate) fn purpose(&self, name: &PurposeName) -> Result<(PurposeId, &Purpose), Refusal> {
         let id = self.purpose_id(name)?;
         let purpose = self.registry.purpose(id).ok_or_else(|| unknown(name))?;
         Ok((id, purpose))
@@ -66,7 +67,7 @@ impl State {
         Ok(ids)
     }
 
-    pub fn names(&self, ids: &[PurposeId]) -> Vec<PurposeName> {
+    pub(crate) fn names(&self, ids: &[PurposeId]) -> Vec<PurposeName> {
         let names = ids.iter().filter_map(|id| self.registry.name(*id));
         names.collect()
     }

@@ -4,14 +4,16 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::two_principals::about;
 use super::namespaces::NamespaceId;
-use crate::domain::change::ProposedChange;
-use crate::domain::command::{RemoveNamespace, RemovePurpose};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::names::{Namespace, PurposeName};
-use crate::domain::outcome::Reply;
-use crate::domain::purpose::Purpose;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
+use crate::{
+    change::ProposedChange,
+    command::{RemoveNamespace, RemovePurpose},
+    event::{Detail, Event, EventKind},
+    names::{Namespace, PurposeName},
+    outcome::Reply,
+    purpose::Purpose,
+    refusal::Refusal,
+    registry::PurposeId,
+};
 
 impl Apply<'_> {
     pub fn remove_purpose(&mut self, remove: &RemovePurpose) -> Reply {

@@ -1,7 +1,6 @@
 //! Every way to an ALLOW: each reason that there is, whether it allows, and what it takes to come to it.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// All reasons, each at its place.
 const REASONS: [Reason; 8] = [

@@ -1,8 +1,8 @@
 //! What is out of the ordinary: each kind, once, and no more of it than there is.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn found(driven: &Driven) -> Vec<Anomaly> {
     let details = driven.events.iter().map(|event| &event.detail);

@@ -1,7 +1,6 @@
 //! Namespaces that belong together, and which identifiers they link.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn namespace(text: &str) -> Namespace {
     Namespace::parse(text).unwrap()

@@ -1,7 +1,6 @@
 //! What a consent is worth: where the person is, until when, to which text, and whether she has confirmed it.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn decided(driven: &Driven, n: u8, purpose: &str, region: &str) -> Decision {
     let question = Question {

@@ -1,8 +1,8 @@
 //! Which record decides, what a repeat is, and the way back through a subject's history.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 #[test]
 fn defaults_without_records() {

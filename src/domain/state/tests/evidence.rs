@@ -1,8 +1,8 @@
 //! Evidence and its erasure: what has a key, what is wrapped under what, and what comes too late.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn erase(driven: &mut Driven, subjects: &[u8]) -> Reply {
     let body = Body::EraseEvidence(EraseEvidence {

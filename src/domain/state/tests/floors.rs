@@ -1,8 +1,8 @@
 //! Schema floors, opt-outs and opt-ins at once, and changes that hold only for what the caller has seen.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn raise(driven: &mut Driven, purpose: Option<&str>, version: u32) -> Reply {
     let body = Body::SetSchemaFloor(SetSchemaFloor {

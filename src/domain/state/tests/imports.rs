@@ -1,8 +1,8 @@
 //! Imports: dense row numbers, rows that are refused, going on after a break.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn row(n: u8, purpose: &str) -> ImportRow {
     ImportRow::OptOut {

@@ -1,8 +1,8 @@
 //! The keys for the journal's checkpoints: one in use for each node, and none that ever was is forgotten.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn add(node_id: u64, byte: u8) -> Body {
     Body::JournalKey(ReplaceKey {

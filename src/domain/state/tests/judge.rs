@@ -1,8 +1,8 @@
 //! Reports, judged by what stood when it was processed.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;

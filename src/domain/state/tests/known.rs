@@ -1,7 +1,6 @@
 //! What comes late or again lifts nothing that its author cannot have known of.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 const MINUTE: u64 = 60_000;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 /// A row of a list, with when the person opted out, in seconds after the start.
 type Row<'a> = (&'a [u8], &'a str, Option<u64>);

@@ -1,8 +1,8 @@
 //! The members that are recorded: what was done with one is an event once, whoever tells it and however often.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 /// Whether it made an event.
 fn tell(driven: &mut Driven, by: &str, record: RecordMembership) -> Result<bool, Refusal> {

@@ -1,8 +1,8 @@
 //! What nodes find is counted once, is an event with the service's name, and makes the score.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 const HOUR: u64 = 60 * 60 * 1_000;
 

@@ -1,7 +1,6 @@
 //! One person under several identifiers: an opt-out by one of them holds for all.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn link(driven: &mut Driven, numbers: &[u8]) -> Reply {
     let request_id = driven.next_request_id();

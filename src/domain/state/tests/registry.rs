@@ -1,8 +1,8 @@
 //! Creation, purposes, namespaces and the feature level, as commands.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 #[test]
 fn the_first_command_creates_the_cluster_once() {

@@ -1,7 +1,6 @@
 //! What was registered by mistake can be removed, while nothing refers to it.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn remove(driven: &mut Driven, text: &str) -> Result<CommandOutcome, Refusal> {
     let request_id = driven.next_request_id();

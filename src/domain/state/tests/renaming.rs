@@ -1,7 +1,6 @@
 //! A purpose that was renamed answers to each of its names.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn rename(driven: &mut Driven, text: &str, to: &str) -> Result<CommandOutcome, Refusal> {
     let request_id = driven.next_request_id();

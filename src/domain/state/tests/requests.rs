@@ -1,8 +1,8 @@
 //! What is refused, what a retry gets, and what evidence leaves behind.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 #[test]
 fn a_retry_gets_the_first_answer() {

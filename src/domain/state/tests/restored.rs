@@ -1,7 +1,6 @@
 //! A restored state is another cluster's: nothing of the former one is left in it that could allow.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 fn restore(driven: &mut Driven) -> Vec<Event> {
     driven.now += 1_000;

@@ -1,7 +1,6 @@
 //! Signals are kept apart from the person's word: a signal wins unless the person consented again.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 #[test]
 fn a_signal_opts_out_of_what_the_namespace_says() {

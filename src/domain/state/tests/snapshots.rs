@@ -1,8 +1,8 @@
 //! Snapshots: what comes back is what went in, and what is damaged does not come back.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
-use crate::limits;
+use refrain_base::limits;
+
+use crate::{fixtures::*, *};
 
 fn populated() -> Driven {
     let mut driven = Driven::new();

@@ -5,8 +5,7 @@
 
 use std::time::Instant;
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 const SUBJECTS: u64 = 1_000_000;
 

@@ -1,7 +1,6 @@
 //! Who are the two principals that a change takes, and how far what they make may reach.
 
-use crate::domain::fixtures::*;
-use crate::domain::*;
+use crate::{fixtures::*, *};
 
 const MINUTE: u64 = 60_000;
 

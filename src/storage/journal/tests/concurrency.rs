@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{assert_straight, fill, leaf, open, straight};
-use crate::storage::{
+use crate::{
     files::Files,
     journal::{mark, path, tree::WIDTH},
     memory::Operation,

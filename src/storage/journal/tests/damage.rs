@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{JournalEdge, assert_straight, evidence, fill, leaf, open, straight, try_fill};
-use crate::storage::{
+use crate::{
     files::Files,
     journal::{JournalError, MAX_LEAF, path, tree::WIDTH},
     memory::MemoryFiles,

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use super::{assert_straight, fill, open, straight, try_fill};
-use crate::storage::{
+use crate::{
     journal::{JournalEdge, JournalError, path, tree::WIDTH},
     memory::Operation,
 };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{JournalEdge, assert_straight, fill, leaf, open, replay::fates, straight};
-use crate::storage::{
+use crate::{
     files::Files,
     journal::{Journal, JournalError, path, tree::WIDTH},
     memory::MemoryFiles,

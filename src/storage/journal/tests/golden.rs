@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use refrain_proof::merkle::leaf_hash;
+
 use super::{JournalEdge, open, straight};
-use crate::proof::merkle::leaf_hash;
-use crate::storage::{
+use crate::{
     files::Files,
     journal::{
         mark,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{leaf, open, straight};
-use crate::storage::journal::{Journal, JournalError, MAX_LEAF, tree::WIDTH};
+use crate::journal::{Journal, JournalError, MAX_LEAF, tree::WIDTH};
 
 fn revisions(journal: &Journal, from: u64, to: u64, max_bytes: usize) -> Vec<u64> {
     let page = journal.read(from, to, max_bytes).unwrap();
@@ -100,7 +100,7 @@ fn an_edge_survives_its_encoding_at_any_size() {
 
 #[test]
 fn a_damaged_edge_is_refused() {
-    use crate::storage::envelope::Envelope;
+    use crate::envelope::Envelope;
 
     let envelope = Envelope {
         kind: b"RFJE\0\0",

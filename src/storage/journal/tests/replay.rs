@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::{JournalEdge, assert_straight, fill, open};
-use crate::storage::memory::{Fate, MemoryFiles};
+use crate::memory::{Fate, MemoryFiles};
 
 #[derive(Debug, Clone)]
 enum Step {

@@ -1,15 +1,14 @@
 //! Tiles, bundles and proofs, held against the plainest possible tree.
 
-use super::{leaf, naive_root_at, straight};
-use crate::{
-    proof::{
-        merkle::leaf_hash,
-        path::{Resource, WIDTH},
-        tiles,
-        tree::{Part, consistency, extends, includes, parts, range_root},
-    },
-    storage::journal::Journal,
+use refrain_proof::{
+    merkle::leaf_hash,
+    path::{Resource, WIDTH},
+    tiles,
+    tree::{Part, consistency, extends, includes, parts, range_root},
 };
+
+use super::{leaf, naive_root_at, straight};
+use crate::journal::Journal;
 
 const SIZE: u64 = 3 * 256 + 45;
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use crate::storage::{
+use crate::{
     data_folder::DataFolder,
     files::Files,
     journal::{Journal, JournalEdge},

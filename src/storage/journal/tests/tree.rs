@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use proptest::prelude::*;
+use refrain_proof::merkle::{Hash, Peaks, empty_root, leaf_hash};
 
 use super::{naive_root, naive_root_at, straight};
-use crate::proof::merkle::{Hash, Peaks, empty_root, leaf_hash};
-use crate::storage::{
+use crate::{
     files::Files,
     journal::{
         bundle::leaf_hashes,
@@ -69,7 +69,7 @@ fn roots_are_those_of_the_published_vectors() {
     let empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
     assert_eq!(hex::encode(empty_root()), empty);
     assert_eq!(peaks_root(&[]), empty_root());
-    let disk = crate::storage::memory::MemoryFiles::new();
+    let disk = crate::memory::MemoryFiles::new();
     let journal = super::open(&disk, &super::JournalEdge::default()).unwrap();
     assert_eq!(journal.root(), empty_root());
     let mut leaves = Vec::new();

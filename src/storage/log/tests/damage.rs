@@ -7,7 +7,7 @@ use super::super::mark::MarkFile;
 use super::super::record::{Packer, key};
 use super::super::*;
 use super::support::*;
-use crate::storage::refused::{Cause, Refused};
+use crate::refused::{Cause, Refused};
 
 /// A folder whose log holds 0..`count`, all of it acknowledged and marked.
 fn written(count: u64) -> Folder {

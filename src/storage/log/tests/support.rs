@@ -7,9 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::super::*;
-use crate::storage::data_folder::DataFolder;
-use crate::storage::files::Files;
-use crate::storage::refused::Refused;
+use crate::{data_folder::DataFolder, files::Files, refused::Refused};
 
 /// Sizes a hundredth of the real ones, so that a few entries fill segments.
 pub const SMALL: Sizes = Sizes {

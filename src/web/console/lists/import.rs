@@ -4,23 +4,19 @@ use std::{collections::BTreeMap, io};
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
+use refrain_api::middleware::access::Row;
+use refrain_base::limits;
+use refrain_formats::words::{counted, grouped};
+use refrain_proto::v1::{ImportHeader, ImportRow, ImportRows, identifier::Form};
+use refrain_table::{Line, Refused, Remark, Table, list_name};
 
 use super::{
     refused::Refusals,
     upload::{self, Stopped, Upload, aside},
 };
-use crate::{
-    api::{
-        console::{
-            frame::{names, prose, table},
-            visitor::Visitor,
-        },
-        middleware::access::Row,
-    },
-    limits,
-    proto::v1::{ImportHeader, ImportRow, ImportRows, identifier::Form},
-    table::{Line, Refused, Remark, Table, list_name},
-    words::{counted, grouped},
+use crate::console::{
+    frame::{names, prose, table},
+    visitor::Visitor,
 };
 
 pub const PATH: &str = "/console/lists/import";
@@ -121,9 +117,9 @@ fn understand(mut table: Table<'_>) -> io::Result<Understood> {
 }
 
 async fn import(upload: &Upload, found: &mut Understood) -> Result<Markup, Stopped> {
-    let (api, fields) = (&upload.visitor.api, &upload.fields);
+    let (web, fields) = (&upload.visitor.web, &upload.fields);
     let header = ImportHeader {
-        import_id: api.request_id("")?.to_string(),
+        import_id: web.request_id("")?.to_string(),
         namespace: fields.get("namespace").to_owned(),
         schema_version: upload.visitor.schema_version(),
         list: match fields.get("list") {
@@ -152,7 +148,7 @@ async fn import(upload: &Upload, found: &mut Understood) -> Result<Markup, Stopp
         if rows.is_empty() {
             break;
         }
-        let done = api
+        let done = web
             .import_rows(
                 &upload.call,
                 &header,

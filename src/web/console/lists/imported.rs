@@ -1,21 +1,16 @@
 //! The imports of a namespace, and by when California's deletion lists are due again.
 
 use maud::{Markup, html};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_base::limits;
+use refrain_formats::words::{counted, grouped};
+use refrain_proto::v1::{ListImportsRequest, ListedImport};
 
 use super::PLACE;
-use crate::{
-    api::{
-        console::{
-            changes::{PROPOSE, reason},
-            frame::{DAY, at, day, known, names, prose, table, time},
-            visitor::Visitor,
-        },
-        middleware::access::Row,
-        status::Failure,
-    },
-    limits,
-    proto::v1::{ListImportsRequest, ListedImport},
-    words::{counted, grouped},
+use crate::console::{
+    changes::{PROPOSE, reason},
+    frame::{DAY, at, day, known, names, prose, table, time},
+    visitor::Visitor,
 };
 
 const LIST: Row = Row::of("PreferenceService/ListImports");
@@ -30,7 +25,7 @@ pub async fn of(visitor: &Visitor, namespace: &str, choice: &Markup) -> Result<M
     let request = ListImportsRequest {
         namespace: namespace.to_owned(),
     };
-    let listed = visitor.api.list_imports(visitor.call(LIST)?, request).await;
+    let listed = visitor.web.list_imports(visitor.call(LIST)?, request).await;
     let imports = known(listed)?.unwrap_or_default().imports;
     let rows = imports.iter().take(SHOWN).map(|it| {
         let undo = html! {

@@ -11,6 +11,10 @@ mod upload;
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_admission::Permission::{Check, Import};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_base::limits;
+use refrain_proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change};
 
 use super::{
     changes,
@@ -18,12 +22,7 @@ use super::{
     namespaces,
     visitor::Visitor,
 };
-use crate::{
-    admission::Permission::{Check, Import},
-    api::{fields::Fields, middleware::access::Row, status::Failure},
-    limits,
-    proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change},
-};
+use crate::fields::Fields;
 
 pub const PLACE: Place = Place {
     path: "/console/lists",
@@ -64,7 +63,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let choice = namespaces::choice(visitor, &namespace).await;
     let listed = async {
         visitor
-            .api
+            .web
             .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {})
             .await
     };

@@ -1,16 +1,14 @@
 //! The rows of a list that were refused: the first on the page, and all in a file.
 
 use maud::{Markup, html};
+use refrain_base::limits;
+use refrain_formats::words::{counted, grouped};
+use refrain_table::{Refused, line};
 
 use super::upload::without_flags;
 use crate::{
-    api::{
-        console::frame::{prose, sentence, table},
-        download::download,
-    },
-    limits,
-    table::{Refused, line},
-    words::{counted, grouped},
+    console::frame::{prose, sentence, table},
+    download::download,
 };
 
 const SHOWN: usize = 10;

@@ -4,30 +4,27 @@ use std::io;
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_formats::words::{counted, grouped};
+use refrain_proto::v1::{CheckRequest, Decision};
+use refrain_table::{
+    People,
+    sorted::{AT_ONCE, Answer, Sorted, is_of_the_row, questions},
+};
 
 use super::{
     refused::Refusals,
     upload::{self, Stopped, Upload, aside, unusable, without_flags},
 };
 use crate::{
-    api::{
-        console::{
-            chart,
-            frame::{names, prose, sentence, time},
-            visitor::{SERVICE, Visitor},
-        },
-        download::download,
-        middleware::access::Row,
-        status::Failure,
+    console::{
+        chart,
+        frame::{names, prose, sentence, time},
+        visitor::{SERVICE, Visitor},
     },
-    authority::Unavailable,
-    limits,
-    proto::v1::{CheckRequest, Decision},
-    table::{
-        People,
-        sorted::{AT_ONCE, Answer, Sorted, is_of_the_row, questions},
-    },
-    words::{counted, grouped},
+    download::download,
 };
 
 pub const PATH: &str = "/console/lists/scrub";
@@ -108,20 +105,20 @@ async fn work(upload: Upload) -> Result<Markup, Stopped> {
 
 /// Fails if an answer is missing for another reason than the row itself.
 async fn ask(upload: &Upload, questions: Vec<CheckRequest>) -> Result<Vec<Answer>, Failure> {
-    let (api, call) = (&upload.visitor.api, &upload.call);
+    let (web, call) = (&upload.visitor.web, &upload.call);
     if upload.is_left() {
         return Err(Unavailable::Deadline.into());
     }
     call.await_items(questions.len()).await?;
     let checks = questions
         .into_iter()
-        .map(|it| api.convert_permitted(call, it));
+        .map(|it| web.convert_permitted(call, it));
     let checks: Vec<_> = checks.collect();
-    let (verdicts, _) = api
-        .decide_all(call, &checks, call.deadline.one_of_many())
+    let (verdicts, _) = web
+        .decide_all(call, &checks, call.deadline().one_of_many())
         .await?;
     let answers = checks.into_iter().zip(verdicts).map(|(check, verdict)| {
-        match check.and_then(|it| api.answer(&it, verdict, None)) {
+        match check.and_then(|it| web.answer(&it, verdict, None)) {
             Ok(answer) => Ok(Ok((answer.decision() == Decision::Allow, answer))),
             Err(failure) => match failure.explained().reason {
                 reason if is_of_the_row(reason) => {

@@ -6,6 +6,11 @@ use axum::{extract::Request, response::Response};
 use bytes::Bytes;
 use futures::stream;
 use maud::{Markup, html};
+use refrain_api::{Call, convert, middleware::access::Row, status::Failure};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_formats::words::counted;
+use refrain_table::Asked;
 use tokio::{
     sync::mpsc,
     task::spawn_blocking,
@@ -14,21 +19,11 @@ use tokio::{
 
 use super::PLACE;
 use crate::{
-    api::{
-        Call,
-        console::{
-            frame::{Notice, failed, prose},
-            visitor::Visitor,
-        },
-        convert,
-        fields::{Fields, File},
-        middleware::access::Row,
-        status::Failure,
+    console::{
+        frame::{Notice, failed, prose},
+        visitor::Visitor,
     },
-    authority::Unavailable,
-    limits,
-    table::Asked,
-    words::counted,
+    fields::{Fields, File},
 };
 
 /// What a column can be said to hold, and the label of the field for its name.
@@ -83,7 +78,7 @@ where
     let (head, body) = request.into_parts();
     let arrived = async {
         let call = visitor.call(row)?;
-        let place = Arc::clone(&visitor.api.0.uploads).try_acquire_owned();
+        let place = Arc::clone(&visitor.web.shared.uploads).try_acquire_owned();
         let place = place.map_err(|_| Unavailable::Overloaded)?;
         let until = Instant::now() + limits::UPLOAD_TIMEOUT;
         let form = Fields::with_file(&head.headers, body, limits::UPLOAD_BYTES, until).await?;

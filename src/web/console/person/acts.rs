@@ -2,28 +2,23 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use refrain_api::{convert::answers, middleware::access::Row, status::Input};
+use refrain_base::{clock, limits};
+use refrain_domain::plain;
+use refrain_formats::receipt;
+use refrain_proto::v1::{
+    Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
+    ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
+};
 
 use super::{Who, answer};
 use crate::{
-    api::{
-        console::{
-            frame::{Notice, names},
-            visitor::{SERVICE, Visitor},
-        },
-        convert::answers,
-        download::download,
-        fields::Fields,
-        middleware::access::Row,
-        status::Input,
+    console::{
+        frame::{Notice, names},
+        visitor::{SERVICE, Visitor},
     },
-    clock,
-    domain::plain,
-    limits,
-    proto::v1::{
-        Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
-        ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
-    },
-    receipt,
+    download::download,
+    fields::Fields,
 };
 
 pub const OPT_OUT: Row = Row::of("PreferenceService/SetOptOut");
@@ -80,7 +75,7 @@ pub fn opt_in(
                     }
                     // When the page was shown, so that a form which is sent again says nothing newer.
                     label.tick {
-                        input type="checkbox" name="shown_at" value=(answers::timestamp(visitor.api.parts().clock.now()));
+                        input type="checkbox" name="shown_at" value=(answers::timestamp(visitor.web.parts().clock.now()));
                         "They are telling me right now"
                     }
                     label { "Or when they said it, in UTC"
@@ -136,7 +131,7 @@ pub async fn stop(visitor: Visitor, fields: Fields) -> Response {
     };
     let done = async {
         visitor
-            .api
+            .web
             .set_opt_out(visitor.call(OPT_OUT)?, request)
             .await
     };
@@ -183,7 +178,7 @@ pub async fn agree(visitor: Visitor, fields: Fields) -> Response {
             consent_text: fields.get("consent_text").to_owned(),
             ..Default::default()
         };
-        visitor.api.set_opt_in(visitor.call(OPT_IN)?, request).await
+        visitor.web.set_opt_in(visitor.call(OPT_IN)?, request).await
     };
     let notice = Notice::of(done.await, |done| {
         html! {
@@ -209,7 +204,7 @@ pub async fn prove(visitor: Visitor, fields: Fields) -> Response {
             reason: fields.get("reason").to_owned(),
         };
         visitor
-            .api
+            .web
             .read_evidence(visitor.call(READ)?, request)
             .await
     };
@@ -239,7 +234,7 @@ pub async fn forget(visitor: Visitor, fields: Fields) -> Response {
                     ..Default::default()
                 };
                 let done = visitor
-                    .api
+                    .web
                     .erase_evidence(visitor.call(ERASE)?, request)
                     .await?;
                 erased += done.erased;

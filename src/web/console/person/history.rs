@@ -1,20 +1,16 @@
 //! How a person's preferences came about: her events, with their evidence and receipts.
 
 use maud::{Markup, html};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_proto::v1::{Event, ListEventsRequest};
 
 use super::{PLACE, Who, acts::READ};
-use crate::{
-    api::{
-        console::{
-            audit::EXPORT_PATH,
-            events::{by, receipt, what},
-            frame::{table, time},
-            visitor::{SERVICE, Visitor},
-        },
-        middleware::access::Row,
-        status::Failure,
-    },
-    proto::v1::{Event, ListEventsRequest},
+use refrain_api::EXPORT_PATH;
+
+use crate::console::{
+    events::{by, receipt, what},
+    frame::{table, time},
+    visitor::{SERVICE, Visitor},
 };
 
 const EVENTS: Row = Row::of("PreferenceService/ListEvents");
@@ -35,7 +31,7 @@ pub async fn of(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fai
 
         ..Default::default()
     };
-    let page = visitor.api.list_events(visitor.call(EVENTS)?, request);
+    let page = visitor.web.list_events(visitor.call(EVENTS)?, request);
     let page = page.await?;
     let reads = visitor.may(READ.permissions);
     let rows = page.events.iter().map(|event| {

@@ -11,6 +11,15 @@ use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
 
 pub use self::who::Who;
+use refrain_admission::{Need, Permission::Check};
+use refrain_api::{convert::answers, middleware::access::Row, status::Failure};
+use refrain_domain::{SubjectToken, plain};
+use refrain_formats::words;
+use refrain_proto::v1::{
+    Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,
+    PurposeDecision, Reason,
+};
+
 use self::{
     acts::{ERASE, OPT_IN, OPT_OUT, erase, opt_in},
     who::{named_kind, search},
@@ -19,16 +28,7 @@ use super::{
     frame::{Notice, Place, day, failed, known, names, sentence, table, time},
     visitor::Visitor,
 };
-use crate::{
-    admission::{Need, Permission::Check},
-    api::{Api, convert::answers, fields::Fields, middleware::access::Row, status::Failure},
-    domain::{SubjectToken, plain},
-    proto::v1::{
-        Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,
-        PurposeDecision, Reason,
-    },
-    words,
-};
+use crate::{WebState, fields::Fields};
 
 pub const PLACE: Place = Place {
     path: "/console/person",
@@ -49,7 +49,7 @@ const LOOK_UP: Row = Row::of("PreferenceService/GetPreferences");
 const PURPOSES: Row = Row::of("RegistryService/ListPurposes");
 
 /// The address of an act, opened anew, shows the page.
-pub fn routes() -> Router<Api> {
+pub fn routes() -> Router<WebState> {
     Router::new()
         .route(PLACE.path, get(show).post(show))
         .route("/console/person/opt-out", get(show).post(acts::stop))
@@ -97,10 +97,10 @@ async fn answer(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
 /// What there is of a person.
 async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Failure> {
     let request = who.question(visitor);
-    let standing = visitor.api.get_preferences(visitor.call(LOOK_UP)?, request);
+    let standing = visitor.web.get_preferences(visitor.call(LOOK_UP)?, request);
     let standing = standing.await?;
     let purposes = visitor
-        .api
+        .web
         .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
     let purposes = purposes.await?.purposes;
     // She can be opted out also if one of these can't be read.
@@ -124,10 +124,10 @@ async fn found(visitor: &Visitor, who: &Who, before: u64) -> Result<Markup, Fail
 
 /// The overrides that can turn a no below into a yes: decisions are shown without them.
 async fn suspended(visitor: &Visitor, who: &Who) -> Result<Markup, Failure> {
-    let (api, call) = (&visitor.api, visitor.call(LOOK_UP)?);
-    let subject = api.subject(&who.namespace, who.identifiers())?;
+    let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
+    let subject = web.subject(&who.namespace, who.identifiers())?;
     let need = Need::over(Check, Some(&subject.namespace));
-    let found = api.read(&call, need, |state, at| {
+    let found = web.read(&call, need, |state, at| {
         let is_hers = |one: &SubjectToken| subject.tokens.iter().any(|it| it.token == one.token);
         let all = state.overrides().filter(|it| {
             it.is_active(state.judged_at(at))

@@ -3,21 +3,16 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
+use refrain_api::{middleware::access::Row, status::Failure};
+use refrain_formats::words;
+use refrain_proto::v1::{
+    Decision, GetPreferencesResponse, ListProcessingRequest, Reason, ReportedProcessing,
+};
 
 use super::{Who, deciding};
-use crate::{
-    api::{
-        console::{
-            frame::{names, sentence, table, time},
-            visitor::Visitor,
-        },
-        middleware::access::Row,
-        status::Failure,
-    },
-    proto::v1::{
-        Decision, GetPreferencesResponse, ListProcessingRequest, Reason, ReportedProcessing,
-    },
-    words,
+use crate::console::{
+    frame::{names, sentence, table, time},
+    visitor::Visitor,
 };
 
 const LIST: Row = Row::of("MonitorService/ListProcessing");
@@ -35,7 +30,7 @@ pub async fn of(
         identifiers: who.identifiers(),
     };
     let found = visitor
-        .api
+        .web
         .list_processing(visitor.call(LIST)?, request)
         .await?;
     let mut reports = found.reports;

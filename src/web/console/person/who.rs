@@ -1,19 +1,17 @@
 //! Whom a page is about, and the form that asks for her.
 
 use maud::{Markup, html};
+use refrain_api::status::Failure;
+use refrain_proto::v1::{GetPreferencesRequest, Identifier, identifier::Form};
 
 use super::{LOOK_UP, PLACE};
 use crate::{
-    api::{
-        console::{
-            frame::known,
-            namespaces,
-            visitor::{SERVICE, Visitor},
-        },
-        fields::Fields,
-        status::Failure,
+    console::{
+        frame::known,
+        namespaces,
+        visitor::{SERVICE, Visitor},
     },
-    proto::v1::{GetPreferencesRequest, Identifier, identifier::Form},
+    fields::Fields,
 };
 
 /// Whom a page is about: what was typed in, which stands in bodies alone.
@@ -58,7 +56,7 @@ impl Who {
         };
         let found = async {
             visitor
-                .api
+                .web
                 .get_preferences(visitor.call(LOOK_UP)?, request)
                 .await
         };

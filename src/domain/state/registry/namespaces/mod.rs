@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
+use refrain_base::limits;
+use refrain_proto::{persisted::NamespaceSection, v1::leaf};
 
 use super::super::State;
 use super::super::apply::Apply;
@@ -13,18 +15,17 @@ use super::super::fold::inconsistent;
 use super::super::hash::{Row, Sum};
 use super::super::snapshot::batches;
 use super::lists::Listed;
-use crate::domain::change::{NamespaceSettings, Parent};
-use crate::domain::command::AddNamespace;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::names::{IdentifierType, Namespace, PurposeName};
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::domain::region::Region;
-use crate::domain::registry::PurposeId;
-use crate::limits;
-use crate::proto::persisted::NamespaceSection;
-use crate::proto::v1::leaf;
+use crate::{
+    change::{NamespaceSettings, Parent},
+    command::AddNamespace,
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    names::{IdentifierType, Namespace, PurposeName},
+    outcome::Reply,
+    refusal::Refusal,
+    region::Region,
+    registry::PurposeId,
+};
 
 pub use settings::Planned;
 

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
+use refrain_base::limits;
+use refrain_proto::{persisted::RuleSection, v1::leaf};
+
 use super::{NamespaceId, Namespaces, Registered};
-use crate::domain::change::{NamespaceSettings, Parent};
-use crate::domain::command::ConfigureNamespace;
-use crate::domain::encoding::{DecodeError, Stored};
-use crate::domain::event::{Detail, Event, EventKind};
-use crate::domain::names::{Namespace, PurposeName};
-use crate::domain::outcome::Reply;
-use crate::domain::refusal::Refusal;
-use crate::domain::registry::PurposeId;
-use crate::domain::state::{State, apply::Apply, fold::inconsistent, snapshot::rule_sections};
-use crate::limits;
-use crate::proto::persisted::RuleSection;
-use crate::proto::v1::leaf;
+use crate::{
+    change::{NamespaceSettings, Parent},
+    command::ConfigureNamespace,
+    encoding::{DecodeError, Stored},
+    event::{Detail, Event, EventKind},
+    names::{Namespace, PurposeName},
+    outcome::Reply,
+    refusal::Refusal,
+    registry::PurposeId,
+    state::{State, apply::Apply, fold::inconsistent, snapshot::rule_sections},
+};
 
 /// The purposes that Global Privacy Control opts out of where a namespace does not say: what the laws that know it name
 /// (California's and Colorado's among them), as far as it is registered.
@@ -63,7 +65,7 @@ impl State {
     }
 
     /// What was configured, or what is usual, as far as it is registered; those that are essential too.
-    pub fn signal_settings(&self, namespace: NamespaceId) -> Vec<PurposeId> {
+    pub(crate) fn signal_settings(&self, namespace: NamespaceId) -> Vec<PurposeId> {
         if let Some(gpc) = self.namespaces.gpc(namespace) {
             return gpc.to_vec();
         }

@@ -1,0 +1,27 @@
+//! Identifiers that both the state machine and the storage layer use.
+
+use std::fmt;
+
+/// The number of events so far. Revisions are dense, start at 1 and are the same on every node; 0 is the state before the first event.
+pub type Revision = u64;
+
+/// The ID of a node, displayed as 16 hex digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NodeId(pub u64);
+
+impl fmt::Display for NodeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_id_of_a_node_always_has_sixteen_digits() {
+        assert_eq!(NodeId(0xab).to_string(), "00000000000000ab");
+        assert_eq!(NodeId(u64::MAX).to_string(), "ffffffffffffffff");
+    }
+}

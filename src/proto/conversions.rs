@@ -1,0 +1,27 @@
+//! Conversions between API messages.
+
+use crate::v1::{SetOptInResponse, SetOptOutResponse, SetPreferencesResponse};
+
+/// Converts from `SetPreferencesResponse`, which has the fields of both `SetOptOutResponse` and `SetOptInResponse`.
+macro_rules! same_answer {
+    ($($answer:ident { $($own:ident)? }),+) => {
+        $(impl From<SetPreferencesResponse> for $answer {
+            fn from(set: SetPreferencesResponse) -> Self {
+                Self {
+                    event_id: set.event_id,
+                    revision: set.revision,
+                    changed: set.changed,
+                    received_at: set.received_at,
+                    request_id: set.request_id,
+                    receipt: set.receipt,
+                    receipt_missing: set.receipt_missing,
+                    committed: set.committed,
+                    effective: set.effective,
+                    $($own: set.$own,)?
+                }
+            }
+        })+
+    };
+}
+
+same_answer!(SetOptOutResponse {}, SetOptInResponse { confirmation_path });

@@ -1,0 +1,29 @@
+//! Runtime descriptors of the public messages.
+
+use std::sync::LazyLock;
+
+use prost::Name;
+use prost_reflect::{DescriptorPool, MessageDescriptor};
+
+use crate::v1;
+
+/// Returns the descriptors of the public API.
+#[allow(
+    clippy::expect_used,
+    reason = "`build.rs` made them, and every test reads them"
+)]
+pub fn contract() -> &'static DescriptorPool {
+    static CONTRACT: LazyLock<DescriptorPool> =
+        LazyLock::new(|| DescriptorPool::decode(v1::DESCRIPTORS).expect("descriptors"));
+    &CONTRACT
+}
+
+/// Returns the descriptor of a public message.
+#[allow(
+    clippy::expect_used,
+    reason = "`build.rs` makes types and descriptors of the same files"
+)]
+pub fn descriptor<M: Name>() -> MessageDescriptor {
+    let descriptor = contract().get_message_by_name(&M::full_name());
+    descriptor.expect("a message of the contract")
+}

@@ -1,0 +1,4 @@
+//! Metrics and trace spans of a node.
+
+pub mod metrics;
+pub mod traces;

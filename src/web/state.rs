@@ -1,0 +1,46 @@
+//! The state that all page handlers share.
+
+use std::{ops::Deref, sync::Arc};
+
+use refrain_api::Api;
+use refrain_base::limits;
+use tokio::sync::Semaphore;
+
+use crate::{console::session::SessionKey, people::Bounds};
+
+/// The API plus the state that only pages need. Cheap to clone.
+#[derive(Clone)]
+pub struct WebState {
+    api: Api,
+    pub shared: Arc<Shared>,
+}
+
+pub struct Shared {
+    pub session: SessionKey,
+    /// Limits concurrent SSO logins.
+    pub signing_on: Arc<Semaphore>,
+    /// Limits the uploaded lists that are in memory at a time.
+    pub uploads: Arc<Semaphore>,
+    /// Limits the work that unauthenticated visitors can cause.
+    pub public: Bounds,
+}
+
+impl WebState {
+    pub fn new(api: Api, peer_key: &[u8; 32]) -> Self {
+        let shared = Arc::new(Shared {
+            session: SessionKey::derive(peer_key),
+            signing_on: Arc::new(Semaphore::new(limits::SIGNING_ON)),
+            uploads: Arc::new(Semaphore::new(limits::UPLOADS)),
+            public: Bounds::new(),
+        });
+        Self { api, shared }
+    }
+}
+
+impl Deref for WebState {
+    type Target = Api;
+
+    fn deref(&self) -> &Api {
+        &self.api
+    }
+}
