@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use refrain_base::limits;
 use refrain_domain::{Credential, Principal, ServiceName};
 use sha2::{Digest as _, Sha256};
 
@@ -12,6 +11,7 @@ use super::{
     permission::Permission,
     sign_on::SignOn,
 };
+use crate::limits;
 
 /// The SHA-256 of a token: all that is configured and kept of it. `Debug` does not show it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]

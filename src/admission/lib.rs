@@ -8,6 +8,7 @@ mod bearer;
 mod body;
 mod caller;
 mod entry;
+mod limits;
 mod need;
 mod pace;
 mod permission;

@@ -8,9 +8,10 @@ use std::{
     time::Duration,
 };
 
-use refrain_base::limits;
 use refrain_domain::Principal;
 use tokio::time::Instant;
+
+use crate::limits;
 
 /// What is allowed to a principal at each node; `None` for as much as it likes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

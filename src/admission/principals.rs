@@ -6,7 +6,6 @@ use std::{
     sync::Arc,
 };
 
-use refrain_base::limits;
 use refrain_domain::{Credential, Millis, Principal, Refusal};
 use sha2::{Digest as _, Sha256};
 
@@ -18,6 +17,7 @@ use super::{
     permission::{Permission, Permissions},
     sign_on::{Issuer, TokenRefused, Verified},
 };
+use crate::limits;
 
 /// What a call shows of its caller.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,5 @@
 //! Who is taken for whom, and which entries are refused.
 
-use refrain_base::limits;
 use refrain_domain::{
     Approve, Body, ChangeKind, EventId, Millis, Namespace, OverrideTerms, Principal, Propose,
     ProposedChange, PurposeName, Refusal, RequestId, SchemaFloor, ServiceName, SetPreference,
@@ -11,6 +10,7 @@ use super::{
     BadEntry, Bearer, Caller, Entry, Grant, NotAdmitted, Permission, Permissions, Principals,
     Shown, TokenHash, Unauthenticated, admit,
 };
+use crate::limits;
 
 fn entry(name: &str, tokens: &[&str], permissions: &[Permission]) -> Entry {
     let tokens = tokens.iter().map(|token| TokenHash::of(token.as_bytes()));

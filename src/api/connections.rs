@@ -11,7 +11,6 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_net::Connection;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{body::Body, transport::server::Connected as _};
@@ -21,6 +20,7 @@ use super::{
     middleware::is_probe,
     status::{Failure, Transport},
 };
+use crate::limits;
 
 /// Through which port, or part of one, a call came, and so what it may reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,6 @@ use std::{
 
 use axum::http;
 use futures::{StreamExt as _, TryStreamExt as _, future::Either, stream::BoxStream};
-use refrain_base::limits;
 use refrain_net::Remote;
 use refrain_proto::v1::{
     self,
@@ -37,6 +36,7 @@ use super::{
     calls::{check_stream, registry, reports},
     status::Failure,
 };
+use crate::limits;
 
 type Answers<T> = BoxStream<'static, Result<T, Status>>;
 

@@ -16,6 +16,7 @@ pub mod convert;
 mod edge;
 mod grpc;
 mod health;
+mod limits;
 pub mod middleware;
 mod proxy;
 mod rest;
@@ -29,10 +30,7 @@ use std::{sync::Arc, time::Duration};
 use axum::http::{Extensions, HeaderMap};
 use refrain_admission::{Caller, Needs, Pace, Roster, Unauthenticated};
 use refrain_authority::Authority;
-use refrain_base::{
-    clock::{Clock, Entropy},
-    limits,
-};
+use refrain_base::clock::{Clock, Entropy};
 use refrain_config::{Deadlines, pages::Pages, proxies::Rules};
 use refrain_domain::{
     Body, CommandOutcome, Millis, Refusal, State, TokenKey, decision_id::DecisionKey,

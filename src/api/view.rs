@@ -3,13 +3,13 @@
 use std::mem;
 
 use refrain_admission::{Caller, Need, Permission, Touches};
-use refrain_base::limits;
 use refrain_domain::{Detail, Event, EventKind, Namespace, PurposeName, Registry, Revision};
 use refrain_feed::{FeedEnd, Head};
 use refrain_proto::v1;
 use tokio::time::Instant;
 
 use super::{Api, convert::answers};
+use crate::limits;
 
 /// The permissions by which a caller learns what a person prefers, or changes it.
 pub const ABOUT_PEOPLE: &[Permission] = &[

@@ -7,7 +7,6 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
-use refrain_base::limits::CONNECTION_WINDOW_BYTES;
 use refrain_net::{Connector, tls::Trust};
 use tokio::time::timeout;
 use tonic::{
@@ -19,6 +18,7 @@ use super::{
     error::{ConnectFailed, Error},
     headers::Headers,
 };
+use crate::limits::CONNECTION_WINDOW_BYTES;
 
 /// A connection on which every call carries the client's headers.
 pub(super) type Channel = InterceptedService<transport::Channel, Headers>;

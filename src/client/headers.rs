@@ -6,7 +6,6 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use refrain_base::limits::TOKEN_FILE_AGE;
 use tokio::time::Instant;
 use tonic::{
     Request, Status,
@@ -15,6 +14,7 @@ use tonic::{
 };
 
 use super::error::Error;
+use crate::limits::TOKEN_FILE_AGE;
 
 /// Adds the headers to each call.
 #[derive(Clone, Default)]

@@ -27,6 +27,7 @@ mod headers;
 pub mod identifier;
 mod import;
 mod journal;
+mod limits;
 mod monitor;
 mod overrides;
 mod permit;

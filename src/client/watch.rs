@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use refrain_base::limits;
 use refrain_proto::v1::{
     Event, Heartbeat, Standing, WatchRequest, WatchResponse, watch_response::Item,
     watch_service_client::WatchServiceClient,
@@ -17,6 +16,7 @@ use super::{
     error::{Effect, Error, reason},
     stream::{Patience, Resumed},
 };
+use crate::limits;
 
 /// How long the next item may take, in heartbeats, before the feed counts as broken; at least [`SILENCE_MIN`].
 const SILENCE_HEARTBEATS: u32 = 3;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use refrain_base::limits::READ_ROUND_TIMEOUT;
 use refrain_domain::{
     Body, ChangeGates, NodeId, Principal, Proposal, RegisteredGate, State, Subscription, Trail,
 };
@@ -15,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::core::{Core, leases::Leases};
 use super::errors::Unavailable;
 use super::majority::Lead;
+use crate::limits::READ_ROUND_TIMEOUT;
 
 /// While nothing changes, a lease is renewed at least so many times within its length.
 const RENEWALS: u32 = 8;

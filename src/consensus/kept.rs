@@ -13,14 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use refrain_base::limits::{KEPT_BYTES, KEPT_OPT_OUTS, PROPOSAL_BYTES};
 use refrain_domain::{Body, Millis, Proposal, RequestId};
-use sha2::{Digest as _, Sha256};
-use tokio::sync::watch;
-
 use refrain_storage::envelope::{Envelope, EnvelopeError};
 use refrain_storage::files::Files;
 use refrain_storage::refused::{Cause, Refused};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::watch;
+
+use crate::limits::{KEPT_BYTES, KEPT_OPT_OUTS, PROPOSAL_BYTES};
 
 /// Its name in the data folder.
 pub const KEPT_FILE: &str = "kept_opt_outs";

@@ -21,6 +21,7 @@ mod errors;
 mod evidence;
 mod gates;
 pub mod kept;
+mod limits;
 mod majority;
 mod members;
 mod peers;
@@ -57,8 +58,9 @@ pub use start::StartError;
 pub use status::{CONFIG_REFUSED, ClusterStatus, Member, Readings, Role};
 pub use writes::Until;
 
-use refrain_base::limits::PEER_MESSAGE_BYTES;
 use refrain_proto::peer::peer_server::PeerServer;
+
+use crate::limits::PEER_MESSAGE_BYTES;
 
 /// A running node of the cluster. What it can be asked are the methods of [`Core`].
 #[derive(Clone)]

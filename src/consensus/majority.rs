@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use openraft::{Raft, RaftState};
-use refrain_base::limits::CONFIRM_PATIENCE;
 use tokio::time::timeout;
 
 use super::errors::Unavailable;
 use super::peers::{Peers, network::Link};
 use super::raft::machine::Machine;
 use super::raft::types::{Peer, StoredMembership, Types, Vote, numbers};
+use crate::limits::CONFIRM_PATIENCE;
 
 /// The feature level from which on all members answer these questions.
 pub const CONFIRMS_FROM_LEVEL: u32 = 5;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
-use refrain_base::limits::{READ_ROUND_TIMEOUT, READS_WAITING, RETRY_PAUSE};
 use refrain_domain::{Millis, State};
 use refrain_proto::peer::ReadIndexRequest;
 use refrain_telemetry::traces;
@@ -21,6 +20,7 @@ use super::core::{
 use super::errors::Unavailable;
 use super::majority::{CONFIRMS_FROM_LEVEL, Lead, Majority};
 use super::peers::traced;
+use crate::limits::{READ_ROUND_TIMEOUT, READS_WAITING, RETRY_PAUSE};
 
 impl Core {
     /// Returns when the local state reflects every change that was acknowledged before this call, with the time to judge by: the

@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use futures::future::{join, join_all};
-use refrain_base::limits;
 use refrain_domain::{Judged, Namespace, Principal, Processed, Token};
 use refrain_proto::peer::{ReportedReply, ReportedRequest};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout_at};
 
 use super::core::Core;
+use crate::limits;
 
 impl Core {
     pub fn keep_reports<'a>(

@@ -7,7 +7,6 @@ use futures::StreamExt as _;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
 use openraft::storage::Snapshot;
-use refrain_base::limits::DESCRIBE_TIMEOUT;
 use refrain_domain::{NodeId, Principal, Proposal, encode_reply};
 use refrain_proto::{
     peer::{
@@ -35,6 +34,7 @@ use super::raft::snapshots::SnapshotData;
 use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::status;
 use super::writes::Until;
+use crate::limits::DESCRIBE_TIMEOUT;
 
 /// Answers the other nodes.
 pub struct Service(pub Arc<Core>);

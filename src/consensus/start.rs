@@ -157,7 +157,7 @@ impl Consensus {
             usage: Usage::new(start),
             violations: FoundViolations::new(start),
             reported: Arc::new(Reported::new(
-                refrain_base::limits::REPORTS_KEPT_BYTES,
+                crate::limits::REPORTS_KEPT_BYTES,
                 parts.clock.now(),
             )),
             stamp_keys: SigningKeys::new(Signed::Stamps, STAMPS, stamp_keys),

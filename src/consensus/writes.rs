@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
-use refrain_base::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
 use refrain_domain::{
     Body, CommandOutcome, Proposal, Refusal, RegisteredGate, State, decode_reply,
 };
@@ -17,6 +16,7 @@ use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, numbers};
+use crate::limits::{HAND_OVER_PATIENCE, RETRY_PAUSE};
 
 /// When a change is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

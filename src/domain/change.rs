@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use refrain_base::limits;
-
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::names::{IdentifierType, Namespace, Principal, PurposeName, ServiceName};
 use super::purpose::Purpose;
@@ -11,6 +9,7 @@ use super::refusal::Refusal;
 use super::region::Region;
 use super::token::SubjectToken;
 use super::validate::{check_purposes, check_signal_purposes, check_tokens, repeats};
+use crate::limits;
 
 /// A schema version that callers must be built for.
 #[derive(Debug, Clone, PartialEq, Eq)]

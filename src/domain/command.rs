@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use refrain_base::limits;
 use refrain_proto::persisted;
 
 use super::anomaly::ConfigureAnomalies;
@@ -23,6 +22,7 @@ use super::refusal::Refusal;
 use super::region::Region;
 use super::token::{KeyFingerprint, Role, SubjectToken};
 use super::usage::ReportUsage;
+use crate::limits;
 
 /// The highest feature level that this program knows: it selects the rules of apply, and what snapshots hold.
 ///

@@ -4,11 +4,10 @@ use std::slice;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
-use refrain_base::limits;
 use sha2::Sha256;
 
 use super::derived::{DerivedKey, MAC};
-use crate::{Decision, Millis, Namespace, PurposeName, Revision, Role, SubjectToken};
+use crate::{Decision, Millis, Namespace, PurposeName, Revision, Role, SubjectToken, limits};
 
 /// The first byte of an id says its form.
 const FORM: u8 = 1;

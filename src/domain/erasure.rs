@@ -1,13 +1,12 @@
 //! Erasing evidence: its data key is destroyed, and what wrapped that is replaced, so that no old copy opens it either.
 
-use refrain_base::limits;
-
 use super::evidence::{WrappedKey, WrappingId};
 use super::ids::{RequestId, Revision};
 use super::names::Namespace;
 use super::refusal::Refusal;
 use super::token::SubjectToken;
 use super::validate::fits;
+use crate::limits;
 
 /// Destroys the data keys of a subject's evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]

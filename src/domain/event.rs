@@ -240,10 +240,9 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
-    use refrain_base::limits;
-
     use super::super::fixtures::*;
     use super::super::*;
+    use crate::limits;
 
     /// The longest name of a purpose that ends in a number.
     fn long_name(n: usize) -> String {

@@ -7,7 +7,6 @@ use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305};
 use hmac::Mac as _;
 use prost::Message as _;
-use refrain_base::limits;
 use refrain_proto::persisted;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
@@ -16,6 +15,7 @@ use super::encoding::{self, DecodeError};
 use super::ids::NodeId;
 use super::refusal::Refusal;
 use super::token::{TokenKey, derive, first_half, keyed};
+use crate::limits;
 
 /// How many random bytes one sealing takes: a data key and two nonces.
 pub const SEALING_RANDOM_BYTES: usize = 32 + 24 + 24;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use refrain_base::limits;
 use refrain_proto::v1::GateSubscription;
 
 use super::ids::Millis;
 use super::names::{Namespace, Principal, PurposeName, ServiceName};
 use super::refusal::Refusal;
+use crate::limits;
 
 /// One start of a gate.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,6 +16,7 @@ mod gate;
 #[cfg(test)]
 mod golden;
 mod ids;
+mod limits;
 mod member;
 mod monitor;
 mod names;

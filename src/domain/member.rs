@@ -2,9 +2,8 @@
 
 use std::fmt;
 
-use refrain_base::limits;
-
 use super::ids::Revision;
+use crate::limits;
 
 /// Where a member listens for the others, as it is kept: visible ASCII, at most [`limits::MEMBER_ADDRESS_BYTES`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -1,12 +1,11 @@
 //! What services report that they processed, how it is judged, and what a node tells the cluster of it.
 
-use refrain_base::limits;
-
 use super::ids::{EventId, Millis, Revision};
 use super::names::{Namespace, Principal, PurposeName, ServiceName};
 use super::refusal::Refusal;
 use super::token::SubjectToken;
 use super::validate::fits;
+use crate::limits;
 
 /// How something was processed against the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]

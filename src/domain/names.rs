@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use refrain_base::{limits, purpose_tree};
+use refrain_base::purpose_tree;
 use smol_str::SmolStr;
 
 use super::refusal::Refusal;
+use crate::limits;
 
 /// Every cluster has it.
 const DEFAULT_NAMESPACE: &str = "default";

@@ -1,6 +1,5 @@
 //! From identifiers as callers give them to the tokens under which a person's records may stand.
 
-use refrain_base::limits;
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::names::{IdentifierType, Namespace};
@@ -9,6 +8,7 @@ use super::refusal::Refusal;
 use super::region::Region;
 use super::token::{Role, SubjectToken, Token, TokenKey, value_sha256};
 use super::validate::check_tokens;
+use crate::limits;
 
 /// What a namespace's tokens depend on.
 pub struct Naming<'a> {

@@ -1,12 +1,11 @@
 //! One purpose, and the tree of purposes that ships.
 
-use refrain_base::limits;
-
 use super::ids::{Millis, Revision};
 use super::names::PurposeName;
 use super::refusal::Refusal;
 use super::region::Region;
 use super::validate::repeats;
+use crate::limits;
 
 /// What data may be used for.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,12 +1,11 @@
 //! Reading evidence: who does, and why, is on record before any node opens it.
 
-use refrain_base::limits;
-
 use super::ids::{RequestId, Revision};
 use super::names::Namespace;
 use super::refusal::Refusal;
 use super::token::SubjectToken;
 use super::validate::check_tokens;
+use crate::limits;
 
 /// Records that somebody reads the evidence of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]

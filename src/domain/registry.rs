@@ -5,12 +5,12 @@ mod renaming;
 use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
-use refrain_base::limits;
 
 use super::ids::{Millis, Revision};
 use super::names::PurposeName;
 use super::purpose::Purpose;
 use super::refusal::Refusal;
+use crate::limits;
 
 /// The place of a purpose in the order in which purposes were added, from 1; the same on every node. 0 is `*`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

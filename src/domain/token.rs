@@ -3,12 +3,12 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac as _};
-use refrain_base::limits;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::names::{IdentifierType, Namespace};
 use super::refusal::Refusal;
+use crate::limits;
 
 /// The generation of the first token key; each rotation will count one up.
 const FIRST_GENERATION: u16 = 1;

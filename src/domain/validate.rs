@@ -1,7 +1,5 @@
 //! The checks of what callers ask for that need no state: made at the edge, and again when it is applied.
 
-use refrain_base::limits;
-
 use super::command::{
     Body, Create, Elsewhere, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, RecallLinks,
     ReportSignal, SetPreference, Signal,
@@ -11,6 +9,7 @@ use super::names::PurposeName;
 use super::purpose::{Purpose, is_label};
 use super::refusal::Refusal;
 use super::token::{Role, SubjectToken};
+use crate::limits;
 
 impl Body {
     /// All checks that need no state.

@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use futures::Stream;
-use refrain_base::limits;
 use refrain_domain::{
     Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, ProposedChange, Revision,
     ServiceName, Token,
@@ -11,6 +10,7 @@ use refrain_domain::{
 use refrain_storage::journal::Journal;
 
 use super::{Feed, FeedEnd, event, events};
+use crate::limits;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Selection {

@@ -4,6 +4,7 @@ mod export;
 mod filter;
 mod follow;
 mod history;
+mod limits;
 mod proven;
 mod stored;
 mod violations;
@@ -11,7 +12,6 @@ mod violations;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use refrain_base::limits;
 use refrain_domain::{Event, Revision, Standing};
 use refrain_storage::{
     journal::{Journal, JournalError},

@@ -5,11 +5,11 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use refrain_base::limits;
 use refrain_domain::{Event, Revision, Token};
 use tokio::time::Instant;
 
 use super::{Feed, FeedEnd, event};
+use crate::limits;
 
 /// Whom each event names that was searched before, so that it is read once.
 pub type Named = Arc<Mutex<BTreeMap<Revision, Vec<Token>>>>;

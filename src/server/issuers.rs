@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
 use refrain_admission::{Configuration, Issuer, Keys, Roster, fresh_for};
-use refrain_base::limits::{ISSUER_ANSWER_BYTES, ISSUER_KEYS_FRESH, ISSUER_PAUSE, ISSUER_TIMEOUT};
 use refrain_net::web::Web;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::limits::{ISSUER_ANSWER_BYTES, ISSUER_KEYS_FRESH, ISSUER_PAUSE, ISSUER_TIMEOUT};
 
 /// Keeps the keys of all issuers of the roster, as it changes.
 pub async fn keep_keys(roster: Arc<Roster>) {

@@ -5,6 +5,7 @@ mod encryption;
 mod first_start;
 mod issuers;
 mod keys;
+mod limits;
 mod log_sink;
 mod logging;
 mod reload;
@@ -41,10 +42,7 @@ pub use self::{
 
 use refrain_api::{Edge, LinkKey, Parts};
 use refrain_authority::Authority;
-use refrain_base::{
-    clock::{Clock, Entropy},
-    limits,
-};
+use refrain_base::clock::{Clock, Entropy};
 use refrain_config::{Config, pages::Pages, proxies};
 use refrain_consensus::{self as consensus, Consensus, Peer, StartError};
 use refrain_domain::NodeId;

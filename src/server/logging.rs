@@ -4,7 +4,6 @@ use std::io::{IsTerminal as _, Write as _};
 use std::panic;
 
 use anyhow::Context as _;
-use refrain_base::limits::{LOG_FLUSH_TIMEOUT, LOG_LINES_WAITING};
 use refrain_config::{DEFAULT_FILTER, LogFormat, LogSettings};
 use refrain_telemetry::traces::TARGET;
 use tracing_subscriber::{
@@ -12,6 +11,7 @@ use tracing_subscriber::{
 };
 
 use super::{log_sink::LogSink, traces};
+use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_LINES_WAITING};
 
 /// openraft warns of each attempt to reach a node that is down. This is no part of the setting's default, since nodes of different versions
 /// compare that.

@@ -6,10 +6,7 @@ use std::{
 };
 
 use refrain_admission::{NobodyLeft, Roster};
-use refrain_base::{
-    clock::Clock,
-    limits::{CONFIG_COMPLAINT_BYTES, CONFIG_INTERVAL},
-};
+use refrain_base::clock::Clock;
 use refrain_config::{Config, ConfigError, PROXIED, ServeArgs};
 use refrain_consensus::{CONFIG_REFUSED, Setting, Settings};
 use refrain_telemetry::metrics::Meters;
@@ -17,6 +14,7 @@ use tokio::{signal::unix::Signal, time::MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::issuers;
+use crate::limits::{CONFIG_COMPLAINT_BYTES, CONFIG_INTERVAL};
 
 /// The configuration in force on a running node. Clones share it.
 #[derive(Clone)]

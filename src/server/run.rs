@@ -9,10 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use refrain_base::{
-    clock::{SystemClock, SystemEntropy},
-    limits,
-};
+use refrain_base::clock::{SystemClock, SystemEntropy};
 use refrain_config::{Config, ServeArgs};
 use refrain_domain::NodeId;
 use refrain_net::{Connector, Listener};
@@ -21,6 +18,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Injected, Running, disk::Disk, start, traces::Traces};
+use crate::limits;
 
 /// Open files that a node needs: its connections, as many that have said nothing yet, and some for its disk.
 const OPEN_FILES: u64 = 2 * limits::CONNECTIONS as u64 + 1_024;

@@ -21,10 +21,6 @@ use opentelemetry_sdk::{
     error::OTelSdkResult,
     trace::{Sampler, SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter, SpanProcessor},
 };
-use refrain_base::limits::{
-    COLLECTOR_CONNECT_TIMEOUT, EXPORT_PAUSE, EXPORT_TIMEOUT, KEEP_ALIVE, SPAN_LINGER,
-    SPANS_FLUSH_TIMEOUT, SPANS_LOST_INTERVAL, SPANS_PER_EXPORT, SPANS_WAITING,
-};
 use refrain_config::TraceSettings;
 use refrain_domain::NodeId;
 use refrain_telemetry::{metrics::Spans, traces::TARGET};
@@ -36,6 +32,11 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::transport::Endpoint;
 use tracing::{Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{Layer, filter::filter_fn, registry::LookupSpan};
+
+use crate::limits::{
+    COLLECTOR_CONNECT_TIMEOUT, EXPORT_PAUSE, EXPORT_TIMEOUT, KEEP_ALIVE, SPAN_LINGER,
+    SPANS_FLUSH_TIMEOUT, SPANS_LOST_INTERVAL, SPANS_PER_EXPORT, SPANS_WAITING,
+};
 
 static SPANS: LazyLock<Spans> = LazyLock::new(Spans::default);
 

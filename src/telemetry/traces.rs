@@ -12,9 +12,10 @@ use opentelemetry::{
     trace::{Status, TraceContextExt as _},
 };
 use opentelemetry_sdk::propagation::TraceContextPropagator;
-use refrain_base::limits::TRACE_STATE_BYTES;
 use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
+
+use crate::limits::TRACE_STATE_BYTES;
 
 /// The target of every span. No module has this name, so no line of the log has this target.
 pub const TARGET: &str = "refrain::otlp";

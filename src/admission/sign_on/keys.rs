@@ -10,12 +10,12 @@ use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey,
     jwk::{Jwk, PublicKeyUse},
 };
-use refrain_base::limits::{ISSUER_KEYS, ISSUER_KEYS_KEPT, ISSUER_PAUSE};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::{sync::watch, time::Instant};
 
 use super::Issuer;
+use crate::limits::{ISSUER_KEYS, ISSUER_KEYS_KEPT, ISSUER_PAUSE};
 
 /// A key that signs tokens.
 #[derive(Debug, Clone)]

@@ -299,14 +299,14 @@ async fn keys_are_asked_for_seldom_and_kept_for_a_while() {
         ask(&roster, &unknown).unwrap_err(),
         TokenRefused::Signature.into()
     );
-    after(refrain_base::limits::ISSUER_PAUSE).await;
+    after(crate::limits::ISSUER_PAUSE).await;
     assert_eq!(ask(&roster, &unknown).unwrap_err(), away);
     roster.keys().wanted(&issuer).await;
     // The issuer can't be reached: what is known of it holds on.
     roster.keys().note(&issuer, None);
     roster.keys().asked(URL).await;
     ask(&roster, &good).unwrap();
-    after(refrain_base::limits::ISSUER_KEYS_KEPT).await;
+    after(crate::limits::ISSUER_KEYS_KEPT).await;
     assert_eq!(ask(&roster, &good).unwrap_err(), away);
 }
 

@@ -2,12 +2,12 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, Validation, decode};
-use refrain_base::{clock::Millis, limits::TOKEN_LEEWAY_SECONDS};
+use refrain_base::clock::Millis;
 use refrain_domain::Credential;
 use serde_json::{Map, Value};
 
 use super::{Issuer, keys::Key};
-use crate::entry::TokenHash;
+use crate::{entry::TokenHash, limits::TOKEN_LEEWAY_SECONDS};
 
 /// All that a token may be signed with: asymmetric algorithms alone, since a shared secret would let Refrain sign too.
 const ALGORITHMS: [Algorithm; 9] = [

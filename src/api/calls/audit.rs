@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_admission::{Need, Permission};
-use refrain_base::limits;
 use refrain_domain::{Namespace, Refusal, Revision};
 use refrain_feed::Selection;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
@@ -13,6 +12,7 @@ use super::preferences::asked_about;
 use crate::{
     Api, Call,
     convert::{self, answers},
+    limits,
     status::{Failure, Input},
 };
 

@@ -4,7 +4,6 @@ use std::{pin::pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _};
 use refrain_admission::{Need, Permission};
-use refrain_base::limits;
 use refrain_domain::{Refusal, State};
 use refrain_feed::Entry;
 use refrain_proto::v1::{
@@ -12,7 +11,7 @@ use refrain_proto::v1::{
 };
 use tokio::time::Instant;
 
-use crate::{Api, Call, status::Failure};
+use crate::{Api, Call, limits, status::Failure};
 
 impl Api {
     pub async fn get_state(

@@ -2,7 +2,6 @@
 
 use refrain_admission::{Need, Needs, Permission, Touches};
 use refrain_authority::{Signer, check_known};
-use refrain_base::limits;
 use refrain_domain::{
     Millis, PurposeName, Question, Reason, Refusal, Region, Revision, ServiceName, State, Verdict,
     decision_id::{Answer, Scope},
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 use crate::{
     Api, Call,
     convert::{self, Subject, answers},
+    limits,
     status::{Failure, Input},
 };
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_proto::v1::{CheckStreamRequest, CheckStreamResponse, check_stream_response};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -15,7 +14,7 @@ use tonic::{Status, Streaming};
 
 use super::check::Check;
 use crate::{
-    Api, Call,
+    Api, Call, limits,
     middleware::read_ahead::CameIn,
     status::{Failure, Input, Transport},
 };

@@ -2,7 +2,6 @@
 
 use prost_types::Timestamp;
 use refrain_admission::{Need, Permission};
-use refrain_base::limits;
 use refrain_domain::{
     AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, Revision, ServiceName, State, Tally,
     ViolationKind,
@@ -17,6 +16,7 @@ use refrain_proto::v1::{
 use crate::{
     Api, Call,
     convert::{self, answers, page_size},
+    limits,
     status::{Failure, Input},
 };
 

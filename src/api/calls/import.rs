@@ -4,7 +4,6 @@ use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
 use refrain_admission::{Need, Permission, Touches};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_domain::{
     Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Refusal, RequestId,
     value_sha256, without_country,
@@ -19,7 +18,7 @@ use tonic::Streaming;
 use tracing::Instrument as _;
 
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     status::{Failure, Input, Transport},
 };
 

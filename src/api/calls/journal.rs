@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use refrain_admission::{Denied, Need, Permission};
-use refrain_base::limits;
 use refrain_domain::{Event, JournalKey, Namespace, NodeId, Recorded, Refusal, Revision};
 use refrain_formats::receipt;
 use refrain_proof::{Checkpoint, JournalSigner, KnownKey, VerifierKey, origin, path::Resource};
@@ -10,7 +9,7 @@ use refrain_proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournal
 use tokio::time::Instant;
 
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     middleware::deadline::Deadline,
     status::{Failure, Input},
     view::{ABOUT_PEOPLE, View},

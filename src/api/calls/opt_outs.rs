@@ -1,13 +1,12 @@
 //! A no is taken, whatever comes with it: the opt-outs of a request that fails before it reaches the rules.
 
-use refrain_base::limits;
 use refrain_domain::{
     Body, CommandOutcome, PurposeName, ServiceName, SetPreference, Signal, SubjectToken,
 };
 use refrain_proto::v1::SetPreferencesRequest;
 
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     status::{Failure, OptOutsTaken},
 };
 

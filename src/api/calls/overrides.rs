@@ -1,7 +1,6 @@
 //! `OverrideService`: suspending opt-outs for a while, by two principals and on record.
 
 use refrain_admission::{Need, Permission};
-use refrain_base::limits;
 use refrain_domain::{
     ChangeKind, EventId, Millis, Override, OverrideTerms, Pending, Principal, ProposedChange,
     PurposeName, ServiceName,
@@ -15,6 +14,7 @@ use refrain_proto::v1::{
 use crate::{
     Api, Call,
     convert::{self, answers},
+    limits,
     status::{Failure, Input},
 };
 

@@ -2,7 +2,6 @@
 
 use prost::Message as _;
 use refrain_admission::{self as admission, Need, Permission, Touches};
-use refrain_base::limits;
 use refrain_domain::{
     AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, Purpose,
     PurposeName, PutPurpose, Refusal, Registry, RemoveNamespace, RemovePurpose, RenamePurpose,
@@ -21,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use crate::{
     Api, Call,
     convert::{self, answers},
+    limits,
     status::{Failure, Input},
 };
 

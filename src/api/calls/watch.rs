@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _, stream};
 use refrain_admission::{Need, Needs, Permission, Touches};
 use refrain_authority::check_known;
-use refrain_base::limits;
 use refrain_domain::{Refusal, Revision, ServiceName};
 use refrain_feed::{self as feed, Filter, Item};
 use refrain_proto::v1::{Heartbeat, Synced, WatchRequest, WatchResponse, watch_response};
@@ -13,6 +12,7 @@ use refrain_proto::v1::{Heartbeat, Synced, WatchRequest, WatchResponse, watch_re
 use crate::{
     Api, Call,
     convert::{self, answers},
+    limits,
     status::{Failure, Input},
     view::View,
 };

@@ -5,7 +5,6 @@ pub mod answers;
 use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
-use refrain_base::limits;
 use refrain_domain::{
     Elsewhere, EventId, Evidence, IdentifierType, ListName, Millis, Namespace, NamespaceSettings,
     Naming, Parent, Purpose, PurposeName, Refusal, Region, RequestId, Role, SEALING_RANDOM_BYTES,
@@ -21,6 +20,7 @@ use super::{
     Api,
     status::{Failure, Input},
 };
+use crate::limits;
 
 /// A subject within a namespace.
 pub struct Subject {

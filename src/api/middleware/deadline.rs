@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue};
-use refrain_base::limits::DEADLINE_MARGIN as MARGIN;
 use refrain_config::Deadlines;
 use tokio::time::Instant;
+
+use crate::limits::DEADLINE_MARGIN as MARGIN;
 
 const TIMEOUT: &str = "grpc-timeout";
 

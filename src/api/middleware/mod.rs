@@ -25,7 +25,6 @@ use futures::{
 };
 use refrain_admission::{Lasting, Unauthenticated};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_config::Deadlines;
 use refrain_telemetry::metrics::Meters;
 use tokio::{
@@ -48,6 +47,7 @@ use super::{
     proxy,
     status::{Failure, Transport},
 };
+use crate::limits;
 
 /// Paths without a bound or a span: probes and scrapers must get through if there is too much to do, and the statuses of other
 /// services (health, reflection) are their own.

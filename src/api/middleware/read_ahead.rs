@@ -11,14 +11,13 @@ use axum::{body::HttpBody, http::Request};
 use bytes::{Bytes, BytesMut};
 use http_body::Frame;
 use http_body_util::BodyExt as _;
-use refrain_base::limits::{
-    FRAME_BYTES, READ_AHEAD_PAGE_BYTES, READ_AHEAD_PAGES, READ_AHEAD_SHARED,
-};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
     time::Instant,
 };
 use tonic::{Status, body::Body};
+
+use crate::limits::{FRAME_BYTES, READ_AHEAD_PAGE_BYTES, READ_AHEAD_PAGES, READ_AHEAD_SHARED};
 
 /// The room that all calls of a node share.
 #[derive(Clone)]

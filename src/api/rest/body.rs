@@ -6,10 +6,10 @@ use axum::{
 };
 use bytes::Bytes;
 use http_body_util::LengthLimitError;
-use refrain_base::limits;
 use tokio::time::{Instant, timeout_at};
 
 use super::super::status::Transport;
+use crate::limits;
 
 pub(super) async fn read(
     headers: &HeaderMap,

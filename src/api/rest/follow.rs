@@ -13,7 +13,6 @@ use axum::{
     },
 };
 use futures::{Stream, StreamExt as _, future, stream};
-use refrain_base::limits::{EVENT_SOURCE_RETRY, PROBLEM_BYTES};
 use refrain_formats::json::{Form, Json};
 use refrain_proto::v1::{self, watch_response::Item};
 use serde::Serialize;
@@ -22,6 +21,7 @@ use super::{
     super::{Api, Call, status::Failure},
     problem::Problem,
 };
+use crate::limits::{EVENT_SOURCE_RETRY, PROBLEM_BYTES};
 
 /// Sends `change` with each event, `heartbeat` with the revision up to which there is nothing else, and `problem` where the
 /// feed ends. The `id` of each is its revision, so that an event source goes on where it was by itself.

@@ -6,13 +6,13 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use refrain_base::limits::OVERLOAD_PAUSE;
 use serde::Serialize;
 
 use super::super::{
     status::{Explained, Failure},
     traced::FailedFor,
 };
+use crate::limits::OVERLOAD_PAUSE;
 
 /// The media type of problem details.
 const PROBLEM_JSON: &str = "application/problem+json";

@@ -4,7 +4,6 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use futures::{StreamExt as _, stream::BoxStream};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_client::{Cause, Error};
 use refrain_config::proxies::Rule;
 use refrain_domain::{Refusal, RefusalKind};
@@ -16,6 +15,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::Sidecar;
 use crate::{
+    limits,
     proxy::{self, Decider},
     status::{Failure, Input},
 };

@@ -19,7 +19,6 @@ use axum::{
     routing::{get, post},
 };
 use futures::{FutureExt as _, Stream, StreamExt as _};
-use refrain_base::limits;
 use refrain_client::{Client, gate::Gate};
 use refrain_config::proxies::Rules;
 use refrain_net::{Connection, Door};
@@ -39,6 +38,7 @@ use super::{
     rest,
     status::{Failure, Transport},
 };
+use crate::limits;
 
 /// How long the body of a check may take.
 const PATIENCE: Duration = Duration::from_secs(5);

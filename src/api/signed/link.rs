@@ -3,12 +3,13 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, Mac as _};
 use prost::Message as _;
-use refrain_base::limits;
 use refrain_domain::{
     DerivedKey, IdentifierType, MAC, Millis, Namespace, Proposal, PurposeName, SubjectToken, Token,
 };
 use refrain_proto::v1::GetTokensRequest;
 use sha2::Sha256;
+
+use crate::limits;
 
 /// The first byte of a link says its form.
 const FORM: u8 = 1;

@@ -1,9 +1,9 @@
 //! What is wrong with a request that only the API can see: the shapes of messages, pages and streams.
 
-use refrain_base::limits;
 use refrain_stamp::StampError;
 
 use super::table::failures;
+use crate::limits;
 
 failures! {
     /// Why a request is refused as invalid. Nothing was done.

@@ -11,7 +11,6 @@ use std::{collections::HashMap, time::Duration};
 
 use refrain_admission::{Denied, TooMuch, Unauthenticated};
 use refrain_authority::{AccessError, AdminError, Unavailable, WriteError};
-use refrain_base::limits::OVERLOAD_PAUSE;
 use refrain_domain::{PurposeName, Recorded, Refusal};
 use refrain_feed::FeedEnd;
 use refrain_proto::v1::{Decision, ItemError};
@@ -19,6 +18,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use self::table::StatusRow;
+use crate::limits::OVERLOAD_PAUSE;
 
 pub use self::{
     http::{Explained, http_status},

@@ -9,7 +9,7 @@ failures! {
     pub enum Transport {
         MessageInvalid { why } "MESSAGE_INVALID" ("a message cannot be read: {why}");
         MessageTooLarge "MESSAGE_TOO_LARGE"
-            ("a message is larger than {} bytes", refrain_base::limits::MESSAGE_BYTES)
+            ("a message is larger than {} bytes", crate::limits::MESSAGE_BYTES)
             InvalidArgument "send less in one message";
         TooManyItems "BATCH_TOO_LARGE" ("a list in the message has far more items than any call takes");
         MessageMissing "MESSAGE_MISSING" ("the call has no message");

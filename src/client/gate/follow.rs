@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use refrain_base::limits::{LEASE_MS, RETRY_PAUSE};
 use refrain_domain::{Excerpt, FEATURE_LEVEL, Subscription, TokenKey, decision_id::DecisionKey};
 use refrain_net::sealed::Recipient;
 use refrain_proto::v1::{self, gate_service_client::GateServiceClient};
@@ -12,7 +11,13 @@ use super::{
     GateOptions,
     held::{Shared, lock, random_id},
 };
-use crate::{Error, Outcome, builder::Limits, error::Effect, stream::Resumed};
+use crate::{
+    Error, Outcome,
+    builder::Limits,
+    error::Effect,
+    limits::{LEASE_MS, RETRY_PAUSE},
+    stream::Resumed,
+};
 
 /// Before it registers again after an error.
 const PAUSE: Duration = Duration::from_millis(500);

@@ -10,7 +10,6 @@ use std::{
 };
 
 use crossbeam_utils::sync::ShardedLock;
-use refrain_base::limits::GATE_SERVICES;
 use refrain_domain::{
     Decision, Excerpt, Millis, Namespace, Naming, PurposeName, Question, Region, ServiceName,
     SubjectToken, TokenKey, Verdict,
@@ -19,7 +18,7 @@ use refrain_domain::{
 use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Client, Error};
+use crate::{Client, Error, limits::GATE_SERVICES};
 
 /// Is called after each change, before the cluster hears that it was taken, until it returns false.
 type Observer = Box<dyn Fn() -> bool + Send>;

@@ -14,10 +14,10 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::renewal::Permits;
-use refrain_base::limits::PERMIT_LIFE;
 use refrain_proto::v1::{CheckRequest, Identifier};
 
 use super::{Allowed, Client, Denied, Error};
+use crate::limits::PERMIT_LIFE;
 
 /// Allows processing until it ends, which is for good. Dropping it ends it too.
 #[must_use = "it ends when it is dropped"]

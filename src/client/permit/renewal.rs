@@ -6,7 +6,6 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::{StreamExt as _, stream};
-use refrain_base::limits::{PERMIT_LIFE, PERMIT_PAUSE, PERMIT_RENEWAL};
 use refrain_proto::v1::WatchRequest;
 use tokio::{
     sync::Notify,
@@ -15,7 +14,10 @@ use tokio::{
 };
 
 use super::Held;
-use crate::{Client, Seen};
+use crate::{
+    Client, Seen,
+    limits::{PERMIT_LIFE, PERMIT_PAUSE, PERMIT_RENEWAL},
+};
 
 /// Permits in a call: with 16 identifiers of 512 bytes each, under the 4 MiB that a node accepts.
 const AT_ONCE: usize = 400;

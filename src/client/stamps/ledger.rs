@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use refrain_base::{clock::Millis, limits};
+use refrain_base::clock::Millis;
 use refrain_proto::v1::{Event, EventKind};
 use tokio::time::Instant;
 
 use super::denied::NoGoAhead;
-use crate::Seen;
+use crate::{Seen, limits};
 
 /// A moment by both clocks. The longer span counts: the monotonic clock may stand still while the machine sleeps, and the
 /// wall clock may be set back.

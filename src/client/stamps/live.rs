@@ -6,7 +6,6 @@ use std::{
     time::Duration,
 };
 
-use refrain_base::limits;
 use refrain_stamp::{AllowedAsOf, KeySet, Offline, Wanted};
 use tokio::{
     sync::watch,
@@ -20,7 +19,7 @@ use super::{
     follow,
     ledger::{Ledger, Moment, Terms},
 };
-use crate::{Client, Error};
+use crate::{Client, Error, limits};
 
 /// Whom the data is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

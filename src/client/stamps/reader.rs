@@ -2,16 +2,16 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use refrain_base::{
-    clock::Millis,
-    limits::{STAMP_KEYS, STAMP_KEYS_MAX_AGE, STAMP_KEYS_PAUSE},
-};
+use refrain_base::clock::Millis;
 use refrain_proto::v1::ListStampKeysResponse;
 use refrain_stamp::{AllowedAsOf, Denied, KeySet, Offline, PublicKey, StampError, Wanted};
 use tokio::time::{Instant, timeout};
 
 use super::denied::NoGoAhead;
-use crate::Client;
+use crate::{
+    Client,
+    limits::{STAMP_KEYS, STAMP_KEYS_MAX_AGE, STAMP_KEYS_PAUSE},
+};
 
 /// Reads stamps: recognises genuine ones, and returns *allowed as of a revision* or a denial. The former is no go-ahead: the
 /// person may have opted out since. For a go-ahead, use [`LiveStamps`](super::LiveStamps) or ask the authority.

@@ -1,7 +1,6 @@
 //! Asking the other members what they are; each answer says how their clocks, their settings and their memory of this node stand.
 
 use futures::future::join_all;
-use refrain_base::limits::DESCRIBE_TIMEOUT;
 use refrain_domain::Millis;
 use refrain_proto::peer::{DescribeReply, DescribeRequest, Envelope};
 use refrain_storage::off_thread;
@@ -10,7 +9,7 @@ use tonic::{Response, Status};
 
 use super::Core;
 use super::clocks::{later, too_far, too_late};
-use crate::raft::types::Peer;
+use crate::{limits::DESCRIBE_TIMEOUT, raft::types::Peer};
 
 impl Core {
     /// Asks a member what it is. Both hear what the other remembers.

@@ -4,9 +4,10 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use refrain_base::limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCK_NEAR_MS};
 use refrain_domain::Millis;
 use tokio::time::Instant;
+
+use crate::limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCK_NEAR_MS};
 
 /// What this node knows of the members' clocks. Every node keeps it, so that a new leader knows from its first moment.
 #[derive(Default)]

@@ -1,12 +1,11 @@
 //! Where reads wait for the next round that confirms a read index.
 
-use refrain_base::limits::READS_WAITING;
 use refrain_domain::Millis;
 use refrain_telemetry::traces;
 use tokio::sync::{mpsc, oneshot};
 use tracing::Span;
 
-use crate::errors::Unavailable;
+use crate::{errors::Unavailable, limits::READS_WAITING};
 
 /// What a round found out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

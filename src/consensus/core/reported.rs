@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use refrain_base::limits;
 use refrain_domain::{
     Answered, Judged, Millis, Namespace, Principal, Processed, Proof, PurposeName, Role,
     ServiceName,
 };
 use refrain_proto::peer::{Report, ReportedReply};
+
+use crate::limits;
 
 pub struct Reported(Mutex<Kept>);
 

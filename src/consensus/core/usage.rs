@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashbrown::HashMap;
-use refrain_base::limits::{USAGE_ENTRIES, USAGE_LIFTED};
 use refrain_domain::{EventId, Lifted, ReportUsage, ServiceName, ServiceUsage};
+
+use crate::limits::{USAGE_ENTRIES, USAGE_LIFTED};
 
 /// The counts since the last report. Counting is cheap, and takes bounded room: what does not fit is counted under no name.
 pub struct Usage {
@@ -156,7 +157,7 @@ mod tests {
 
     #[test]
     fn every_override_has_room_for_every_service_and_what_is_full_says_so() {
-        use refrain_base::limits::{OVERRIDE_SERVICES, OVERRIDES};
+        use crate::limits::{OVERRIDE_SERVICES, OVERRIDES};
         let usage = Usage::new(7);
         let id = |number: usize| EventId::new(Millis(number as u64), [1; 10]);
         for over in 0..OVERRIDES {

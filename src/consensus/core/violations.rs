@@ -3,16 +3,18 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashbrown::HashMap;
-use refrain_base::limits::{
-    FOUND_KINDS, FOUND_WAITING, MONITOR_SERVICES, VIOLATION_SAMPLES_PER_REPORT,
-    VIOLATIONS_PER_REPORT,
-};
 use refrain_domain::{
     Namespace, Principal, PurposeName, ReportViolations, ServiceName, ViolationKind, Violations,
 };
 use tokio::sync::oneshot;
 
-use crate::errors::Unavailable;
+use crate::{
+    errors::Unavailable,
+    limits::{
+        FOUND_KINDS, FOUND_WAITING, MONITOR_SERVICES, VIOLATION_SAMPLES_PER_REPORT,
+        VIOLATIONS_PER_REPORT,
+    },
+};
 
 /// What makes violations alike.
 type Alike = (

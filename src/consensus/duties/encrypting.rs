@@ -6,10 +6,11 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use refrain_base::limits::DUTY_INTERVAL;
-
 use super::ticks;
-use crate::core::{Core, Parts};
+use crate::{
+    core::{Core, Parts},
+    limits::DUTY_INTERVAL,
+};
 
 /// The feature level from which on all do.
 const LEVEL: u32 = 5;

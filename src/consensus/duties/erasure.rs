@@ -7,7 +7,6 @@
 use std::io;
 use std::sync::Arc;
 
-use refrain_base::limits::{DUTY_INTERVAL, ERASURE_INTERVAL, REWRAP_TIMEOUT, WRAPPING_KEYS_HELD};
 use refrain_domain::{
     Body, Revision, RewrapEvidence, RotateWrappingKey, Sealer, State, WRAPPING_RANDOM_BYTES,
     WrappingId,
@@ -21,6 +20,7 @@ use crate::{
         Core,
         keys::{WrappingKey, new_secret},
     },
+    limits::{DUTY_INTERVAL, ERASURE_INTERVAL, REWRAP_TIMEOUT, WRAPPING_KEYS_HELD},
     raft::room::out_of_room,
     status::pending_erasure,
 };

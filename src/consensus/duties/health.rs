@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_base::limits::{HEALTH_INTERVAL, HEALTH_PROBE_TIMEOUT};
 use refrain_proto::peer::ReadIndexRequest;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     core::Core,
     errors::{Health, Unavailable},
+    limits::{HEALTH_INTERVAL, HEALTH_PROBE_TIMEOUT},
     raft::room::Use,
 };
 

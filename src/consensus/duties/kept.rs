@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use openraft::EntryPayload;
-use refrain_base::limits::{APPEND_BYTES, KEPT_AT_ONCE, KEPT_TIMEOUT, KEPT_UNDER_WAY};
 use refrain_domain::{
     Body, Command, KeyFingerprint, Proposal, PurposeName, RefusalKind, ReportSignal, SetPreference,
     State,
@@ -18,6 +17,7 @@ use crate::{
     core::Core,
     errors::{Unavailable, WriteError},
     kept::KeptOptOuts,
+    limits::{APPEND_BYTES, KEPT_AT_ONCE, KEPT_TIMEOUT, KEPT_UNDER_WAY},
     raft::types::{EncodedCommand, from_stored},
 };
 

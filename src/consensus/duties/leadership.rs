@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use refrain_base::limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCKS_INTERVAL, DUTY_INTERVAL};
 use refrain_domain::{NodeId, State};
 use refrain_proto::peer::DescribeReply;
 use refrain_storage::space::ACCEPT_FROM;
@@ -15,6 +14,7 @@ use super::ticks;
 use crate::{
     core::Core,
     errors::{AdminError, Unavailable},
+    limits::{CLOCK_AHEAD_MS, CLOCK_BEHIND_MS, CLOCKS_INTERVAL, DUTY_INTERVAL},
     members::changes,
 };
 

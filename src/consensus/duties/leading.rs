@@ -4,9 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_base::limits::{
-    DUTY_INTERVAL, HALF_DONE_FOR, LEFT_BEHIND_INTERVAL, MEMBERSHIP_RECORD_TIMEOUT, UNRECORDED_FOR,
-};
 use refrain_domain::{
     Body, Create, Member, NodeId, PeerAddress, Proposal, RecordMembership, State,
 };
@@ -15,6 +12,10 @@ use tokio::time::{Instant, timeout};
 use crate::{
     core::{Core, keys::Signed},
     errors::WriteError,
+    limits::{
+        DUTY_INTERVAL, HALF_DONE_FOR, LEFT_BEHIND_INTERVAL, MEMBERSHIP_RECORD_TIMEOUT,
+        UNRECORDED_FOR,
+    },
     members::{changes, recorded},
 };
 

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_base::limits::NEWS_INTERVAL;
 use refrain_domain::NodeId;
 use tokio::time::Instant;
 
 use super::ticks;
-use crate::core::Core;
+use crate::{core::Core, limits::NEWS_INTERVAL};
 
 pub async fn log(core: Arc<Core>) {
     let patience = Duration::from_millis(core.parts.timing.election_timeout_ms.1);

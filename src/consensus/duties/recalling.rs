@@ -6,9 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use refrain_base::limits::{
-    DUTY_INTERVAL, FEED_READ_BYTES, IDENTIFIERS, PURPOSES_PER_REQUEST, RECALLED_IDENTIFIERS,
-};
 use refrain_domain::{
     Body, DatePurposes, Detail, Event, Proposal, Purpose, RecallLinks, Revision, State,
     named_together,
@@ -16,7 +13,12 @@ use refrain_domain::{
 use refrain_storage::{journal::Journal, off_thread};
 
 use super::ticks;
-use crate::core::Core;
+use crate::{
+    core::Core,
+    limits::{
+        DUTY_INTERVAL, FEED_READ_BYTES, IDENTIFIERS, PURPOSES_PER_REQUEST, RECALLED_IDENTIFIERS,
+    },
+};
 
 pub async fn recall(core: Arc<Core>) {
     let mut ticks = ticks(DUTY_INTERVAL);

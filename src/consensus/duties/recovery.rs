@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_base::limits::{DUTY_INTERVAL, RECOVERY_PATIENCE, RECOVERY_STEP_TIMEOUT};
 use refrain_domain::{Body, NodeId, Proposal, RaiseFeatureLevel, State};
 use refrain_proto::peer::RecoverRequest;
 use refrain_storage::log::Position;
@@ -18,6 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     core::Core,
     errors::{Unavailable, WriteError},
+    limits::{DUTY_INTERVAL, RECOVERY_PATIENCE, RECOVERY_STEP_TIMEOUT},
     members::changes,
     raft::types::numbers,
 };

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use refrain_base::limits::{FOUND_INTERVAL, USAGE_REPORT_TIMEOUT};
 use refrain_domain::{Body, ServiceName, State, Violations};
 use tokio::time::{Instant, timeout_at};
 
 use super::ticks;
-use crate::{core::Core, errors::Unavailable};
+use crate::{
+    core::Core,
+    errors::Unavailable,
+    limits::{FOUND_INTERVAL, USAGE_REPORT_TIMEOUT},
+};
 
 impl Core {
     /// Adds what was found among some reports of a service; it is committed when this returns. `OVERLOADED` means that nothing

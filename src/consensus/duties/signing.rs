@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use refrain_base::limits::{DUTY_INTERVAL, STAMP_KEY_PAUSE, STAMP_KEY_TIMEOUT};
 use refrain_domain::{Millis, State};
 use refrain_proof::{JournalSigner, origin};
 use refrain_stamp::SigningKey;
@@ -15,6 +14,7 @@ use crate::{
         Core,
         keys::{Renewal, Signed, SigningKeys, new_secret},
     },
+    limits::{DUTY_INTERVAL, STAMP_KEY_PAUSE, STAMP_KEY_TIMEOUT},
     raft::room::out_of_room,
 };
 

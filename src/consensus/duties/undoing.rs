@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use refrain_base::limits::{DUTY_INTERVAL, ENDED_AT_ONCE, FEED_READ_BYTES};
 use refrain_domain::{
     Body, EndUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
 };
 use refrain_storage::{journal::Journal, off_thread};
 
 use super::ticks;
-use crate::core::Core;
+use crate::{
+    core::Core,
+    limits::{DUTY_INTERVAL, ENDED_AT_ONCE, FEED_READ_BYTES},
+};
 
 pub async fn end(core: Arc<Core>) {
     let mut ticks = ticks(DUTY_INTERVAL);

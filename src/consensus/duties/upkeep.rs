@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use refrain_base::limits::{
-    BACKFILL_TIMEOUT, DUTY_INTERVAL, NEWS_INTERVAL, SNAPSHOT_REST, SNAPSHOT_WORTH,
-};
 use refrain_domain::NodeId;
 use refrain_proto::peer::FetchJournalRequest;
 use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::ticks;
-use crate::{core::Core, raft::room::Use};
+use crate::{
+    core::Core,
+    limits::{BACKFILL_TIMEOUT, DUTY_INTERVAL, NEWS_INTERVAL, SNAPSHOT_REST, SNAPSHOT_WORTH},
+    raft::room::Use,
+};
 
 /// Has snapshots made, so that the log stays short and a start reads little of it: when there is time, and at once where more than
 /// `snapshot_log_bytes` of commands were applied since the last, and more than a quarter of its size. One that had to wait for room on the disk is

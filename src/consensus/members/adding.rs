@@ -4,13 +4,17 @@ use std::sync::Arc;
 
 use async_stream::try_stream;
 use futures::{StreamExt as _, stream::BoxStream};
-use refrain_base::limits::{ADD_REPORT_INTERVAL, ADD_STEP_TIMEOUT, DESCRIBE_TIMEOUT};
 use refrain_domain::Principal;
 use refrain_proto::peer::administer_request::Act;
 use tokio::time::{Instant, sleep};
 
 use super::changes::caught_up;
-use crate::{core::Core, errors::AdminError, status::ClusterStatus};
+use crate::{
+    core::Core,
+    errors::AdminError,
+    limits::{ADD_REPORT_INTERVAL, ADD_STEP_TIMEOUT, DESCRIBE_TIMEOUT},
+    status::ClusterStatus,
+};
 
 /// How far the adding of a node is.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,7 +7,6 @@ use futures::future::join_all;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
-use refrain_base::limits::{CAUGHT_UP_REVISIONS, DESCRIBE_TIMEOUT, MEMBERS};
 use refrain_domain::{FEATURE_LEVEL, NodeId, Revision, State};
 use refrain_proto::peer::{DescribeReply, InviteRequest};
 use tokio::time::timeout;
@@ -17,6 +16,7 @@ use super::recorded::MemberChange;
 use crate::{
     core::Core,
     errors::{AdminError, Unavailable, WriteError},
+    limits::{CAUGHT_UP_REVISIONS, DESCRIBE_TIMEOUT, MEMBERS},
     raft::types::Peer,
 };
 

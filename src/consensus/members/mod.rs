@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Code;
 
 pub use self::adding::{AddProgress, AddStage};
-use refrain_base::limits::{ADD_STEP_TIMEOUT, MEMBERSHIP_TURN, RETRY_PAUSE};
 use refrain_domain::{Principal, Refusal};
 use refrain_proto::peer::{
     AdministerRequest, RemoveNode, administer_reply::Outcome, administer_request::Act,
@@ -25,6 +24,7 @@ use self::{changes::not_leader, recorded::MemberChange};
 use super::core::Core;
 use super::errors::{AdminError, Unavailable, WriteError};
 use super::raft::types::Peer;
+use crate::limits::{ADD_STEP_TIMEOUT, MEMBERSHIP_TURN, RETRY_PAUSE};
 
 impl Core {
     /// Forms a cluster of this one node. Returns the cluster's id and the node's.

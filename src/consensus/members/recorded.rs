@@ -1,13 +1,12 @@
 //! What was done with the members becomes events: by whoever asked for it, right after it was done; what was missed, by the cluster.
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_base::limits::MEMBERSHIP_RECORD_TIMEOUT;
 use refrain_domain::{
     Became, Body, Member, NodeId, PeerAddress, Principal, Proposal, RecordMembership,
 };
 use tokio::time::Instant;
 
-use crate::{core::Core, raft::types::Peer};
+use crate::{core::Core, limits::MEMBERSHIP_RECORD_TIMEOUT, raft::types::Peer};
 
 /// What was done with a member.
 pub struct MemberChange {

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use refrain_base::limits::{PEER_CONNECT_TIMEOUT, PEER_MESSAGE_BYTES};
 use refrain_net::Connector;
 use refrain_proto::peer::{Envelope, peer_client::PeerClient};
 use refrain_telemetry::traces;
@@ -18,6 +17,7 @@ use tonic::transport::{Channel, Endpoint};
 use tracing::Span;
 
 use self::recall::Recall;
+use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_MESSAGE_BYTES};
 
 /// A client of another node's peer service.
 pub type Client = PeerClient<Channel>;

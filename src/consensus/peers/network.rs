@@ -13,9 +13,6 @@ use openraft::{
     },
     type_config::alias::SnapshotOf,
 };
-use refrain_base::limits::{
-    APPEND_TIMEOUT, PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT,
-};
 use refrain_proto::peer::{
     LogPosition, RaftKind, RaftMessage, RaftReply, SnapshotChunk, SnapshotHeader,
 };
@@ -25,9 +22,12 @@ use tokio::time::timeout;
 use tonic::{Code, Response, Status};
 
 use super::Peers;
-use crate::raft::{
-    snapshots::{SnapshotData, Snapshots},
-    types::{Peer, Types, Vote, numbers},
+use crate::{
+    limits::{APPEND_TIMEOUT, PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT},
+    raft::{
+        snapshots::{SnapshotData, Snapshots},
+        types::{Peer, Types, Vote, numbers},
+    },
 };
 
 /// Makes the links that openraft talks through.

@@ -9,7 +9,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use refrain_base::{clock::Entropy, limits::HEARD_SAVE_INTERVAL};
+use refrain_base::clock::Entropy;
 use refrain_proto::peer;
 use refrain_storage::{
     Refused,
@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use crate::{
     errors::Unavailable,
+    limits::HEARD_SAVE_INTERVAL,
     raft::{
         replica::Replica,
         types::{LogId, Peer, Vote},

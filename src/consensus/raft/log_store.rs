@@ -8,12 +8,12 @@ use openraft::{
     OptionalSend, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
-use refrain_base::limits::APPEND_BYTES;
 use refrain_storage::log::{Done, Log};
 use tokio::sync::oneshot;
 
 use super::replaced::Replaced;
 use super::types::{Entry, LogId, Types, Vote, from_stored, log_id, numbers, to_stored};
+use crate::limits::APPEND_BYTES;
 
 /// The log store that openraft is given.
 #[derive(Clone)]

@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use refrain_base::limits::SNAPSHOT_PAUSE;
 use refrain_storage::space::Space;
 use tokio::time::Instant;
+
+use crate::limits::SNAPSHOT_PAUSE;
 
 /// What a snapshot needs room for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

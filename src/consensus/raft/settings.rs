@@ -1,6 +1,6 @@
 //! How openraft is set up.
 
-use refrain_base::limits::APPEND_ENTRIES;
+use crate::limits::APPEND_ENTRIES;
 
 /// How long Raft waits, in milliseconds.
 #[derive(Debug, Clone, Copy)]

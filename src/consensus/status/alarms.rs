@@ -1,6 +1,5 @@
 //! What is wrong with a cluster as a whole, told from what its members say of themselves.
 
-use refrain_base::limits::{CERTIFICATE_SOON_MS, CLOCK_AHEAD_MS};
 use refrain_domain::{Millis, NodeId};
 use refrain_proto::peer::DescribeReply;
 
@@ -10,6 +9,7 @@ use crate::{
         drift::{Drift, Told, drift},
     },
     errors::{Health, Unavailable},
+    limits::{CERTIFICATE_SOON_MS, CLOCK_AHEAD_MS},
 };
 
 /// Names the setting that says why a node refuses the configuration that it was given last; it is in no file.

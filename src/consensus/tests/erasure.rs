@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use refrain_base::limits::DUTY_INTERVAL;
 use refrain_domain::{
     Body, CommandOutcome, EraseEvidence, Evidence, Namespace, ReadEvidence, Recorded, Revision,
     SEALING_RANDOM_BYTES, SealedEvidence, State,
@@ -16,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::{Node, PATIENCE, cluster, soon};
 use super::proposals::{opt_out, proposal, request_id, token};
+use crate::limits::DUTY_INTERVAL;
 
 /// A subject opts in through a node. Brings what proves it, and where it is recorded.
 pub async fn opt_in(node: &Node, subject: u8) -> (SealedEvidence, Revision) {

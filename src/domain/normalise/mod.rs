@@ -6,7 +6,6 @@ mod phone;
 
 use std::{cmp::Ordering, sync::LazyLock};
 
-use refrain_base::limits;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind};
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
@@ -14,6 +13,7 @@ use zeroize::Zeroizing;
 use super::names::IdentifierType;
 use super::refusal::Refusal;
 use super::region::Region;
+use crate::limits;
 
 pub use phone::without_country;
 

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
-use refrain_base::limits;
 use rlibphonenumber::{
     NumberLengthType, PHONE_NUMBER_UTIL, PhoneNumber, PhoneNumberFormat, PhoneNumberType,
     Region as Plan, ValidationError,
 };
 
 use super::invalid;
-use crate::{refusal::Refusal, region::Region};
+use crate::{limits, refusal::Refusal, region::Region};
 
 /// How many digits lists have that leave the country out.
 const END: usize = 10;

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use refrain_base::limits;
 
 use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 /// What a command of one principal may open.
 enum Opens<'a> {

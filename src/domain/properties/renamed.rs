@@ -32,10 +32,7 @@ fn rename(driven: &mut Driven, (from, to): (&str, &str), number: u64) {
         ..driven.command(body)
     };
     let mut aside = driven.state.clone();
-    aside.size_tables(
-        refrain_base::limits::REQUESTS,
-        refrain_base::limits::IMPORTS,
-    );
+    aside.size_tables(crate::limits::REQUESTS, crate::limits::IMPORTS);
     for (event, _) in aside.apply(&command).events {
         driven.state.fold(&event).unwrap();
     }

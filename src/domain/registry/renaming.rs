@@ -2,10 +2,8 @@
 
 use std::iter;
 
-use refrain_base::limits;
-
 use super::{PurposeId, Registered, Registry};
-use crate::{names::PurposeName, purpose::Purpose, refusal::Refusal};
+use crate::{limits, names::PurposeName, purpose::Purpose, refusal::Refusal};
 
 impl Registry {
     /// Every name by which a purpose goes or went, because it or what lies above it was renamed: the current one first, at most 32.

@@ -1,10 +1,9 @@
 //! The fold: how an event changes the state; apply uses it, and so does whoever rebuilds a state from its events.
 
-use refrain_base::limits;
-
 use super::{State, push_newest};
 use crate::{
     event::{Detail, Event, EventKind},
+    limits,
     refusal::Refusal,
 };
 

@@ -1,6 +1,5 @@
 //! Imports: each goes on where it stopped, however often a part of it is sent.
 
-use refrain_base::limits;
 use refrain_proto::persisted::RememberedImport;
 
 use super::State;
@@ -13,6 +12,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::FromList,
     ids::RequestId,
+    limits,
     names::{ListName, Namespace, Principal, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
     refusal::Refusal,

@@ -1,6 +1,5 @@
 //! Who belongs to the cluster, as it was recorded: what was done with the members is events, each once.
 
-use refrain_base::limits;
 use refrain_proto::{persisted::RuleSection, v1::leaf};
 
 use super::State;
@@ -11,6 +10,7 @@ use super::snapshot::{append, rule_sections};
 use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, EventKind},
+    limits,
     member::{Member, RecordMembership},
     outcome::Reply,
     refusal::Refusal,

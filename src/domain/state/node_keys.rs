@@ -3,7 +3,6 @@
 //! Nodes make them by themselves, so that there is no request to name: a key that is in use stays so. A node's new key
 //! retires the one before it.
 
-use refrain_base::limits;
 use refrain_proto::{
     persisted::{KnownJournalKey, KnownStampKey, RuleSection},
     v1::leaf,
@@ -18,6 +17,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, EventKind},
     ids::{Millis, Revision},
+    limits,
     outcome::Reply,
     refusal::Refusal,
 };

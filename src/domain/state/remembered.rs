@@ -1,10 +1,9 @@
 //! Ids of requests and imports that are remembered, so that each has one effect: a bounded table.
 
-use refrain_base::limits;
-
 use super::shared_map::SharedMap;
 use crate::{
     ids::{Millis, RequestId},
+    limits,
     refusal::Refusal,
 };
 

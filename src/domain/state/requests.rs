@@ -1,6 +1,5 @@
 //! The requests that are remembered: a retry gets its first answer.
 
-use refrain_base::limits;
 use refrain_proto::persisted::RememberedRequest;
 
 use super::State;
@@ -8,6 +7,7 @@ use super::remembered::{Entry, Remembered};
 use crate::{
     encoding::{DecodeError, Stored},
     ids::{Millis, RequestId},
+    limits,
     outcome::{CommandOutcome, Recorded, Reply},
     refusal::Refusal,
 };

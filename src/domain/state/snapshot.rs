@@ -7,7 +7,6 @@ use std::iter;
 use std::sync::Arc;
 
 use prost::Message;
-use refrain_base::limits;
 use refrain_proto::persisted::{
     HashPoint, ImportSection, RequestSection, RuleSection, StateChunk, StateEnd, StateHeader,
     UsageSection, state_chunk::Section,
@@ -20,6 +19,7 @@ use crate::{
     command::FEATURE_LEVEL,
     encoding::{DecodeError, Stored},
     ids::Millis,
+    limits,
 };
 
 /// The layout that this program writes and reads.

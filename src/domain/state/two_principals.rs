@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use refrain_base::limits;
 use refrain_proto::persisted::{self, PendingChange, RuleSection};
 
 use super::State;
@@ -19,6 +18,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
     ids::{EventId, Millis},
+    limits,
     names::{Namespace, Principal, PurposeName, ServiceName},
     outcome::Reply,
     purpose::Purpose,

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use refrain_base::limits;
 use refrain_proto::persisted::{self, UsageSection};
 
 use super::State;
@@ -11,6 +10,7 @@ use super::snapshot::{append, soft_sections};
 use crate::{
     encoding::{DecodeError, Stored},
     ids::{EventId, Millis},
+    limits,
     names::ServiceName,
     outcome::CommandOutcome,
     usage::{Lifted, ReportUsage, ServiceSeen, ServiceUsage},

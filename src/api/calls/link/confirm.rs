@@ -2,7 +2,6 @@
 
 use refrain_admission::{Caller, Need, Permission};
 use refrain_authority::Until;
-use refrain_base::limits;
 use refrain_domain::{
     Body, Principal, Proposal, PurposeName, Refusal, ServiceName, SetPreference, Signal,
 };
@@ -10,7 +9,7 @@ use refrain_proto::v1::{Evidence, SetPreferencesRequest, SetPreferencesResponse}
 use tokio::time::Instant;
 
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     status::{Failure, Input},
 };
 

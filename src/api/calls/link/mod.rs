@@ -4,7 +4,6 @@ mod confirm;
 
 use refrain_admission::{Caller, Need, Needs, Permission};
 use refrain_authority::Taken;
-use refrain_base::limits;
 use refrain_domain::{
     Body, Elsewhere, Millis, Purpose, PurposeName, Refusal, SetPreference, Signal,
 };
@@ -15,7 +14,7 @@ use refrain_proto::v1::{
 use tokio::time::Instant;
 
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     signed::link::{Link, PageLink},
     status::{Failure, Input},
 };

@@ -3,10 +3,11 @@
 use std::iter::from_fn;
 
 use prost::Message as _;
-use refrain_base::limits::{MESSAGE_BYTES, REPORTS};
 use refrain_proto::v1::{
     FoundViolation, RefusedReport, ReportProcessingRequest, ReportProcessingResponse,
 };
+
+use crate::limits::{MESSAGE_BYTES, REPORTS};
 
 /// Some batches as one.
 pub struct Grouped {

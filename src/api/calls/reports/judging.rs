@@ -8,7 +8,6 @@ use std::{
 
 use refrain_admission::{Need, Needs, Permission, Touches};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_domain::{Event, Judged, Processed, Refusal, State};
 use refrain_feed::Head;
 use tokio::{
@@ -19,7 +18,7 @@ use tokio::{
 use tracing::Instrument as _;
 
 use crate::{
-    Api, Call,
+    Api, Call, limits,
     status::{Failure, Input},
 };
 

@@ -11,7 +11,6 @@ use std::time::Instant;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_admission::{Needs, Permission};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
 use refrain_domain::{Namespace, Processed, PurposeName, Refusal, ServiceName, decision_id::Scope};
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use tokio::time::Instant as Deadline;
@@ -24,7 +23,7 @@ use self::{
     summary::{answer, violations},
 };
 use crate::{
-    Api, Call, convert,
+    Api, Call, convert, limits,
     status::{Failure, Input, Transport},
 };
 

@@ -2,14 +2,13 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use refrain_base::limits;
 use refrain_domain::{
     Answered, Decision, Millis, Proof, PurposeName, Registry, StampKey,
     decision_id::{DecisionKey, Scope},
 };
 use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
 
-use crate::calls::stamps::are_among;
+use crate::{calls::stamps::are_among, limits};
 
 /// What decision ids and stamps are verified with.
 pub struct Proofs<'a> {

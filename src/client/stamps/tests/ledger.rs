@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use refrain_base::{clock::Millis, limits};
+use refrain_base::clock::Millis;
 use refrain_proto::v1::{Event, EventKind, EventToken, Heartbeat};
 
 use super::{
     BOUND, Ledger, Moment, NOON, REMEMBERED, Time, broken, heartbeat, judge, ledger, live, opt_out,
     token,
 };
-use crate::{Seen, stamps::NoGoAhead};
+use crate::{Seen, limits, stamps::NoGoAhead};
 
 #[test]
 fn nothing_goes_ahead_before_the_watch_is_live() {

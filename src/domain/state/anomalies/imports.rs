@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use refrain_base::limits;
-
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use crate::{
     anomaly::{Anomaly, AnomalyKind},
     ids::{Millis, RequestId},
+    limits,
     names::Principal,
 };
 

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 
 use imports::ImportSizes;
 use recent::{Recent, Subject};
-use refrain_base::limits;
 use refrain_proto::persisted::RuleSection;
 
 use super::apply::Apply;
@@ -20,6 +19,7 @@ use crate::{
     encoding::DecodeError,
     event::{Detail, Event, EventKind},
     ids::{Millis, Revision},
+    limits,
     names::{Namespace, Principal},
     outcome::Reply,
     token::SubjectToken,

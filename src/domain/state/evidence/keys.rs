@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use refrain_base::limits;
 use refrain_proto::persisted::{self, Rotation, UsageSection};
 
 use super::super::push_newest;
@@ -13,6 +12,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     evidence::{WrappedKey, WrappingId},
     ids::Revision,
+    limits,
     token::{SubjectToken, Token},
 };
 

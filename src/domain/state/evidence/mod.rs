@@ -3,7 +3,6 @@
 mod keys;
 
 use keys::{KeptKey, TOKEN_BYTES};
-use refrain_base::limits;
 use refrain_proto::persisted::UsageSection;
 
 use super::State;
@@ -15,6 +14,7 @@ use crate::{
     event::{Detail, Event, EventKind},
     evidence::{WrappedKey, WrappingId},
     ids::Revision,
+    limits,
     outcome::{CommandOutcome, Reply},
     reading::{EvidenceRead, ReadEvidence},
     refusal::Refusal,

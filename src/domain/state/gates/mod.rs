@@ -6,7 +6,6 @@ mod trail;
 
 use std::collections::BTreeMap;
 
-use refrain_base::limits;
 use refrain_proto::persisted::StateHeader;
 
 use super::State;
@@ -16,6 +15,7 @@ use crate::{
     command::GATES,
     encoding::{DecodeError, Stored as _},
     gate::{ChangeGates, RegisteredGate},
+    limits,
     names::ServiceName,
     outcome::Reply,
     refusal::Refusal,

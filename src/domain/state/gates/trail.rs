@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 
 use prost::Message as _;
-use refrain_base::limits;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
 use super::super::State;
@@ -13,6 +12,7 @@ use crate::{
     event::EventKind,
     gate::Subscription,
     ids::{EventId, Revision},
+    limits,
     outcome::Applied,
 };
 

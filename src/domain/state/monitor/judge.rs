@@ -1,7 +1,5 @@
 //! Whether something was processed by right: a report of it held against what stood at that time.
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::super::preferences::{Key, Record, Records};
 use super::super::registry::NamespaceId;
@@ -9,6 +7,7 @@ use crate::{
     change::Override,
     event::Event,
     ids::{EventId, Millis},
+    limits,
     monitor::{Answered, Judged, Processed, Proof, ViolationKind},
     refusal::Refusal,
     registry::PurposeId,

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-use refrain_base::limits;
 use refrain_proto::persisted::{
     self, EndedOverride, FloorTime, FoundViolations, MonitoredHour, OverrideApproval, UsageSection,
 };
@@ -22,6 +21,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
     ids::{EventId, Millis, Revision},
+    limits,
     monitor::{ReportViolations, Score, Tally, Violations},
     names::{Namespace, PurposeName, ServiceName},
     outcome::Reply,

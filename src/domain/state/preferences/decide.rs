@@ -1,7 +1,5 @@
 //! Which record decides, and what an override suspends.
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::gather::Gathered;
@@ -11,6 +9,7 @@ use crate::{
     change::Override,
     command::Decision,
     ids::{EventId, Millis, Revision},
+    limits,
     names::{Namespace, PurposeName, ServiceName},
     purpose::Purpose,
     refusal::Refusal,

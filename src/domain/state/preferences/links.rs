@@ -1,6 +1,5 @@
 //! Which identifiers are one person's: each names the next of them and the last one the first, in a ring.
 
-use refrain_base::limits;
 use refrain_proto::persisted::UsageSection;
 use sha2::{Digest as _, Sha256};
 
@@ -13,6 +12,7 @@ use super::records::Records;
 use crate::{
     encoding::DecodeError,
     event::Event,
+    limits,
     names::Namespace,
     token::{Role, SubjectToken, Token},
 };

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use refrain_base::limits;
 use refrain_proto::persisted::UsageSection;
 
 use super::super::State;
@@ -12,6 +11,7 @@ use super::record::Key;
 use super::records::Records;
 use crate::{
     encoding::DecodeError,
+    limits,
     token::{SubjectToken, Token},
 };
 

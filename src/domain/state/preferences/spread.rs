@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
@@ -15,6 +13,7 @@ use crate::{
     command::Signal,
     event::{Detail, Event, EventKind, EventToken},
     ids::{EventId, Millis, Revision},
+    limits,
     names::{Namespace, ServiceName},
     refusal::Refusal,
     registry::{PurposeId, Registry},

@@ -1,7 +1,5 @@
 //! Whether a change says anything that doesn't stand already.
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::change::SubjectChange;
 use super::decide::Said;
@@ -9,6 +7,7 @@ use super::record::{Key, Mark, Record};
 use super::records::SubjectRecords;
 use crate::{
     ids::Millis,
+    limits,
     names::Namespace,
     registry::{PurposeId, Registry},
     token::SubjectToken,

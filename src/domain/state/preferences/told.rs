@@ -1,12 +1,11 @@
 //! What an event says of the decisions that follow from it, so that nobody who reads events has to know the rules.
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::decide::Question;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind},
+    limits,
     names::{PurposeName, ServiceName},
     registry::PurposeId,
     token::SubjectToken,

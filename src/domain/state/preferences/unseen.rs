@@ -2,8 +2,6 @@
 
 use std::iter;
 
-use refrain_base::limits;
-
 use super::super::State;
 use super::change::SubjectChange;
 use super::decide::Said;
@@ -12,6 +10,7 @@ use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},
     ids::Millis,
+    limits,
     refusal::Refusal,
     registry::PurposeId,
 };

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use refrain_base::limits;
 use refrain_proto::persisted::{ImportedList, RuleSection};
 
 use super::super::State;
@@ -14,6 +13,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Event, FromList},
     ids::{EventId, Revision},
+    limits,
     names::{ListName, Namespace},
     refusal::Refusal,
 };

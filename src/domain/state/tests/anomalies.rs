@@ -1,8 +1,6 @@
 //! What is out of the ordinary: each kind, once, and no more of it than there is.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn found(driven: &Driven) -> Vec<Anomaly> {
     let details = driven.events.iter().map(|event| &event.detail);

@@ -1,8 +1,6 @@
 //! Which record decides, what a repeat is, and the way back through a subject's history.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 #[test]
 fn defaults_without_records() {

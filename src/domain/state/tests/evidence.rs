@@ -1,8 +1,6 @@
 //! Evidence and its erasure: what has a key, what is wrapped under what, and what comes too late.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn erase(driven: &mut Driven, subjects: &[u8]) -> Reply {
     let body = Body::EraseEvidence(EraseEvidence {

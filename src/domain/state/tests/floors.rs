@@ -1,8 +1,6 @@
 //! Schema floors, opt-outs and opt-ins at once, and changes that hold only for what the caller has seen.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn raise(driven: &mut Driven, purpose: Option<&str>, version: u32) -> Reply {
     let body = Body::SetSchemaFloor(SetSchemaFloor {

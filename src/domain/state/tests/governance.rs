@@ -1,8 +1,6 @@
 //! Overrides: what they lift, what ends them, and which cannot be taken.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 const MINUTE: u64 = 60_000;
 
@@ -348,7 +346,7 @@ fn terms_that_cannot_be_taken() {
 #[test]
 fn no_more_wait_than_the_limit() {
     let mut driven = Driven::new();
-    for minute in 0..refrain_base::limits::PENDING_CHANGES as u64 {
+    for minute in 0..crate::limits::PENDING_CHANGES as u64 {
         driven.now += 1;
         let change = lifting(driven.now, minute % 60 + 1);
         made(&driven.propose("ann", change));

@@ -1,8 +1,6 @@
 //! Imports: dense row numbers, rows that are refused, going on after a break.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn row(n: u8, purpose: &str) -> ImportRow {
     ImportRow::OptOut {

@@ -1,8 +1,6 @@
 //! The keys for the journal's checkpoints: one in use for each node, and none that ever was is forgotten.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn add(node_id: u64, byte: u8) -> Body {
     Body::JournalKey(ReplaceKey {

@@ -1,8 +1,6 @@
 //! Reports, judged by what stood when it was processed.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;

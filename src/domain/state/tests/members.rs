@@ -1,8 +1,6 @@
 //! The members that are recorded: what was done with one is an event once, whoever tells it and however often.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 /// Whether it made an event.
 fn tell(driven: &mut Driven, by: &str, record: RecordMembership) -> Result<bool, Refusal> {

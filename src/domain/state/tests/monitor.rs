@@ -1,8 +1,6 @@
 //! What nodes find is counted once, is an event with the service's name, and makes the score.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 const HOUR: u64 = 60 * 60 * 1_000;
 

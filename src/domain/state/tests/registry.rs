@@ -1,8 +1,6 @@
 //! Creation, purposes, namespaces and the feature level, as commands.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 #[test]
 fn the_first_command_creates_the_cluster_once() {

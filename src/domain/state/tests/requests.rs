@@ -1,8 +1,6 @@
 //! What is refused, what a retry gets, and what evidence leaves behind.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 #[test]
 fn a_retry_gets_the_first_answer() {

@@ -1,8 +1,6 @@
 //! Snapshots: what comes back is what went in, and what is damaged does not come back.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 fn populated() -> Driven {
     let mut driven = Driven::new();

@@ -1,8 +1,6 @@
 //! A no is taken, whatever comes with it, and covers what the person means by it.
 
-use refrain_base::limits;
-
-use crate::{fixtures::*, *};
+use crate::{fixtures::*, limits, *};
 
 /// What was opted out of, and why the rest of the request was not taken.
 fn opted_out(reply: &Reply) -> (Vec<PurposeName>, &'static str) {

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use refrain_base::limits;
 use refrain_proto::{persisted::NamespaceSection, v1::leaf};
 
 use super::super::State;
@@ -20,6 +19,7 @@ use crate::{
     command::AddNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    limits,
     names::{IdentifierType, Namespace, PurposeName},
     outcome::Reply,
     refusal::Refusal,

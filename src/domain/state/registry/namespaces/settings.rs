@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use refrain_base::limits;
 use refrain_proto::{persisted::RuleSection, v1::leaf};
 
 use super::{NamespaceId, Namespaces, Registered};
@@ -11,6 +10,7 @@ use crate::{
     command::ConfigureNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    limits,
     names::{Namespace, PurposeName},
     outcome::Reply,
     refusal::Refusal,
