@@ -1,5 +1,4 @@
 //! Metrics and trace spans of a node.
 
-mod limits;
 pub mod metrics;
 pub mod traces;

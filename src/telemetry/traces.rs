@@ -15,7 +15,8 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use tracing::{Span, info_span};
 use tracing_opentelemetry::OpenTelemetrySpanExt as _;
 
-use crate::limits::TRACE_STATE_BYTES;
+/// Bytes of a caller's `tracestate` that is passed on. Longer: it is left out, and the trace goes on without.
+const TRACE_STATE_BYTES: usize = 512;
 
 /// The target of every span. No module has this name, so no line of the log has this target.
 pub const TARGET: &str = "refrain::otlp";

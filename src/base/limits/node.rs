@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use super::{OVERRIDE_SERVICES, OVERRIDES, STAMP_SECONDS};
-
 // Issuers of tokens
 
 /// Keys of one issuer that are read.
