@@ -2,11 +2,13 @@
 
 use std::{io, path::Path};
 
-use refrain::client::{Error, Outcome, reason};
+use refrain_client::{Error, Outcome, reason};
+use refrain_domain::plain;
+use refrain_formats::json::with;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use super::{exit, paint::foreign, with};
+use crate::exit;
 
 /// The end of a node's advice that adds nothing to its message.
 const GENERAL: &str = "the request will be refused again";
@@ -54,16 +56,18 @@ impl Failure {
 
     /// For `map_err`: what could not be done with a file, such as `read`.
     pub fn file(what: &str, path: &Path) -> impl Fn(io::Error) -> Self {
-        let named = foreign(&path.display().to_string());
+        let named = plain(&path.display().to_string()).into_owned();
         move |error| Self::usage(format!("cannot {what} {named}: {error}"))
     }
 
     /// Adds what to do about it.
+    #[must_use]
     pub fn advise(mut self, advice: impl Into<String>) -> Self {
         self.advice.push(advice.into());
         self
     }
 
+    #[must_use]
     pub fn with_status(self, status: u8) -> Self {
         Self { status, ..self }
     }
@@ -74,6 +78,7 @@ impl Failure {
         call.is_some_and(|error| outcome(error) == Outcome::Unknown.as_str())
     }
 
+    #[must_use]
     pub fn denying(mut self) -> Self {
         self.denies = true;
         self

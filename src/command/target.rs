@@ -10,7 +10,7 @@ use std::{
 
 use tempfile::TempPath;
 
-use crate::cli::program::Failure;
+use crate::Failure;
 
 pub struct Target {
     pub file: Arc<File>,

@@ -14,13 +14,11 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 use refrain::clock::{Clock as _, SystemClock};
+use refrain_command::target::{Target, finish};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::cli::{
-    program::{Ended, Failure, Output, exit},
-    scrub::target::{Target, finish},
-};
+use crate::cli::program::{Ended, Failure, Output, exit};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const AUTHORITY: &str = "ca.pem";

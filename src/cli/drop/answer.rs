@@ -6,13 +6,11 @@ use std::{
 };
 
 use clap::Args;
+use refrain_command::target::is_pipe;
 use serde_json::json;
 
 use super::{
-    super::{
-        program::{Ended, Failure, Output, counted, exit},
-        scrub::target::is_pipe,
-    },
+    super::program::{Ended, Failure, Output, counted, exit},
     answers::{Answers, before},
     folder::Folder,
     history::Kept,

@@ -6,11 +6,10 @@ use std::{
     path::Path,
 };
 
+use refrain_command::target::{Target, finish, place};
+
 use super::{
-    super::{
-        program::{Failure, harmless},
-        scrub::target::{Target, finish, place},
-    },
+    super::program::{Failure, harmless},
     lists::List,
     matches::{Status, statuses},
     records::Asked,

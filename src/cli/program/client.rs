@@ -12,7 +12,7 @@ use refrain::{
 };
 use zeroize::Zeroizing;
 
-use super::{failure::Failure, output::Format, saved, time, token};
+use super::{Failure, output::Format, saved, time, token};
 
 /// Where a node listens by default.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7400";

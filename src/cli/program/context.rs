@@ -6,9 +6,8 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::{
-    Ended,
+    Ended, Failure,
     client::ClientArgs,
-    failure::Failure,
     output::Output,
     paint::Tone::Plain,
     saved::{Context, Saved, path, unknown},

@@ -9,7 +9,7 @@ use prost_types::Timestamp;
 use refrain::{client::identifier, proto::v1::Identifier};
 use refrain_domain::Region;
 
-use super::{failure::Failure, session::Session, time};
+use super::{Failure, session::Session, time};
 
 /// Reads a revision as commands print it, such as `8,011`, or as programs do.
 pub fn revision(text: &str) -> Result<u64, String> {

@@ -3,8 +3,6 @@
 mod client;
 pub mod context;
 pub mod event;
-pub mod exit;
-mod failure;
 mod flags;
 pub mod http;
 mod output;
@@ -17,6 +15,7 @@ mod stopped;
 pub mod time;
 pub mod token;
 
+pub use refrain_command::{Failure, code_name, exit};
 pub use refrain_formats::{
     json::{with, without},
     words::{counted, grouped, moment, size, word},
@@ -25,7 +24,6 @@ pub use refrain_table::harmless;
 
 pub use self::{
     client::ClientArgs,
-    failure::{Failure, code_name},
     flags::{CallerArgs, EventArgs, RequestArgs, SubjectArgs, TableArgs, one_of, revision},
     output::{Format, Output, json, progress, say, spinner},
     paint::{

@@ -13,7 +13,7 @@ use prost::{Message, Name};
 use refrain_formats::json::{Form, value};
 use serde_json::Value;
 
-use super::{Ended, exit, failure::Failure, paint::Paint};
+use super::{Ended, Failure, exit, paint::Paint};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {

@@ -8,7 +8,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use super::failure::Failure;
+use super::Failure;
 
 /// How to reach a cluster. A token itself is never saved, only where it is.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    failure::Failure,
+    Failure,
     output::{Output, say},
 };
 

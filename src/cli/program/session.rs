@@ -5,7 +5,7 @@ use std::{cell::RefCell, time::Duration};
 use refrain::client::Client;
 use refrain_config::near_miss;
 
-use super::{client::ClientArgs, failure::Failure, output::Output};
+use super::{Failure, client::ClientArgs, output::Output};
 
 /// A command's connection to a cluster, and where its results go.
 pub struct Session {

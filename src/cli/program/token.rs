@@ -4,7 +4,7 @@ use std::{fs::File, io::Read as _, os::unix::fs::PermissionsExt as _, path::Path
 
 use zeroize::Zeroizing;
 
-use super::failure::Failure;
+use super::Failure;
 
 const VARIABLE: &str = "REFRAIN_TOKEN";
 

@@ -2,8 +2,7 @@
 
 mod asking;
 mod summary;
-pub mod target;
-mod targets;
+pub mod targets;
 
 use std::{
     fs::File,
@@ -17,6 +16,7 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::proto::v1::CheckRequest;
+use refrain_command::target::is_pipe;
 use refrain_table::{
     Asked, People, Row,
     sorted::{AT_ONCE, Counts, Sorted},
@@ -26,7 +26,7 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use self::{summary::Summary, target::is_pipe, targets::Targets};
+use self::{summary::Summary, targets::Targets};
 use super::{
     import::report::Report,
     program::{CallerArgs, Ended, Failure, Session, TableArgs, exit, grouped, progress, stopped},

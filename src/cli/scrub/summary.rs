@@ -30,7 +30,7 @@ impl Summary {
             "revision": revision,
             "time": time,
         });
-        let to = |target: Option<&super::target::Target>| {
+        let to = |target: Option<&refrain_command::target::Target>| {
             let place = target.and_then(|it| it.place());
             place.map_or_else(String::new, |it| format!(": {}", it.display()))
         };

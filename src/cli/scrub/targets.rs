@@ -7,13 +7,11 @@ use std::{
     sync::Arc,
 };
 
+use refrain_command::target::{Target, finish, is_pipe, place};
 use refrain_table::sorted::Sorted;
 use tokio::task::spawn_blocking;
 
-use super::{
-    ScrubArgs,
-    target::{Target, finish, is_pipe, place},
-};
+use super::ScrubArgs;
 use crate::cli::program::Failure;
 
 pub struct Targets {
