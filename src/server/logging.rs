@@ -18,6 +18,36 @@ use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_LINES_WAITING};
 const QUIET: &str =
     ",openraft::replication=error,openraft::engine::handler::replication_handler=error";
 
+/// Modules that are not in the crate that their `refrain::` path names: that path, and their log target.
+const MOVED: [(&str, &str); 3] = [
+    ("api::console", "refrain_web::console"),
+    ("api::people", "refrain_web::people"),
+    ("storage::kept", "refrain_consensus::kept"),
+];
+
+/// Adds a directive for the real target (`refrain_consensus::reads`) after each one that names a module path
+/// (`refrain::consensus::reads`), so that both spellings work in a filter.
+fn with_crate_targets(filter: &str) -> String {
+    let mut directives = Vec::new();
+    for directive in filter.split(',') {
+        directives.push(directive.to_owned());
+        let Some(rest) = directive.trim().strip_prefix("refrain::") else {
+            continue;
+        };
+        directives.push(format!("refrain_{rest}"));
+        let (path, level) = rest.split_at(rest.find(['[', '=']).unwrap_or(rest.len()));
+        for (module, target) in MOVED {
+            // Targets match by prefix, so the path may be below the module or above it.
+            if let Some(below) = path.strip_prefix(module) {
+                directives.push(format!("{target}{below}{level}"));
+            } else if module.starts_with(path) && !filter.contains(&format!("refrain::{module}=")) {
+                directives.push(format!("{target}{level}"));
+            }
+        }
+    }
+    directives.join(",")
+}
+
 /// Writes the last lines when it is dropped, as long as that takes no more than a moment.
 #[must_use = "what is said last is lost without it"]
 pub struct Logging(LogSink);
@@ -46,7 +76,7 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<Logging> 
         ""
     };
     // Spans are for the tracer alone, whatever is logged.
-    let filter = EnvFilter::try_new(settings.filter.clone() + quiet)?
+    let filter = EnvFilter::try_new(with_crate_targets(&settings.filter) + quiet)?
         .add_directive(format!("{TARGET}=off").parse()?);
     let sink = LogSink::begin(std::io::stderr(), LOG_LINES_WAITING)?;
     let colours = std::io::stderr().is_terminal();
@@ -80,4 +110,32 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<Logging> 
         tracing::error!(place, %backtrace, "a fault of the program: please report it");
     }));
     Ok(Logging(sink))
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::Level;
+    use tracing_subscriber::filter::Targets;
+
+    use super::*;
+
+    #[test]
+    fn filter_accepts_module_paths_and_crate_names() {
+        for (filter, target, enabled) in [
+            ("refrain=debug", "refrain_consensus::reads", true),
+            ("refrain_consensus=debug", "refrain_consensus::reads", true),
+            ("info,refrain::consensus=debug", "refrain_consensus::reads", true),
+            ("info,refrain::consensus=debug", "refrain_storage::log", false),
+            ("refrain::consensus::reads", "refrain_consensus::reads", true),
+            ("refrain::api=debug", "refrain_web::console::sign_on", true),
+            ("refrain::api::people::mailer=debug", "refrain_web::people::mailer", true),
+            ("refrain::api::people=debug", "refrain_web::console", false),
+            ("refrain::api::console=off,refrain::api=debug", "refrain_web::console", false),
+            ("refrain::storage=debug", "refrain_consensus::kept", true),
+            ("refrain::storage=debug", "refrain_consensus::reads", false),
+        ] {
+            let targets: Targets = with_crate_targets(filter).parse().unwrap();
+            assert_eq!(targets.would_enable(target, &Level::DEBUG), enabled, "{filter}: {target}");
+        }
+    }
 }
