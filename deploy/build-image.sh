@@ -32,7 +32,7 @@ if [[ -z $binary ]]; then
     # Needs the static C library: glibc's libc.a is in Debian's libc6-dev and in Fedora's glibc-static.
     target=${CARGO_TARGET_DIR:-$root/target}
     CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-$target} \
-        cargo rustc --manifest-path "$root/Cargo.toml" --locked --profile "$profile" --bin refrain \
+        cargo rustc --manifest-path "$root/Cargo.toml" --locked --profile "$profile" --package refrain --bin refrain \
         --target-dir "$target/static" -- -C target-feature=+crt-static
     binary=$target/static/${profile/dev/debug}/refrain
 fi

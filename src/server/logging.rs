@@ -124,18 +124,42 @@ mod tests {
         for (filter, target, enabled) in [
             ("refrain=debug", "refrain_consensus::reads", true),
             ("refrain_consensus=debug", "refrain_consensus::reads", true),
-            ("info,refrain::consensus=debug", "refrain_consensus::reads", true),
-            ("info,refrain::consensus=debug", "refrain_storage::log", false),
-            ("refrain::consensus::reads", "refrain_consensus::reads", true),
+            (
+                "info,refrain::consensus=debug",
+                "refrain_consensus::reads",
+                true,
+            ),
+            (
+                "info,refrain::consensus=debug",
+                "refrain_storage::log",
+                false,
+            ),
+            (
+                "refrain::consensus::reads",
+                "refrain_consensus::reads",
+                true,
+            ),
             ("refrain::api=debug", "refrain_web::console::sign_on", true),
-            ("refrain::api::people::mailer=debug", "refrain_web::people::mailer", true),
+            (
+                "refrain::api::people::mailer=debug",
+                "refrain_web::people::mailer",
+                true,
+            ),
             ("refrain::api::people=debug", "refrain_web::console", false),
-            ("refrain::api::console=off,refrain::api=debug", "refrain_web::console", false),
+            (
+                "refrain::api::console=off,refrain::api=debug",
+                "refrain_web::console",
+                false,
+            ),
             ("refrain::storage=debug", "refrain_consensus::kept", true),
             ("refrain::storage=debug", "refrain_consensus::reads", false),
         ] {
             let targets: Targets = with_crate_targets(filter).parse().unwrap();
-            assert_eq!(targets.would_enable(target, &Level::DEBUG), enabled, "{filter}: {target}");
+            assert_eq!(
+                targets.would_enable(target, &Level::DEBUG),
+                enabled,
+                "{filter}: {target}"
+            );
         }
     }
 }

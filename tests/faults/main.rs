@@ -63,9 +63,9 @@ fn number(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// The seed that `NEMESIS_SEED` names, or one that nobody has seen.
+/// Returns `NEMESIS_SEED`, or a fixed seed.
 fn seed() -> u64 {
-    number("NEMESIS_SEED").unwrap_or_else(|| u64::from(rand::random::<u32>()))
+    number("NEMESIS_SEED").unwrap_or(1)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -97,6 +97,7 @@ async fn three_nodes_keep_every_promise_through_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full faults"]
 async fn five_nodes_keep_every_promise_through_faults() {
     let _one = ONE.lock().await;
     let setting = Setting {
@@ -112,6 +113,7 @@ async fn five_nodes_keep_every_promise_through_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full faults"]
 async fn three_nodes_keep_every_promise_when_the_kernel_cuts_them_off() {
     let _one = ONE.lock().await;
     let links = match Links::by_kernel(3) {

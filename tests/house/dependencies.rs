@@ -1,8 +1,6 @@
 //! What a program builds that takes the library for its client alone, as `cargo tree` tells it.
 
-use std::process::Command;
-
-use crate::source::root;
+use crate::workspace::tree;
 
 /// Crates of the server and of the program, none of which a client may bring along.
 const SERVER: [&str; 28] = [
@@ -12,7 +10,6 @@ const SERVER: [&str; 28] = [
     "comfy-table",
     "crc32c",
     "csv",
-    "figment",
     "hdrhistogram",
     "hmac",
     "indicatif",
@@ -24,6 +21,7 @@ const SERVER: [&str; 28] = [
     "prost-build",
     "protox",
     "regex-syntax",
+    "reqwest",
     "rustix",
     "sled",
     "strsim",
@@ -38,23 +36,13 @@ const SERVER: [&str; 28] = [
 
 /// The names of all crates that the client alone is built from, itself included.
 pub fn of_the_client_alone() -> Vec<String> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let output = Command::new(cargo)
-        .current_dir(root())
-        .args(["tree", "--offline", "--locked", "--edges", "normal"])
-        // With all that a client may want.
-        .args([
-            "--no-default-features",
-            "--features",
-            "client,opentelemetry",
-        ])
-        .args(["--prefix", "none", "--format", "{p}"])
-        .output()
-        .expect("cargo runs");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "cargo tree failed:\n{said}");
-    let lines = String::from_utf8(output.stdout).expect("names of crates");
-    let names = lines.lines().filter_map(|line| line.split(' ').next());
+    let lines = tree(&[
+        "--package=refrain",
+        "--edges=normal",
+        "--no-default-features",
+        "--features=client,opentelemetry",
+    ]);
+    let names = lines.iter().filter_map(|line| line.split(' ').next());
     names.map(str::to_owned).collect()
 }
 

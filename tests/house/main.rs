@@ -6,14 +6,13 @@
 
 mod dependencies;
 mod documents;
-mod imports;
 mod mutations;
-mod paths;
 mod proto;
 mod rules;
 #[path = "../processes/skip.rs"]
 mod skip;
 mod source;
+mod workspace;
 
 use std::fs;
 
@@ -41,26 +40,9 @@ fn names_say_what_is_inside() {
 }
 
 #[test]
-fn rooms_import_only_what_they_may() {
-    hold(rust_files().iter().flat_map(imports::violations));
-}
-
-#[test]
 fn the_client_alone_needs_nothing_of_the_server() {
     let tree = dependencies::of_the_client_alone();
     hold(dependencies::of_the_server(&tree));
-}
-
-#[test]
-fn a_clone_holds_one_package() {
-    let mut manifests = files();
-    manifests.retain(|file| file.path.ends_with("Cargo.toml"));
-    let paths: Vec<&str> = manifests.iter().map(|file| file.path.as_str()).collect();
-    assert_eq!(
-        paths,
-        ["Cargo.toml"],
-        "`cargo install --git` asks which one is meant"
-    );
 }
 
 #[test]

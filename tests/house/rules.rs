@@ -65,7 +65,7 @@ pub fn words(file: &File) -> Vec<String> {
             ));
         }
     }
-    if file.path.starts_with("src/") && file.path != "src/clock.rs" {
+    if file.path.starts_with("src/") && file.path != "src/base/clock.rs" {
         for clock in ["SystemTime", "Utc", "Local"] {
             for line in sequences(&tokens, &[clock, "::", "now"]) {
                 bad.push(format!(
@@ -190,7 +190,7 @@ mod tests {
             words(&file("src/feed.rs", "let t = chrono::Utc::now();")).len(),
             1
         );
-        assert!(words(&file("src/clock.rs", reads)).is_empty());
+        assert!(words(&file("src/base/clock.rs", reads)).is_empty());
         assert!(words(&file("src/feed.rs", "// SystemTime::now()\nInstant::now()")).is_empty());
     }
 

@@ -18,7 +18,11 @@ pub struct File {
 
 /// The project's root.
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    package
+        .ancestors()
+        .nth(2)
+        .expect("tests/house is two levels below the root")
 }
 
 /// Every text file of the project, by path.
@@ -44,7 +48,9 @@ pub fn rust_files() -> Vec<File> {
     files.retain(|file| {
         let (top, rest) = file.path.split_once('/').unwrap_or((&file.path, ""));
         let judged = ["src", "tests", "benches", "examples"].contains(&top) || rest.is_empty();
-        judged && has_extension(&file.path, "rs")
+        // Frozen programs are never edited.
+        let frozen = file.path.starts_with("tests/golden/");
+        judged && !frozen && has_extension(&file.path, "rs")
     });
     files
 }
@@ -60,7 +66,7 @@ fn walk(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder that can be read") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|name| name.to_str());
-        if name.is_none_or(|name| NOT_OURS.contains(&name)) {
+        if name.is_none_or(|name| NOT_OURS.contains(&name)) || path.is_symlink() {
             continue;
         }
         if path.is_dir() {

@@ -177,6 +177,7 @@ impl Drop for Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full image"]
 async fn a_compose_cluster_denies_with_a_node_stopped() {
     let Some(compose) = compose_command() else {
         skip("docker", "no Docker engine with Compose answers here");

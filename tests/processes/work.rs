@@ -15,6 +15,7 @@ const INSTRUCTIONS: u64 = 152_000;
 const MARGIN: u64 = 15;
 
 #[tokio::test]
+#[ignore = "slow: .ci/run full valgrind"]
 async fn a_check_takes_no_more_instructions_than_it_did() {
     if Command::new("valgrind").arg("--version").output().is_err() {
         return skip("valgrind", "there is none in the path");

@@ -37,10 +37,7 @@ pub fn process(test: &str) -> Command {
 fn still_clock() -> &'static PathBuf {
     static LIBRARY: OnceLock<PathBuf> = OnceLock::new();
     LIBRARY.get_or_init(|| {
-        let source = concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/simulation/still_clock.c"
-        );
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/still_clock.c");
         let id = std::process::id();
         let library = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("still_clock.so");
         // Written aside: another process may be about to load it.

@@ -12,7 +12,9 @@ use crate::invariants::tally::Tally;
 use crate::run::{Summary, run};
 
 /// Seeds in an ordinary `cargo test`.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 4;
+/// A run of at least this many seeds must cover every kind of fault.
+const COVERING_SEEDS: u64 = 100;
 /// Seconds of faults that each has there, in simulated time.
 const SECONDS: u64 = 8;
 /// Processes at a time.
@@ -212,7 +214,7 @@ fn many_seeds_hold_every_invariant() {
     });
     total.print(start.elapsed());
     assert!(total.failed.is_empty(), "seeds {:?} failed", total.failed);
-    if count >= SEEDS {
+    if count >= COVERING_SEEDS {
         total.assert_covers();
     }
 }

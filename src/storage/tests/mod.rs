@@ -7,7 +7,7 @@
 //! here is weaker than any real filesystem: see [`disk`]. The workload is drawn from a seed, and so are the states; how
 //! the storage's threads take turns is not, so each run looks at others.
 //!
-//! `CRASH_STATES=2500 cargo test --lib storage::tests` makes the long run.
+//! `CRASH_STATES=2500 cargo test -p refrain-storage whatever_a_power_cut` makes the long run.
 
 mod disk;
 mod node;

@@ -11,8 +11,8 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
 use super::story::ADA;
+use crate::http::{Answer, Calls};
 use crate::support::{Node, PATIENCE, REFRAIN, channel, expect};
-use crate::ways_in::http::{Answer, Calls};
 
 /// Fields that depend on when and by whom the answer is given.
 const OF_THE_MOMENT: [&str; 3] = ["decision_id", "evaluated_at", "ask_again_at"];

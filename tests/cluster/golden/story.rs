@@ -315,7 +315,7 @@ impl Story<'_> {
         let form = [("content-type", "application/x-www-form-urlencoded")];
         let node = &self.node.client;
         let body = "List-Unsubscribe=One-Click";
-        let calls = crate::ways_in::http::Calls::default();
+        let calls = crate::http::Calls::default();
         let obeyed = calls.call(node, "POST", &link, &form, body).await;
         assert_eq!(obeyed.status, 200, "{obeyed:?}");
         self.set(

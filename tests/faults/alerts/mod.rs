@@ -170,6 +170,7 @@ impl Watched {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full alerts"]
 async fn each_fault_raises_its_alert_and_no_other() {
     if !Prometheus::is_here() {
         return skip(
@@ -268,6 +269,7 @@ async fn panels_have_data(prometheus: &Prometheus) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run full alerts"]
 fn the_rules_hold_against_made_up_series() {
     if !Prometheus::is_here() {
         return skip(

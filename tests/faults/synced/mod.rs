@@ -118,6 +118,7 @@ async fn a_node_alone_syncs_before_it_acknowledges() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full upgrade"]
 async fn a_follower_syncs_before_it_acknowledges_and_before_it_votes() {
     // Nobody can read what nodes of this version say to each other: the other two are of one that doesn't encrypt.
     let Some(previous) = std::env::var_os("TEST_PREVIOUS_BIN") else {

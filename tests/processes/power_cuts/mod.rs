@@ -50,7 +50,7 @@ async fn nothing_acknowledged_is_lost_with_the_power() {
     };
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse().unwrap());
     let cuts = number("POWER_CUTS").unwrap_or(CUTS);
-    let seed = number("POWER_SEED").unwrap_or_else(|| rand::rng().random_range(0..1 << 32));
+    let seed = number("POWER_SEED").unwrap_or(1);
     say(&format!("power cuts: {cuts}, POWER_SEED={seed}"));
     let mut dice = StdRng::seed_from_u64(seed);
     let mut tally = Tally::default();

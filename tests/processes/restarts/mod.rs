@@ -81,6 +81,7 @@ async fn the_client_loses_no_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full upgrade"]
 async fn the_client_loses_no_call_while_nodes_get_another_program_and_the_former_one_again() {
     let before = previous();
     let mut cluster = Cluster::start_as(&before, 3, &[]).await;

@@ -194,6 +194,7 @@ async fn purge(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full upgrade"]
 async fn a_cluster_goes_up_one_node_at_a_time_and_may_go_back() {
     let mut up = Upgrade::start().await;
     let today = Path::new(REFRAIN);

@@ -1,0 +1,123 @@
+# shellcheck shell=bash
+# The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
+
+sections=(upgrade image alerts valgrind faults seeds mutations-core mutations-gates install features)
+
+# Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
+baselines=(50119b6 d311e2d)
+
+# Builds the binary of an earlier commit, unless it is cached, and exports its path as TEST_PREVIOUS_BIN.
+use_previous() {
+    local cache=$target/previous
+    export TEST_PREVIOUS_BIN=$cache/refrain-$1
+    [[ ! -x $TEST_PREVIOUS_BIN ]] || return 0
+    git cat-file -e "$1^{commit}" || { echo "commit $1 is missing; run git fetch --unshallow" && return 1; }
+    # Outside the checkout, or cargo would treat the old package as a part of this workspace.
+    local tree=$scratch/$1
+    mkdir -p "$tree" "$cache"
+    git archive "$1" | tar --extract --touch --directory "$tree"
+    (cd "$tree" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir "$cache/build")
+    cp "$cache/build/debug/refrain" "$TEST_PREVIOUS_BIN"
+}
+
+# Runs tests that are marked `#[ignore]` because they belong to this tier. Fails if a name matches no test.
+ignored() {
+    local binary=$1
+    shift
+    cargo test --locked --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
+    grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
+}
+
+# Mixed clusters with each baseline and with the latest release.
+full_upgrade() {
+    local commit release
+    release=$(git tag --merged HEAD --no-contains HEAD --list 'v[0-9]*' --sort=-version:refname | grep -v -m 1 -- -) || true
+    need strace
+    for commit in "${baselines[@]}" ${release:+"$release"}; do
+        step "build $commit" use_previous "$commit"
+        step "upgrade from $commit" ignored processes \
+            upgrade::a_cluster_goes_up_one_node_at_a_time_and_may_go_back \
+            restarts::the_client_loses_no_call_while_nodes_get_another_program_and_the_former_one_again
+    done
+    use_previous "${baselines[0]}"
+    step "follower syncs" ignored faults synced::a_follower_syncs_before_it_acknowledges_and_before_it_votes
+}
+
+full_image() {
+    need docker
+    # Built first, because a compiler running beside the containers would disturb their elections.
+    step "static binary" deploy/build-image.sh --dev --no-image
+    export TEST_STATIC_BIN=$target/static/debug/refrain
+    step "compose cluster" ignored processes docker::a_compose_cluster_denies_with_a_node_stopped
+}
+
+full_alerts() {
+    need prometheus disk
+    ignored faults alerts::each_fault_raises_its_alert_and_no_other alerts::the_rules_hold_against_made_up_series
+}
+
+full_valgrind() {
+    need valgrind
+    ignored processes work::a_check_takes_no_more_instructions_than_it_did
+}
+
+# The fault runs with a new seed, including those with five nodes and with network namespaces.
+full_faults() {
+    need cc disk namespaces "power cuts"
+    export NEMESIS_SEED=${NEMESIS_SEED:-$RANDOM} POWER_SEED=${POWER_SEED:-$RANDOM}
+    echo "NEMESIS_SEED=$NEMESIS_SEED POWER_SEED=$POWER_SEED"
+    step "nemesis" cargo test --locked --test faults -- --include-ignored keep_every_promise gates::
+    step "power cuts" cargo test --locked --test processes power_cuts::
+}
+
+full_seeds() {
+    SEEDS=${SEEDS:-200} cargo test --locked --test simulation -- --exact seeds::many_seeds_hold_every_invariant --nocapture
+}
+
+# Prints the names of the mutations that `grep` selects with these arguments.
+mutations() { basename --suffix .patch tests/mutations/*.patch | grep "$@"; }
+
+full_mutations-core() {
+    need strace
+    step "build ${baselines[0]}" use_previous "${baselines[0]}"
+    TEST_REQUIRE+=,previous
+    mutations -v ^gate- | xargs tests/mutations/run
+}
+
+full_mutations-gates() { mutations ^gate- | xargs tests/mutations/run; }
+
+# Users install from outside the checkout, where `.cargo/config.toml` does not apply. `--git` installs the last commit.
+full_install() {
+    local source=$PWD
+    export CARGO_TARGET_DIR=$target/install
+    cd "$scratch"
+    step "cargo install --path" cargo install --locked --path "$source" --root path
+    path/bin/refrain --version
+    step "cargo install --git" cargo install --locked --git "file://$source" --root git
+    git/bin/refrain --version
+}
+
+# Each feature set of the library, and a program outside the checkout with a git dependency on the client.
+full_features() {
+    local source=$PWD features
+    local library=(--locked --manifest-path "$source/Cargo.toml" --package refrain --lib --no-default-features)
+    export CARGO_TARGET_DIR=$target/features
+    cd "$scratch"
+    for features in '' client client,opentelemetry gate; do
+        step "clippy with features [$features]" cargo clippy "${library[@]}" --features "$features" -- -D warnings
+    done
+    step "client documentation" env RUSTDOCFLAGS='-D warnings' cargo doc --no-deps "${library[@]}" --features client
+
+    cargo new --quiet --vcs none program
+    cd program
+    cp "$source/Cargo.lock" .
+    cargo add refrain --git "file://$source" --no-default-features --features client
+    cargo add tokio --features macros,rt-multi-thread
+    sed -n '/^```rust/,/^```$/{/^```/!p}' "$source/README.md" >src/main.rs
+    step "git dependency" cargo check
+    mkdir .cargo
+    cargo vendor --quiet >/dev/null
+    printf '[source.checkout]\ngit = "file://%s"\nreplace-with = "vendor"\n[source.crates-io]\nreplace-with = "vendor"\n[source.vendor]\ndirectory = "vendor"\n' \
+        "$source" >.cargo/config.toml
+    step "vendored git dependency" cargo check --offline
+}

@@ -1,0 +1,118 @@
+# shellcheck shell=bash
+# Installs and detects the external tools of the tests. Sourced by `.ci/run`.
+#
+# `need TOOL...` installs each tool if it can. A tool that works is added to TEST_REQUIRE, so that its tests fail instead of being
+# skipped. For any other, `need` prints a notice, and the tests skip themselves.
+
+export TEST_REQUIRE=${TEST_REQUIRE:-}
+venv=$target/python
+
+need() {
+    local tool
+    for tool; do
+        if "have_${tool// /_}"; then
+            TEST_REQUIRE+=${TEST_REQUIRE:+,}$tool
+        else
+            echo "NOTICE: $tool is unavailable; tests that need it will be skipped"
+        fi
+    done
+}
+
+# Installs the Debian packages that are missing. Does nothing without root or apt.
+apt_install() {
+    local package missing=()
+    ((EUID == 0)) && command -v apt-get >/dev/null || return 0
+    for package; do
+        [[ $(dpkg-query --show --showformat '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || missing+=("$package")
+    done
+    ((${#missing[@]})) || return 0
+    { apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -qqy --no-install-recommends "${missing[@]}" >/dev/null; } ||
+        echo "NOTICE: cannot install ${missing[*]}"
+}
+
+pip_install() {
+    [[ -x $venv/bin/pip ]] || python3 -m venv "$venv" || return
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --retries 3 --timeout 30 "$@"
+}
+
+have_python() {
+    pip_install -r tests/live/requirements.txt -r examples/python/requirements.txt -r deploy/kubernetes/requirements.txt &&
+        pip_install --ignore-requires-python -r tests/live/requirements-tlog.txt &&
+        export TEST_PYTHON=$venv/bin/python
+}
+
+have_cc() { cc -shared -fPIC -o "$target/fail_sync.so" tests/faults/fail_sync.c -ldl; }
+
+have_docker() { docker info >/dev/null 2>&1 && { docker compose version || docker-compose version; } 2>/dev/null; }
+
+have_valgrind() { apt_install valgrind && valgrind --version; }
+
+have_prometheus() { apt_install prometheus && prometheus --version >/dev/null && promtool --version >/dev/null; }
+
+have_browser() { apt_install chromium && chromium --version; }
+
+have_redis() { apt_install redis-server && redis-server --version; }
+
+# Envoy comes with the Python packages.
+have_balancers() {
+    apt_install haproxy nginx-light caddy
+    [[ -x $venv/bin/envoy ]] && haproxy -v >/dev/null && nginx -v && caddy version && export TEST_ENVOY=$venv/bin/envoy
+}
+
+# Debian has no Traefik.
+have_traefik() {
+    PATH=$PATH:$target/traefik/bin
+    if ! command -v traefik >/dev/null && command -v micromamba >/dev/null; then
+        micromamba create --yes --quiet --prefix "$target/traefik" --channel conda-forge traefik
+    fi
+    traefik version >/dev/null
+}
+
+# NATS comes with the Python packages. Kafka is librdkafka's mock.
+have_brokers() {
+    apt_install rabbitmq-server nginx-light
+    [[ -x $venv/bin/nats-server && -d /usr/lib/rabbitmq/bin ]] && nginx -v && PATH=$PATH:$venv/bin
+}
+
+# Some systems forbid attaching to another process.
+have_strace() {
+    apt_install strace
+    sleep 1 &
+    strace -o /dev/null -p $!
+}
+
+have_namespaces() {
+    local name=refrain-ci-$$ status=0
+    apt_install iproute2 nftables
+    ((EUID == 0)) && ip netns add "$name" || return
+    { ip -n "$name" link add name hub type bridge && ip -n "$name" link add name one type veth peer name other &&
+        ip netns exec "$name" nft add table bridge cut &&
+        ip netns exec "$name" nft 'add chain bridge cut forward { type filter hook forward priority 0; }' &&
+        ip netns exec "$name" nft 'add rule bridge cut forward numgen random mod 100 < 10 drop' &&
+        { ip netns exec "$name" tc qdisc add dev one root netem delay 1ms ||
+            ip netns exec "$name" tc qdisc add dev one root tbf rate 2mbit burst 8kb latency 1ms; }; } || status=$?
+    ip netns delete "$name"
+    return "$status"
+}
+
+# A tmpfs that tests can fill up.
+have_disk() {
+    local directory status=0
+    ((EUID == 0)) || return
+    directory=$(mktemp -d)
+    mount -t tmpfs none "$directory" && umount "$directory" || status=$?
+    rmdir "$directory"
+    return "$status"
+}
+
+# An ext4 file system on a loop device.
+have_power_cuts() {
+    local directory status=0
+    ((EUID == 0)) || return
+    apt_install e2fsprogs
+    directory=$(mktemp -d)
+    truncate -s 16M "$directory/image" && mkfs.ext4 -q "$directory/image" && mkdir "$directory/disk" &&
+        mount -o loop "$directory/image" "$directory/disk" && umount "$directory/disk" || status=$?
+    rm -r "$directory"
+    return "$status"
+}
