@@ -1,6 +1,6 @@
 //! Golden files: the stored encodings, byte for byte, in `tests/golden/domain/`.
 //!
-//! After a change that is meant, write them anew with `REFRAIN_WRITE_GOLDEN=1 cargo test --lib domain::golden`, and look at what git says.
+//! After a change that is meant, write them anew with `REFRAIN_WRITE_GOLDEN=1 cargo test -p refrain-domain golden`, and look at what git says.
 
 mod changes;
 mod cluster;

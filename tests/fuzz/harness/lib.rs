@@ -1,8 +1,8 @@
 //! What the fuzz targets of `tests/fuzz` call: everything that reads bytes from outside or from the disk, each with what must hold of it.
 //!
 //! Each function takes any bytes at all. It panics where something is wrong, and must not where the bytes are. The same
-//! functions are called by `cargo test` with the kept inputs. What a room keeps to itself is called from a file of its
-//! own there, `fuzzed.rs`.
+//! functions are called by `cargo test` with the kept inputs. Private parsers are reached through a `fuzzed.rs` in
+//! their crate.
 
 // A panic is how a target says what it found.
 #![allow(clippy::unwrap_used, clippy::expect_used)]

@@ -1,4 +1,4 @@
 //! Identifiers, tokens, names, ids and times.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::identifiers(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::identifiers(data));

@@ -1,4 +1,4 @@
 //! JWK sets.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::key_sets(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::key_sets(data));

@@ -1,4 +1,4 @@
 //! Links for one-click unsubscribe.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::links(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::links(data));

@@ -1,4 +1,4 @@
 //! Receipts as JSON.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::receipts(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::receipts(data));

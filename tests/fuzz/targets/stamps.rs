@@ -1,4 +1,4 @@
 //! Stamps, forged and genuine.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::stamps(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::stamps(data));

@@ -1,4 +1,4 @@
 //! Chunks of a snapshot of the state.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::state_chunks(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::state_chunks(data));

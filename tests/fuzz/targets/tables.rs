@@ -1,4 +1,4 @@
 //! Tables to import or scrub.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain::fuzzing::tables(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| refrain_fuzz_harness::tables(data));

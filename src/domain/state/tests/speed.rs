@@ -1,5 +1,5 @@
 //! How fast, and how much memory: run with
-//! `cargo test --release --lib domain::state::tests::speed -- --ignored --nocapture --test-threads 1`.
+//! `cargo test --release -p refrain-domain state::tests::speed -- --ignored --nocapture --test-threads 1`.
 
 #![expect(clippy::cast_precision_loss, reason = "figures for people")]
 

@@ -8,7 +8,7 @@ use crate::{
     journal::{Journal, JournalEdge},
 };
 
-/// `REFRAIN_TIMING_EVENTS=1000000 cargo test --release --lib journal::tests::timing -- --nocapture` gives a figure
+/// `REFRAIN_TIMING_EVENTS=1000000 cargo test --release -p refrain-storage journal::tests::timing -- --nocapture` gives a figure
 /// worth quoting; otherwise it is small. `REFRAIN_TIMING_FOLDER` names another disk than that of temporary files.
 #[test]
 fn a_large_journal_on_a_real_disk() {
