@@ -2,34 +2,27 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use prost::Message as _;
-use refrain::{
-    proof::merkle::{Peaks, leaf_hash},
-    proto::v1::{BackupPart, StoredEvent},
-};
+use refrain_command::Failure;
 use refrain_domain::Event;
+use refrain_proof::merkle::{Peaks, leaf_hash};
+use refrain_proto::v1::{BackupPart, StoredEvent};
 use refrain_server::StoredState;
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    damaged,
+    error::damaged,
     manifest::{Manifest, StateAt, journal_part, state_part},
     place::Place,
     sealed::Key,
 };
-use crate::cli::program::Failure;
 
-/// Which backup, and what decrypts it.
-#[derive(Debug, Args)]
-pub struct FromArgs {
-    /// Where it lies: a folder, or `s3://BUCKET/PATH`, `gs://BUCKET/PATH`, `az://CONTAINER/PATH`
-    #[arg(value_name = "FROM")]
-    from: String,
-
-    /// The file with the key that decrypts it
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+/// An existing backup and the key that decrypts it.
+#[derive(Debug)]
+pub struct Source {
+    /// A directory or an object store URL.
+    pub location: String,
+    pub key_file: PathBuf,
 }
 
 pub struct Kept {
@@ -38,12 +31,12 @@ pub struct Kept {
     key: Key,
 }
 
-impl FromArgs {
-    pub async fn open(&self) -> Result<Kept, Failure> {
-        let key = Key::read(&self.key)?;
-        let place = Place::from(&self.from)?;
+impl Source {
+    pub(crate) async fn open(&self) -> Result<Kept, Failure> {
+        let key = Key::read(&self.key_file)?;
+        let place = Place::from(&self.location)?;
         let manifest = Manifest::read(&place).await?.ok_or_else(|| {
-            Failure::usage(format!("no complete backup lies in {}", self.from))
+            Failure::usage(format!("no complete backup lies in {}", self.location))
                 .advise("name the place that `refrain backup` was given; one that broke off has no manifest, and is none")
         })?;
         Ok(Kept {

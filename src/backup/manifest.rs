@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use refrain::proof::merkle::{Hash, Peaks};
+use refrain_command::Failure;
+use refrain_proof::merkle::{Hash, Peaks};
 use serde::{Deserialize, Serialize};
 
-use super::{damaged, place::Place};
-use crate::cli::program::Failure;
+use super::{error::damaged, place::Place};
 
 const NAME: &str = "manifest.json";
 

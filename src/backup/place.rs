@@ -5,10 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use refrain_command::Failure;
 use refrain_storage::{data_folder::DataFolder, files::Files as _};
 
 use super::store::Store;
-use crate::cli::program::Failure;
 
 pub enum Place {
     /// A folder that is only read: not even a lock is written there.

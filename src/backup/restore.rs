@@ -1,66 +1,51 @@
-//! `refrain restore`: makes a data folder of a backup, from which a node starts as a new cluster.
+//! Restores a backup into a data directory, from which a node starts as a new cluster.
 
 use std::path::PathBuf;
 
-use clap::Args;
-use refrain::{
-    clock::{Millis, SystemEntropy},
-    proto::v1::StoredEvent,
-};
+use refrain_base::clock::{Millis, SystemEntropy};
+use refrain_command::Failure;
 use refrain_config::SecretSource;
 use refrain_domain::{Event, EventKind, TokenKey};
+use refrain_proto::v1::StoredEvent;
 use refrain_server::{Restoring, StoredState};
-use serde_json::json;
 
 use super::{
-    damaged,
-    kept::{FromArgs, Kept},
+    error::damaged,
+    kept::{Kept, Source},
 };
-use crate::cli::program::{Ended, Failure, Output, counted, exit, grouped, revision, time};
 
-/// Makes a data folder of a backup, from which `refrain serve` starts a new cluster of one node
-///
-/// Works offline. The cluster is another one to the outside: its journal has a new name and new keys, stamps of the former one end, and so
-/// do overrides and proposed changes. The former nodes must never start again: empty their data folders, and add them as new nodes.
-#[derive(Debug, Args)]
-#[command(after_help = exit::HELP)]
-pub struct RestoreArgs {
-    #[command(flatten)]
-    from: FromArgs,
+#[derive(Debug)]
+pub struct RestoreOptions {
+    pub source: Source,
+    /// The data directory to create.
+    pub data: PathBuf,
+    /// The file with the token key of the original cluster.
+    pub token_key_file: PathBuf,
+    /// The restore point. Of later events, only the restrictive parts are replayed.
+    pub until: Option<Until>,
+    /// Discards the events after the restore point, except for erasures.
+    pub forget_later: bool,
+}
 
-    /// The data folder to make; nothing is written over
-    #[arg(long, value_name = "FOLDER")]
-    data: PathBuf,
-
-    /// The file with the former cluster's token key, which is in no backup
-    #[arg(long, value_name = "FILE")]
-    token_key_file: PathBuf,
-
-    /// Go back to this revision, or to how it was then: 2026-01-31T12:00:00Z, 2026-01-31, or how long ago, such as 90m. Of what came later,
-    /// all that denies is kept, and nothing that allows
-    #[arg(long, value_name = "TIME|REVISION", value_parser = until)]
-    until: Option<Until>,
-
-    /// Keep nothing of what came later: whoever opted out since is processed again
-    #[arg(long, requires = "until")]
-    forget_later: bool,
+/// The new cluster that a restore created.
+#[derive(Debug)]
+pub struct Restored {
+    /// The last revision that was restored unchanged.
+    pub until_revision: u64,
+    pub revision: u64,
+    pub cluster_id: String,
+    pub node_id: String,
+    /// The number of opt-outs replayed from after the restore point.
+    pub kept_opt_outs: u64,
+    /// The number of erasures replayed from after the restore point.
+    pub kept_erasures: u64,
 }
 
 /// The last event that is restored as it was.
 #[derive(Debug, Clone, Copy)]
-enum Until {
+pub enum Until {
     Revision(u64),
     Time(Millis),
-}
-
-fn until(text: &str) -> Result<Until, String> {
-    if let Ok(at) = revision(text) {
-        return Ok(Until::Revision(at));
-    }
-    let at = time::since(text)?;
-    let seconds = u64::try_from(at.seconds).map_err(|_| "that is too long ago".to_owned())?;
-    let millis = u64::try_from(at.nanos / 1_000_000).unwrap_or(0);
-    Ok(Until::Time(Millis(seconds.saturating_mul(1_000) + millis)))
 }
 
 impl Until {
@@ -94,82 +79,62 @@ struct Rebuilt {
     kept_erasures: u64,
 }
 
-impl RestoreArgs {
-    pub async fn run(self, output: &Output) -> Ended {
-        let kept = self.from.open().await?;
-        self.check_token_key(&kept)?;
-        let unusable = |error: anyhow::Error| Failure::usage(format!("{error:#}"));
-        Restoring::check(&self.data).map_err(unusable)?;
-        // First, so that a wrong key leaves no folder behind.
-        let stored = kept.state().await?;
-        let restoring = Restoring::begin(&self.data).map_err(unusable)?;
-        let is_within = self.until.is_none_or(|until| until.includes_state(&stored));
-        let (state, later) = if is_within {
-            (stored, None)
+/// Creates a data directory from a backup, without contacting a cluster.
+pub async fn restore(options: &RestoreOptions) -> Result<Restored, Failure> {
+    let kept = options.source.open().await?;
+    options.check_token_key(&kept)?;
+    let unusable = |error: anyhow::Error| Failure::usage(format!("{error:#}"));
+    Restoring::check(&options.data).map_err(unusable)?;
+    // First, so that a wrong key leaves no folder behind.
+    let stored = kept.state().await?;
+    let restoring = Restoring::begin(&options.data).map_err(unusable)?;
+    let is_within = options
+        .until
+        .is_none_or(|until| until.includes_state(&stored));
+    let (state, later) = if is_within {
+        (stored, None)
+    } else {
+        (StoredState::default(), Some(stored))
+    };
+    let mut rebuilt = Rebuilt {
+        restoring,
+        state,
+        later,
+        forgets: options.forget_later,
+        until: None,
+        kept_opt_outs: 0,
+        kept_erasures: 0,
+    };
+    let from = rebuilt.state.revision();
+    let read = kept.events(|stored, event| {
+        if options.until.is_none_or(|until| until.includes(&event)) {
+            rebuilt.take(stored, &event, from)
         } else {
-            (StoredState::default(), Some(stored))
-        };
-        let mut rebuilt = Rebuilt {
-            restoring,
-            state,
-            later,
-            forgets: self.forget_later,
-            until: None,
-            kept_opt_outs: 0,
-            kept_erasures: 0,
-        };
-        let from = rebuilt.state.revision();
-        let read = kept.events(|stored, event| {
-            if self.until.is_none_or(|until| until.includes(&event)) {
-                rebuilt.take(stored, &event, from)
-            } else {
-                rebuilt.take_later(event)
-            }
-        });
-        read.await?;
-        self.finish(rebuilt, output)
-    }
-
-    fn finish(&self, mut rebuilt: Rebuilt, output: &Output) -> Ended {
-        let until = rebuilt.end();
-        if until == 0 {
-            return Err(Failure::usage(
-                "--until: the cluster was not created by then",
-            ));
+            rebuilt.take_later(event)
         }
-        let founded = rebuilt
-            .restoring
-            .finish(rebuilt.state, until)
-            .map_err(|error| failed(&error))?;
-        let (opt_outs, erasures) = (rebuilt.kept_opt_outs, rebuilt.kept_erasures);
-        let (data, key) = (self.data.display(), self.token_key_file.display());
-        let kept = match self.until {
-            Some(_) => format!(
-                "kept of what came later: {}, {}\n",
-                counted(opt_outs, "opt-out"),
-                counted(erasures, "erasure")
-            ),
-            None => String::new(),
-        };
-        let text = format!(
-            "restored up to revision {}, as cluster {}\n\
-             {kept}\
-             start it: refrain serve --data {data} --token-key-file {key}\n\
-             then add other nodes, and begin a backup of the new cluster",
-            grouped(until),
-            founded.cluster_id
-        );
-        let json = json!({
-            "until_revision": until,
-            "revision": founded.revision,
-            "cluster_id": founded.cluster_id,
-            "node_id": founded.node_id,
-            "kept_opt_outs": opt_outs,
-            "kept_erasures": erasures,
-        });
-        output.show(text, json)
+    });
+    read.await?;
+    let until = rebuilt.end();
+    if until == 0 {
+        return Err(Failure::usage(
+            "--until: the cluster was not created by then",
+        ));
     }
+    let founded = rebuilt
+        .restoring
+        .finish(rebuilt.state, until)
+        .map_err(|error| failed(&error))?;
+    Ok(Restored {
+        until_revision: until,
+        revision: founded.revision,
+        cluster_id: founded.cluster_id,
+        node_id: founded.node_id,
+        kept_opt_outs: rebuilt.kept_opt_outs,
+        kept_erasures: rebuilt.kept_erasures,
+    })
+}
 
+impl RestoreOptions {
     fn check_token_key(&self, kept: &Kept) -> Result<(), Failure> {
         let key = SecretSource::File(self.token_key_file.clone()).resolve(&SystemEntropy);
         let key = key.map_err(|error| Failure::usage(error.to_string()))?;

@@ -13,10 +13,9 @@ use age::{
     secrecy::ExposeSecret as _,
     x25519::{Identity, Recipient},
 };
-use serde_json::json;
+use refrain_command::Failure;
 
-use super::damaged;
-use crate::cli::program::{Ended, Failure, Output};
+use super::error::damaged;
 
 /// Those whose keys decrypt a backup.
 pub struct Recipients(Vec<Recipient>);
@@ -111,8 +110,8 @@ impl Key {
     }
 }
 
-/// Makes a key.
-pub fn make(file: &Path, output: &Output) -> Ended {
+/// Writes a new key to `file`, which must not exist, and returns its recipient.
+pub fn generate_key(file: &Path) -> Result<String, Failure> {
     let key = Identity::generate();
     let recipient = key.to_public().to_string();
     let text = zeroize::Zeroizing::new(format!(
@@ -127,5 +126,5 @@ pub fn make(file: &Path, output: &Output) -> Ended {
         made.sync_all()
     };
     write().map_err(Failure::file("write", file))?;
-    output.show(&recipient, json!({ "recipient": recipient }))
+    Ok(recipient)
 }

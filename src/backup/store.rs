@@ -2,9 +2,8 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, future::ready};
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, parse_url_opts, path::Path};
+use refrain_command::Failure;
 use url::Url;
-
-use crate::cli::program::Failure;
 
 /// What the variables begin with that say how to reach a storage, and as whom.
 const VARIABLES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];

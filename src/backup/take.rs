@@ -8,16 +8,16 @@ use std::{
 
 use futures::StreamExt as _;
 use prost::Message as _;
-use refrain::{
-    clock::{Clock as _, SystemClock},
-    proof::{
-        Checkpoint, KnownKey, VerifierKeys,
-        merkle::{Peaks, leaf_hash},
-    },
-    proto::v1::{BackupPart, StateHead, StoredEvent},
+use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_client::Client;
+use refrain_command::{Failure, exit};
+use refrain_formats::words::grouped;
+use refrain_proof::{
+    Checkpoint, KnownKey, VerifierKeys,
+    merkle::{Peaks, leaf_hash},
 };
+use refrain_proto::v1::{BackupPart, StateHead, StoredEvent};
 use refrain_server::StoredState;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -25,7 +25,6 @@ use super::{
     place::Place,
     sealed::Recipients,
 };
-use crate::cli::program::{Ended, Failure, Session, counted, exit, grouped};
 
 /// Bytes of events from which on an object is full. One that is not is written again with each backup.
 const EVENTS_BYTES: usize = 1 << 20;
@@ -38,8 +37,51 @@ const STATE_EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long it waits after that broke off, since a state may be large.
 const STATE_PAUSE: Duration = Duration::from_secs(10 * 60);
 
-pub struct Backup<'a> {
-    session: &'a Session,
+/// The location of a backup and the recipients that it is encrypted to.
+pub struct Destination {
+    place: Place,
+    recipients: Recipients,
+}
+
+impl Destination {
+    /// Opens a directory, which is created and locked, or an object store URL. Each recipient is an `age1...` key or a file of such keys.
+    pub fn open(location: &str, recipients: &[String]) -> Result<Self, Failure> {
+        let recipients = Recipients::read(recipients)?;
+        let place = Place::to(location)?;
+        Ok(Self { place, recipients })
+    }
+}
+
+/// A progress report from [`back_up`].
+#[derive(Debug)]
+pub enum Progress {
+    /// The first pass is complete. Reported once.
+    BackedUp {
+        cluster_id: String,
+        revision: u64,
+        new_events: u64,
+    },
+    /// A temporary failure interrupted a continuous backup, which keeps retrying. Reported once per outage.
+    Interrupted(Failure),
+    /// A continuous backup recovered from an outage.
+    Resumed,
+}
+
+/// Takes an incremental backup. With `follow`, continues until a permanent failure.
+///
+/// An error from `report` ends the backup.
+pub async fn back_up(
+    client: &Client,
+    destination: Destination,
+    follow: bool,
+    report: impl FnMut(Progress) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let backup = Backup::begin(client, destination).await?;
+    backup.run(follow, report).await
+}
+
+struct Backup<'a> {
+    client: &'a Client,
     place: Place,
     recipients: Recipients,
     /// What lies there already.
@@ -63,11 +105,8 @@ struct Journal {
 
 impl<'a> Backup<'a> {
     /// Goes on from what lies at the place.
-    pub async fn begin(
-        session: &'a Session,
-        place: Place,
-        recipients: Recipients,
-    ) -> Result<Self, Failure> {
+    async fn begin(client: &'a Client, destination: Destination) -> Result<Self, Failure> {
+        let Destination { place, recipients } = destination;
         let kept = Manifest::read(&place).await?;
         let others = kept.as_ref().map(|it| &it.recipients);
         if others.is_some_and(|it| !it.is_empty() && *it != recipients.names()) {
@@ -89,7 +128,7 @@ impl<'a> Backup<'a> {
             bytes: 0,
         };
         Ok(Self {
-            session,
+            client,
             place,
             recipients,
             kept,
@@ -98,21 +137,22 @@ impl<'a> Backup<'a> {
         })
     }
 
-    pub async fn run(mut self, follow: bool) -> Ended {
+    async fn run(
+        mut self,
+        follow: bool,
+        mut report: impl FnMut(Progress) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
         let before = self.kept.as_ref().map_or(0, |kept| kept.journal.revision);
         let (head, mut state) = self.state().await?;
         self.journal(&head, &state).await?;
         let revision = self.journal.revision;
-        let new = revision.saturating_sub(before);
-        let text = format!(
-            "backed up {}, up to revision {}",
-            counted(new, "new event"),
-            grouped(revision)
-        );
-        let json = json!({ "revision": revision, "new_events": new, "cluster_id": hex::encode(&head.cluster_id) });
-        self.session.output.show(text, json)?;
+        report(Progress::BackedUp {
+            cluster_id: hex::encode(&head.cluster_id),
+            revision,
+            new_events: revision.saturating_sub(before),
+        })?;
         if !follow {
-            return Ok(exit::OK);
+            return Ok(());
         }
         let (mut next_state, mut troubled) = (Instant::now() + STATE_EVERY, false);
         loop {
@@ -128,15 +168,12 @@ impl<'a> Backup<'a> {
             match went.await {
                 Ok(()) if troubled => {
                     troubled = false;
-                    self.session.output.note("the backup goes on");
+                    report(Progress::Resumed)?;
                 }
                 Ok(()) => {}
                 Err(failure) if [exit::UNAVAILABLE, exit::TEMPORARY].contains(&failure.status) => {
                     if !std::mem::replace(&mut troubled, true) {
-                        let why = failure.text();
-                        self.session.output.note(format!(
-                            "{why}\n  nothing is backed up until then; trying again"
-                        ));
+                        report(Progress::Interrupted(failure))?;
                     }
                 }
                 Err(failure) => return Err(failure),
@@ -146,7 +183,7 @@ impl<'a> Backup<'a> {
 
     /// Sends the state of the newest revision, unless it lies there.
     async fn state(&mut self) -> Result<(StateHead, StateAt), Failure> {
-        let mut parts = self.session.client.stored_state();
+        let mut parts = self.client.stored_state();
         let mut under_way: Option<(StateHead, Parts)> = None;
         while let Some(part) = parts.next().await {
             let part = part?;
@@ -202,7 +239,7 @@ impl<'a> Backup<'a> {
     /// Sends the events that are new, and then has the manifest name them.
     async fn journal(&mut self, head: &StateHead, state: &StateAt) -> Result<(), Failure> {
         let mut signed = String::new();
-        let mut pieces = self.session.client.stored_events(self.journal.revision + 1);
+        let mut pieces = self.client.stored_events(self.journal.revision + 1);
         while let Some(piece) = pieces.next().await {
             let piece = piece?;
             for event in piece.events {
@@ -293,7 +330,7 @@ impl<'a> Backup<'a> {
 
     /// Verifies that a node signed the journal as it was sent.
     async fn verify(&self, signed: &str) -> Result<(), Failure> {
-        let listed = self.session.client.journal_keys().await?.keys;
+        let listed = self.client.journal_keys().await?.keys;
         let keys = listed.iter().filter_map(|listed| {
             let retired_at = Some(listed.retired_at).filter(|at| *at > 0);
             let key = listed.verifier_key.parse().ok()?;

@@ -1,59 +1,51 @@
-//! `refrain backup verify`: proves a backup without a cluster.
+//! Offline verification of a backup.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::Args;
-use refrain::proof::{Checkpoint, VerifierKeys};
+use refrain_command::Failure;
+use refrain_proof::{Checkpoint, VerifierKeys};
 use refrain_server::StoredState;
-use serde_json::json;
 
-use super::{damaged, kept::FromArgs};
-use crate::cli::program::{Ended, Failure, Output, grouped};
+use super::{error::damaged, kept::Source};
 
-#[derive(Debug, Args)]
-pub struct VerifyArgs {
-    #[command(flatten)]
-    from: FromArgs,
-
-    /// The keys of the cluster's nodes, as `refrain journal keys` printed them when you trusted the nodes: one of them must have signed the
-    /// journal. Without it, the backup only has to fit together
-    #[arg(long, value_name = "FILE")]
-    keys: Option<PathBuf>,
+/// The cluster and last revision of an intact backup.
+#[derive(Debug)]
+pub struct Verified {
+    pub cluster_id: String,
+    pub revision: u64,
 }
 
-impl VerifyArgs {
-    /// The events must give the root that a node signed, and the state that lies beside them; that one must be readable too.
-    pub async fn run(self, output: &Output) -> Ended {
-        let kept = self.from.open().await?;
-        drop(kept.state().await?);
-        let at = kept.manifest.state.revision;
-        let mut state = StoredState::default();
-        let folded = kept.events(|_, event| {
-            let folded = state.follow(&event);
-            folded.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))?;
-            if event.revision == at {
-                kept.confirm(&state)?;
-            }
-            Ok(())
-        });
-        folded.await?;
-        let journal = &kept.manifest.journal;
-        let keys = match &self.keys {
-            Some(path) => trusted(path)?,
-            None => state.journal_keys(),
-        };
-        signed(
-            &keys,
-            &journal.checkpoint,
-            (journal.revision, &journal.root),
-        )?;
-        let (cluster, revision) = (&kept.manifest.cluster_id, journal.revision);
-        let text = format!(
-            "the backup of cluster {cluster} is whole up to revision {}",
-            grouped(revision)
-        );
-        output.show(text, json!({ "cluster_id": cluster, "revision": revision }))
-    }
+/// Checks that the events reproduce the signed journal root and the stored state, and that the stored state is readable.
+///
+/// The checkpoint must be signed by a key in `keys_file` or, without that file, by a key recorded in the backup.
+pub async fn verify(source: &Source, keys_file: Option<&Path>) -> Result<Verified, Failure> {
+    let kept = source.open().await?;
+    drop(kept.state().await?);
+    let at = kept.manifest.state.revision;
+    let mut state = StoredState::default();
+    let folded = kept.events(|_, event| {
+        let folded = state.follow(&event);
+        folded.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))?;
+        if event.revision == at {
+            kept.confirm(&state)?;
+        }
+        Ok(())
+    });
+    folded.await?;
+    let journal = &kept.manifest.journal;
+    let keys = match keys_file {
+        Some(path) => trusted(path)?,
+        None => state.journal_keys(),
+    };
+    signed(
+        &keys,
+        &journal.checkpoint,
+        (journal.revision, &journal.root),
+    )?;
+    Ok(Verified {
+        cluster_id: kept.manifest.cluster_id,
+        revision: journal.revision,
+    })
 }
 
 fn trusted(path: &Path) -> Result<VerifierKeys, Failure> {

@@ -1,0 +1,9 @@
+//! The failure that reports a damaged backup.
+
+use refrain_command::Failure;
+
+/// What is wrong with a backup, and what can be done about it.
+pub fn damaged(what: impl std::fmt::Display) -> Failure {
+    Failure::data(format!("the backup is damaged: {what}"))
+        .advise("use another copy of it; `refrain backup verify` tells whether that is whole")
+}

@@ -1,0 +1,224 @@
+//! The flags and output of `refrain backup` and `refrain restore`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use refrain::clock::Millis;
+use refrain_backup::{Destination, Progress, RestoreOptions, Source, Until};
+use serde_json::json;
+
+use super::program::{
+    ClientArgs, Ended, Failure, Output, Session, counted, exit, grouped, revision, time,
+};
+
+const ABOUT: &str = "\
+Backs up all that the cluster has, while it serves: every event, and the state of the newest revision.
+
+The backup is encrypted to the recipients' keys, and verified while it is written. Another one to the same place sends only what is new. \
+The token key is not in it: keep that elsewhere, since a backup without it is of no use. Needs the permission `backup`, and as much memory as a node.";
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Proves offline that a backup is whole: decrypts it, and computes the journal's root and the state's hash again
+    Verify(VerifyArgs),
+    /// Makes a key, writes it to a new file, and prints its recipient
+    Key {
+        /// The file; keep it where a disaster does not reach it, and apart from the backups
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+#[command(about = "Backs up all that the cluster has, while it serves", long_about = ABOUT, after_help = exit::HELP)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
+
+    /// Where to: a folder, which is made if need be, or `s3://BUCKET/PATH`, `gs://BUCKET/PATH`, `az://CONTAINER/PATH`
+    #[arg(value_name = "TO", required = true)]
+    to: Option<String>,
+
+    /// Whose key decrypts it: `age1...`, as `refrain backup key` or `age-keygen` print it, or a file with one on each line; may be repeated
+    #[arg(long, value_name = "RECIPIENT", required = true)]
+    recipient: Vec<String>,
+
+    /// Go on until Ctrl-C: send what is new once a second, and the state once a day
+    #[arg(long)]
+    follow: bool,
+}
+
+impl BackupArgs {
+    /// Whether it talks to a cluster.
+    pub fn asks(&self) -> bool {
+        self.command.is_none()
+    }
+
+    pub async fn run(self, client: ClientArgs, output: Output) -> Ended {
+        match self.command {
+            Some(BackupCommand::Verify(args)) => return args.run(&output).await,
+            Some(BackupCommand::Key { file }) => {
+                let recipient = refrain_backup::generate_key(&file)?;
+                return output.show(&recipient, json!({ "recipient": recipient }));
+            }
+            None => {}
+        }
+        let destination = Destination::open(&self.to.unwrap_or_default(), &self.recipient)?;
+        let session = Session::new(client, output)?;
+        let report = |progress| show_progress(progress, &session.output);
+        match refrain_backup::back_up(&session.client, destination, self.follow, report).await {
+            Ok(()) => Ok(exit::OK),
+            Err(failure) => Err(session.advise(failure).await),
+        }
+    }
+}
+
+fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
+    match progress {
+        Progress::BackedUp {
+            cluster_id,
+            revision,
+            new_events,
+        } => {
+            let text = format!(
+                "backed up {}, up to revision {}",
+                counted(new_events, "new event"),
+                grouped(revision)
+            );
+            let json =
+                json!({ "revision": revision, "new_events": new_events, "cluster_id": cluster_id });
+            output.show(text, json)?;
+        }
+        Progress::Interrupted(failure) => {
+            let why = failure.text();
+            output.note(format!(
+                "{why}\n  nothing is backed up until then; trying again"
+            ));
+        }
+        Progress::Resumed => output.note("the backup goes on"),
+    }
+    Ok(())
+}
+
+/// Which backup, and what decrypts it.
+#[derive(Debug, Args)]
+struct FromArgs {
+    /// Where it lies: a folder, or `s3://BUCKET/PATH`, `gs://BUCKET/PATH`, `az://CONTAINER/PATH`
+    #[arg(value_name = "FROM")]
+    from: String,
+
+    /// The file with the key that decrypts it
+    #[arg(long, value_name = "FILE")]
+    key: PathBuf,
+}
+
+impl From<FromArgs> for Source {
+    fn from(args: FromArgs) -> Self {
+        Self {
+            location: args.from,
+            key_file: args.key,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+struct VerifyArgs {
+    #[command(flatten)]
+    from: FromArgs,
+
+    /// The keys of the cluster's nodes, as `refrain journal keys` printed them when you trusted the nodes: one of them must have signed the
+    /// journal. Without it, the backup only has to fit together
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
+}
+
+impl VerifyArgs {
+    async fn run(self, output: &Output) -> Ended {
+        let verified = refrain_backup::verify(&self.from.into(), self.keys.as_deref()).await?;
+        let (cluster, revision) = (verified.cluster_id, verified.revision);
+        let text = format!(
+            "the backup of cluster {cluster} is whole up to revision {}",
+            grouped(revision)
+        );
+        output.show(text, json!({ "cluster_id": cluster, "revision": revision }))
+    }
+}
+
+/// Makes a data folder of a backup, from which `refrain serve` starts a new cluster of one node
+///
+/// Works offline. The cluster is another one to the outside: its journal has a new name and new keys, stamps of the former one end, and so
+/// do overrides and proposed changes. The former nodes must never start again: empty their data folders, and add them as new nodes.
+#[derive(Debug, Args)]
+#[command(after_help = exit::HELP)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    from: FromArgs,
+
+    /// The data folder to make; nothing is written over
+    #[arg(long, value_name = "FOLDER")]
+    data: PathBuf,
+
+    /// The file with the former cluster's token key, which is in no backup
+    #[arg(long, value_name = "FILE")]
+    token_key_file: PathBuf,
+
+    /// Go back to this revision, or to how it was then: 2026-01-31T12:00:00Z, 2026-01-31, or how long ago, such as 90m. Of what came later,
+    /// all that denies is kept, and nothing that allows
+    #[arg(long, value_name = "TIME|REVISION", value_parser = until)]
+    until: Option<Until>,
+
+    /// Keep nothing of what came later: whoever opted out since is processed again
+    #[arg(long, requires = "until")]
+    forget_later: bool,
+}
+
+fn until(text: &str) -> Result<Until, String> {
+    if let Ok(at) = revision(text) {
+        return Ok(Until::Revision(at));
+    }
+    let at = time::since(text)?;
+    let seconds = u64::try_from(at.seconds).map_err(|_| "that is too long ago".to_owned())?;
+    let millis = u64::try_from(at.nanos / 1_000_000).unwrap_or(0);
+    Ok(Until::Time(Millis(seconds.saturating_mul(1_000) + millis)))
+}
+
+impl RestoreArgs {
+    pub async fn run(self, output: &Output) -> Ended {
+        let options = RestoreOptions {
+            source: self.from.into(),
+            data: self.data,
+            token_key_file: self.token_key_file,
+            until: self.until,
+            forget_later: self.forget_later,
+        };
+        let restored = refrain_backup::restore(&options).await?;
+        let (opt_outs, erasures) = (restored.kept_opt_outs, restored.kept_erasures);
+        let (data, key) = (options.data.display(), options.token_key_file.display());
+        let kept = match options.until {
+            Some(_) => format!(
+                "kept of what came later: {}, {}\n",
+                counted(opt_outs, "opt-out"),
+                counted(erasures, "erasure")
+            ),
+            None => String::new(),
+        };
+        let text = format!(
+            "restored up to revision {}, as cluster {}\n\
+             {kept}\
+             start it: refrain serve --data {data} --token-key-file {key}\n\
+             then add other nodes, and begin a backup of the new cluster",
+            grouped(restored.until_revision),
+            restored.cluster_id
+        );
+        let json = json!({
+            "until_revision": restored.until_revision,
+            "revision": restored.revision,
+            "cluster_id": restored.cluster_id,
+            "node_id": restored.node_id,
+            "kept_opt_outs": opt_outs,
+            "kept_erasures": erasures,
+        });
+        output.show(text, json)
+    }
+}
