@@ -2,7 +2,7 @@
 //!
 //! A command is in the folder of its subject: `preferences` for one person, `registry` for the cluster's rules, `monitor` for
 //! events and violations, `proof` for receipts and the journal, `cluster` for nodes. `import`, `scrub`, `drop`, `backup`, `probe`,
-//! `relay`, `gate`, `bench` and `demo` have a folder each. What commands share is in `program` (flags, contexts, output and failures).
+//! `relay`, `gate`, `bench` and `demo` have a module each. What commands share is in `program` (flags, contexts, output and failures).
 
 mod backup;
 mod bench;
@@ -17,10 +17,6 @@ mod probe;
 mod program;
 mod proof;
 mod registry;
-#[cfg_attr(
-    not(any(feature = "nats", feature = "rabbitmq", feature = "kafka")),
-    allow(unused, reason = "it has no broker")
-)]
 mod relay;
 mod scrub;
 

@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures::future::join_all;
-use refrain::{
-    client::{
-        Allowed, Cause, Client, Denied,
-        gate::{Gate, GateOptions},
-        identifier,
-    },
-    proto::v1::{CheckRequest, Identifier},
+use refrain_client::{
+    Allowed, Cause, Client, Denied,
+    gate::{Gate, GateOptions},
+    identifier,
 };
+use refrain_command::Failure;
+use refrain_proto::v1::{CheckRequest, Identifier};
 use tokio::time::Instant;
 
 use super::people::Found;
-use crate::cli::program::Failure;
 
 /// For how long after a decision sending may begin.
 pub const FRESH: Duration = Duration::from_millis(100);

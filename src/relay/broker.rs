@@ -1,11 +1,9 @@
-//! What the relay needs of a broker, and the flags that say where messages come from and go to.
+//! The broker interface, and the route that messages follow.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
-use clap::Args;
-
-use crate::cli::program::Failure;
+use refrain_command::Failure;
 
 /// The most messages that are decided and acknowledged together. Brokers send twice as many ahead.
 pub const BATCH: u16 = 1_000;
@@ -14,45 +12,26 @@ pub const STAMP: &str = "Refrain-Stamp";
 pub const DECISION_ID: &str = "Refrain-Decision-Id";
 pub const REASON: &str = "Refrain-Reason";
 
-#[derive(Debug, Clone, Args)]
-#[allow(clippy::doc_markdown, reason = "it is the text of --help")]
+/// The broker, and the source and destination topics.
+#[derive(Debug, Clone)]
 pub struct Route {
-    /// The broker: `nats://HOST:PORT`, `amqp://USER:PASSWORD@HOST:PORT` or `kafka://HOST:PORT,HOST:PORT`
-    #[arg(
-        long,
-        env = "REFRAIN_BROKER",
-        hide_env_values = true,
-        value_name = "URL"
-    )]
+    /// The broker URL. Its scheme selects the broker.
     pub broker: String,
-
-    /// A file for the broker's library: the credentials of NATS, or the properties of librdkafka
-    #[arg(long, value_name = "FILE")]
+    /// A NATS credentials file or a librdkafka properties file.
     pub broker_config: Option<PathBuf>,
-
-    /// The subject, queue or topic to read
-    #[arg(long, value_name = "TOPIC")]
     pub from: String,
-
-    /// Where allowed messages go
-    #[arg(long, value_name = "TOPIC")]
+    /// The topic for allowed messages.
     pub to: String,
-
-    /// Where the others go: those that are denied, and those that can't be read
-    #[arg(long, value_name = "TOPIC", required_unless_present = "drop")]
+    /// The dead-letter topic for denied and unreadable messages.
     pub aside: Option<String>,
-
-    /// Count the others and keep none, also if --person finds nobody in any; with --aside, only those that are denied
-    #[arg(long)]
+    /// Discards denied messages instead of sending them to `aside`.
     pub drop: bool,
-
-    /// Under which name the broker remembers how far this relay has come [default: made of --from and --to]
-    #[arg(long)]
-    name: Option<String>,
+    /// The consumer name, which defaults to one derived from `from` and `to`.
+    pub name: Option<String>,
 }
 
 impl Route {
-    pub fn check(&self) -> Result<(), Failure> {
+    pub(crate) fn check(&self) -> Result<(), Failure> {
         if self.from == self.to
             || self
                 .aside
@@ -67,7 +46,7 @@ impl Route {
     }
 
     /// Two routes never have the same by default: each would take messages away from the other.
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         let plain = |topic: &str| -> String {
             let byte = |it: u8| {
                 if it.is_ascii_alphanumeric() || it == b'-' {

@@ -16,7 +16,6 @@ use super::{
     people::{Found, People, binding},
     tally::Tally,
 };
-use crate::cli::program::say;
 
 const BATCH_BYTES: usize = 16 << 20;
 /// How long a broker may take for anything but the next message.
@@ -43,7 +42,7 @@ impl Flow<'_> {
         {
             let ended = match opened {
                 Ok(mut broker) => {
-                    say(&format!("reading `{}`", self.route.from));
+                    self.tally.notify(&format!("reading `{}`", self.route.from));
                     let ended = self.read(&mut broker).await;
                     ended.and(in_time(broker.close()).await)
                 }

@@ -2,11 +2,11 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use clap::Args;
 use percent_encoding::percent_decode_str;
-use refrain::{client::identifier, proto::v1::Identifier};
 use refrain_base::limits;
+use refrain_client::identifier;
 use refrain_domain::{IdentifierType, normalise};
+use refrain_proto::v1::Identifier;
 
 use super::{broker::Message, within};
 
@@ -20,19 +20,17 @@ const BINDINGS: [(&str, &str); 4] = [
     ("cloudEvents:", "cloudEvents:refrainstamp"),
 ];
 
-#[derive(Debug, Args)]
+/// The locations of identifiers and of the ordering key in a message.
+#[derive(Debug)]
 pub struct People {
-    /// Where an identifier stands, such as email=json:customer.email; everybody who is found has to be allowed
-    #[arg(long, required = true, value_parser = person, value_name = "TYPE=PLACE")]
-    person: Vec<(IdentifierType, Place)>,
-
-    /// Keep messages with the same value here in order too, besides those of one person or with one key of Kafka
-    #[arg(long, value_parser = place, value_name = "PLACE")]
-    order_by: Option<Place>,
+    pub person: Vec<(IdentifierType, Place)>,
+    /// An additional ordering key: messages with equal values stay in order.
+    pub order_by: Option<Place>,
 }
 
+/// The location of a value in a message.
 #[derive(Debug, Clone)]
-enum Place {
+pub enum Place {
     Json(Vec<String>),
     Header(String),
     CloudEvent(Vec<String>),
@@ -47,17 +45,19 @@ pub struct Found {
     pub keys: Vec<u64>,
 }
 
-fn person(text: &str) -> Result<(IdentifierType, Place), String> {
+/// Parses `TYPE=PLACE`, such as `email=json:customer.email`.
+pub fn parse_person(text: &str) -> Result<(IdentifierType, Place), String> {
     let (kind, at) = text
         .split_once('=')
         .ok_or("expected TYPE=PLACE, such as email=json:customer.email")?;
     Ok((
         IdentifierType::parse(kind).map_err(|why| why.to_string())?,
-        place(at)?,
+        parse_place(at)?,
     ))
 }
 
-fn place(text: &str) -> Result<Place, String> {
+/// Parses `json:PATH`, `header:NAME`, `ce:ATTRIBUTE`, `ce:data.PATH` or `key`.
+pub fn parse_place(text: &str) -> Result<Place, String> {
     let (kind, name) = text.split_once(':').unwrap_or((text, ""));
     let path: Vec<String> = name
         .strip_prefix("$.")
@@ -79,7 +79,7 @@ fn place(text: &str) -> Result<Place, String> {
 
 impl People {
     /// The error is the reason for which it is put aside.
-    pub fn find<M: Message>(&self, message: &M) -> Result<Found, &'static str> {
+    pub(crate) fn find<M: Message>(&self, message: &M) -> Result<Found, &'static str> {
         let (mut identifiers, mut each) = (Vec::new(), Vec::new());
         for (kind, place) in &self.person {
             for value in place.values(message).ok_or(UNREADABLE)? {
@@ -218,7 +218,7 @@ mod tests {
         headers: &[(&str, &str)],
     ) -> Result<Vec<Identifier>, &'static str> {
         let people = People {
-            person: vec![person(&format!("account={at}")).unwrap()],
+            person: vec![parse_person(&format!("account={at}")).unwrap()],
             order_by: None,
         };
         people.find(&(body, headers)).map(|it| it.identifiers)

@@ -6,19 +6,25 @@ use std::{
 };
 
 use refrain_telemetry::metrics::Page;
-use serde_json::{Value, json};
 
 use super::asking::Fate;
-use crate::cli::program::{grouped, say};
 
-#[derive(Default)]
-pub struct Tally(Mutex<Counts>);
+pub struct Tally {
+    counts: Mutex<Counts>,
+    notify: Box<dyn Fn(&str) + Send + Sync>,
+}
+
+/// Message counts by outcome.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Totals {
+    pub passed: u64,
+    pub denied: u64,
+    pub unreadable: u64,
+}
 
 #[derive(Default)]
 struct Counts {
-    passed: u64,
-    denied: u64,
-    unreadable: u64,
+    totals: Totals,
     /// The reasons of unreadable messages, each told once.
     told: BTreeSet<&'static str>,
     /// Why nothing moves.
@@ -26,20 +32,31 @@ struct Counts {
 }
 
 impl Tally {
+    pub fn new(notify: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self {
+            counts: Mutex::default(),
+            notify: Box::new(notify),
+        }
+    }
+
+    pub fn notify(&self, message: &str) {
+        (self.notify)(message);
+    }
+
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn count(&self, fates: &[Fate]) {
         let mut counts = self.counts();
         for fate in fates {
             match fate {
-                Fate::Allowed(_) => counts.passed += 1,
-                Fate::Denied(_) => counts.denied += 1,
+                Fate::Allowed(_) => counts.totals.passed += 1,
+                Fate::Denied(_) => counts.totals.denied += 1,
                 Fate::Unreadable(reason) => {
-                    counts.unreadable += 1;
+                    counts.totals.unreadable += 1;
                     if counts.told.insert(reason) {
-                        say(&format!(
+                        self.notify(&format!(
                             "a message wasn't passed on: {reason}; if there are many, compare --person with one of them"
                         ));
                     }
@@ -57,37 +74,26 @@ impl Tally {
             .collect::<Vec<_>>()
             .join(": ");
         if self.counts().held.replace(why.clone()).as_ref() != Some(&why) {
-            say(&format!("messages wait: {why}"));
+            self.notify(&format!("messages wait: {why}"));
         }
     }
 
     pub fn goes_on(&self) {
         if self.counts().held.take().is_some() {
-            say("messages go on");
+            self.notify("messages go on");
         }
     }
 
-    pub fn text(&self) -> String {
-        let it = self.counts();
-        format!(
-            "{} passed on, {} denied, {} unreadable",
-            grouped(it.passed),
-            grouped(it.denied),
-            grouped(it.unreadable)
-        )
-    }
-
-    pub fn json(&self) -> Value {
-        let it = self.counts();
-        json!({ "passed": it.passed, "denied": it.denied, "unreadable": it.unreadable })
+    pub fn totals(&self) -> Totals {
+        self.counts().totals
     }
 
     pub fn page(&self) -> Page {
         let (it, mut page) = (self.counts(), Page::named("refrain_relay"));
         let fates = [
-            ("passed", it.passed),
-            ("denied", it.denied),
-            ("unreadable", it.unreadable),
+            ("passed", it.totals.passed),
+            ("denied", it.totals.denied),
+            ("unreadable", it.totals.unreadable),
         ];
         page.counters(
             "messages",

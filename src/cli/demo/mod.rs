@@ -48,7 +48,7 @@ impl DemoArgs {
     /// Runs the demonstration. However it ends, the nodes end with it.
     pub async fn run(self, output: &Output) -> Ended {
         if self.shop && !cfg!(feature = "nats") {
-            return Err(super::relay::built_without("nats"));
+            return Err(refrain_relay::built_without("nats"));
         }
         let mut interrupts = [
             signal(SignalKind::interrupt())?,

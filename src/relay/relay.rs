@@ -1,0 +1,144 @@
+//! Selects the broker, validates the options and runs the relay.
+
+use std::{io, sync::Arc};
+
+use futures::future::LocalBoxFuture;
+use refrain_client::Client;
+use refrain_command::Failure;
+use refrain_proto::v1::CheckRequest;
+use refrain_telemetry::metrics::Page;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    asking::Asker,
+    broker::{Broker, Route},
+    flow::Flow,
+    people::People,
+    tally::{Tally, Totals},
+};
+
+#[derive(Debug)]
+pub struct Options {
+    pub route: Route,
+    pub people: People,
+    pub purpose: String,
+    /// Empty for each person's recorded region.
+    pub region: String,
+    /// The name of the calling service.
+    pub service: String,
+    pub schema_version: u32,
+    /// Decides in process. Forwarded messages then have a decision ID but no stamp.
+    pub gate: bool,
+}
+
+/// A relay with validated options that has not connected yet.
+pub struct Relay {
+    options: Options,
+    runner: Runner,
+    tally: Arc<Tally>,
+}
+
+/// Runs a flow with the selected broker and its settings.
+type Runner = Box<dyn for<'a> FnOnce(&'a Flow<'a>) -> LocalBoxFuture<'a, ()>>;
+
+impl Relay {
+    /// Validates the route and the broker settings. `notify` receives status messages for the operator.
+    pub async fn new(
+        options: Options,
+        notify: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Result<Self, Failure> {
+        options.route.check()?;
+        let feature = match options.route.broker.split_once("://") {
+            Some(("nats" | "tls", _)) => "nats",
+            Some(("amqp" | "amqps", _)) => "rabbitmq",
+            Some(("kafka", _)) => "kafka",
+            _ => {
+                return Err(Failure::usage(
+                    "--broker begins with nats://, tls:// (NATS), amqp://, amqps:// or kafka://",
+                ));
+            }
+        };
+        let runner: Result<Runner, Failure> = match feature {
+            #[cfg(feature = "nats")]
+            "nats" => Box::pin(runner::<super::nats::Nats>(&options.route)).await,
+            #[cfg(feature = "rabbitmq")]
+            "rabbitmq" => Box::pin(runner::<super::rabbitmq::Rabbit>(&options.route)).await,
+            #[cfg(feature = "kafka")]
+            "kafka" => Box::pin(runner::<super::kafka::Kafka>(&options.route)).await,
+            _ => Err(built_without(feature)),
+        };
+        Ok(Self {
+            options,
+            runner: runner?,
+            tally: Arc::new(Tally::new(notify)),
+        })
+    }
+
+    /// Returns a function that renders the current metrics.
+    pub fn metrics(&self) -> impl Fn() -> Page + Clone + Send + Sync + use<> {
+        let tally = Arc::clone(&self.tally);
+        move || tally.page()
+    }
+
+    /// Relays messages until the future returned by `shutdown` completes. Kafka requires a multi-threaded runtime.
+    ///
+    /// Calls `shutdown` only after the startup check against the cluster, so its signal handlers cannot delay an exit during startup.
+    pub async fn run<F>(
+        self,
+        client: Client,
+        shutdown: impl FnOnce() -> io::Result<F>,
+    ) -> Result<Totals, Failure>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Self {
+            options,
+            runner,
+            tally,
+        } = self;
+        let request = CheckRequest {
+            purpose: options.purpose,
+            region: options.region,
+            service: options.service,
+            schema_version: options.schema_version,
+            want_stamp: !options.gate,
+            ..Default::default()
+        };
+        let asker = Asker::new(client, request, options.gate).await?;
+        let (stop, stopped) = (CancellationToken::new(), shutdown()?);
+        let guard = stop.clone().drop_guard();
+        tokio::spawn(async move {
+            stopped.await;
+            drop(guard);
+        });
+        let flow = Flow {
+            route: &options.route,
+            people: &options.people,
+            asker,
+            tally: &tally,
+            stop,
+        };
+        runner(&flow).await;
+        flow.asker.close().await;
+        Ok(tally.totals())
+    }
+}
+
+async fn runner<B: Broker + 'static>(route: &Route) -> Result<Runner, Failure> {
+    let settings = B::settings(route)
+        .await
+        .map_err(|why| Failure::usage(format!("{why:#}")))?;
+    Ok(Box::new(move |flow| {
+        Box::pin(async move { flow.run::<B>(&settings).await })
+    }))
+}
+
+/// Returns the failure for a broker whose Cargo feature is disabled.
+pub fn built_without(feature: &str) -> Failure {
+    Failure::usage(format!(
+        "this program was built without the feature `{feature}`"
+    ))
+    .advise(format!(
+        "in the repository: cargo install --locked --path . --features {feature}"
+    ))
+}
