@@ -1,32 +1,28 @@
 //! The agency's server: where it is, who asks it, and how long a command waits for it.
 
-use std::{
-    path::PathBuf,
-    thread,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use clap::Args;
-use hyper::Uri;
+use ::http::Uri;
+use futures::TryStreamExt as _;
+use refrain_command::{Failure, exit};
+use refrain_domain::plain;
+use refrain_net::{http, tls::Trust};
+use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, header};
 use serde::Deserialize;
-use ureq::{
-    Agent, Body,
-    config::Config,
-    http::{Response, StatusCode, header},
-    unversioned::{
-        resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver},
-        transport::{DefaultConnector, NextTimeout},
-    },
+use tokio::{
+    fs::File,
+    sync::watch,
+    time::{sleep, timeout},
 };
+use tokio_util::io::ReaderStream;
+use tower::util::MapResponseLayer;
 use zeroize::Zeroizing;
 
-use super::super::program::{Failure, Output, exit, foreign, time, token};
+use super::Progress;
 
 const SERVER: &str = "https://api.drop.privacy.ca.gov";
 
 const SANDBOX: &str = "https://api.drop.privacy.ca.gov/sandbox";
-
-const KEY_VARIABLE: &str = "REFRAIN_DROP_KEY";
 
 /// How long to wait if the server doesn't say.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -40,31 +36,49 @@ const TRANSFER: Duration = Duration::from_secs(6 * 3_600);
 /// The most bytes of an answer that is no list.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-#[derive(Debug, Args)]
-pub struct AgencyArgs {
-    /// Ask the agency's sandbox, which has made-up people and a key of its own; give it a folder of its own too
-    #[arg(long, conflicts_with = "server")]
-    sandbox: bool,
+/// The base URL of a server that may receive the API key.
+pub struct Server(String);
 
-    /// Another server that speaks as the agency's does [default: the agency's]
-    #[arg(long, value_name = "URL")]
-    server: Option<String>,
+impl Server {
+    pub fn production() -> Self {
+        Self(SERVER.to_owned())
+    }
 
-    /// A file with the agency's API key, which not everybody may read; or set the key in `REFRAIN_DROP_KEY`
-    #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
+    pub fn sandbox() -> Self {
+        Self(SANDBOX.to_owned())
+    }
 
-    /// How long to wait while the server prepares the lists, or can't answer, such as 90s or 30m
-    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = time::patience)]
-    wait: Duration,
+    /// Requires `https://`, or `http://` on this machine.
+    pub fn at(url: &str) -> Result<Self, Failure> {
+        address(url).map(Self)
+    }
 }
 
+pub struct AgencyOptions {
+    pub server: Server,
+    pub key: Zeroizing<String>,
+    /// How long to keep retrying a request.
+    pub wait: Duration,
+}
+
+/// A client for the agency's API.
 pub struct Agency<'a> {
-    pub address: String,
-    pub agent: Agent,
+    pub(crate) address: String,
+    client: Client,
+    /// Signaled when a connection is established, and for each chunk of a request body.
+    activity: watch::Sender<()>,
     key: Zeroizing<String>,
     wait: Duration,
-    output: &'a Output,
+    progress: Progress<'a>,
+}
+
+/// A request that ended without a complete response.
+pub enum TransferError {
+    Http(reqwest::Error),
+    /// An established connection was idle for `SILENCE`.
+    Stalled,
+    /// The response body exceeds this many bytes.
+    TooLarge(u64),
 }
 
 /// Why an attempt came to nothing.
@@ -80,71 +94,30 @@ impl From<Failure> for Trouble {
     }
 }
 
-impl From<ureq::Error> for Trouble {
-    fn from(error: ureq::Error) -> Self {
-        use ureq::Error::{ConnectionFailed, HostNotFound, Io, Protocol, Timeout};
-        match error {
-            Io(_) | Timeout(_) | HostNotFound | ConnectionFailed | Protocol(_) => {
-                Self::Later(error.to_string(), PAUSE)
+impl From<TransferError> for Trouble {
+    fn from(error: TransferError) -> Self {
+        let (message, is_final) = match error {
+            TransferError::Http(error) => {
+                let is_invalid = error.is_builder();
+                let message = http::cause(error);
+                // A proxy rejected the connection. hyper-util does not export the type of this error.
+                let is_rejected = message.starts_with("tunnel error");
+                (message, is_invalid || is_rejected)
             }
-            _ => Self::Final(Failure::other(error.to_string())),
-        }
-    }
-}
-
-impl AgencyArgs {
-    pub fn open(self, output: &Output) -> Result<Agency<'_>, Failure> {
-        let address = match self.server {
-            Some(url) => address(&url)?,
-            None if self.sandbox => SANDBOX.to_owned(),
-            None => SERVER.to_owned(),
+            TransferError::Stalled => (
+                format!("timeout: no data for {} s", SILENCE.as_secs()),
+                false,
+            ),
+            TransferError::TooLarge(max) => (
+                format!("the response body is larger than {max} bytes"),
+                true,
+            ),
         };
-        let key = token::find_in(self.key_file.as_deref(), KEY_VARIABLE)?.ok_or_else(|| {
-            Failure::usage("the agency's API key is missing").advise(format!(
-                "put it into a file for --key-file, or into {KEY_VARIABLE}; the agency's portal for data brokers issues it"
-            ))
-        })?;
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            // The key goes to nobody else.
-            .max_redirects(0)
-            .timeout_connect(Some(SILENCE))
-            .timeout_per_read(Some(SILENCE))
-            .timeout_per_write(Some(SILENCE))
-            .timeout_global(Some(TRANSFER));
-        // What isn't encrypted stays on this machine, whatever proxy the environment names.
-        let config = if address.starts_with("https:") {
-            config
+        if is_final {
+            Self::Final(Failure::other(message))
         } else {
-            config.proxy(None)
-        };
-        let connector = DefaultConnector::default();
-        Ok(Agency {
-            address,
-            agent: Agent::with_parts(config.build(), connector, Lookup::default()),
-            key,
-            wait: self.wait,
-            output,
-        })
-    }
-}
-
-/// Looks names up as usual, and says of every failure that it was one of these: then nothing was sent.
-#[derive(Debug, Default)]
-struct Lookup(DefaultResolver);
-
-impl Resolver for Lookup {
-    fn resolve(
-        &self,
-        uri: &Uri,
-        config: &Config,
-        timeout: NextTimeout,
-    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        let found = self.0.resolve(uri, config, timeout);
-        found.map_err(|error| match error {
-            ureq::Error::Io(_) => ureq::Error::HostNotFound,
-            other => other,
-        })
+            Self::Later(message, PAUSE)
+        }
     }
 }
 
@@ -164,24 +137,78 @@ fn address(url: &str) -> Result<String, Failure> {
     Ok(url.trim_end_matches('/').to_owned())
 }
 
-impl Agency<'_> {
-    pub fn key(&self) -> &str {
-        &self.key
+impl<'a> Agency<'a> {
+    pub fn new(options: AgencyOptions, progress: Progress<'a>) -> Result<Self, Failure> {
+        let address = options.server.0;
+        // What isn't encrypted stays on this machine, whatever proxy the environment names.
+        let mut builder = http::builder(&Trust::default());
+        if address.starts_with("https:") {
+            builder = builder.map(http::with_env_proxy);
+        }
+        let activity = watch::Sender::new(());
+        let connected = activity.clone();
+        let client = builder
+            .map_err(|error| Failure::other(error.to_string()))?
+            .connect_timeout(SILENCE)
+            .timeout(TRANSFER)
+            .connector_layer(MapResponseLayer::new(move |connection| {
+                connected.send_replace(());
+                connection
+            }))
+            .build();
+        Ok(Self {
+            address,
+            client: client.map_err(|error| Failure::other(http::cause(error)))?,
+            activity,
+            key: options.key,
+            wait: options.wait,
+            progress,
+        })
+    }
+
+    /// Starts an authenticated request. The client follows no redirects, so the key reaches no other server.
+    pub(crate) fn request(&self, method: Method, call: &str) -> RequestBuilder {
+        let url = format!("{}/data/{call}", self.address);
+        self.client
+            .request(method, url)
+            .header("x-api-key", self.key.as_str())
+    }
+
+    /// Streams a file as a request body. Each chunk restarts the idle timeout of `send`.
+    pub(crate) fn body(&self, file: File) -> Body {
+        let activity = self.activity.clone();
+        Body::wrap_stream(ReaderStream::new(file).inspect_ok(move |_| activity.send_replace(())))
+    }
+
+    /// Sends a request and waits for the response headers.
+    ///
+    /// reqwest's `read_timeout` cannot serve as the idle timeout, because it also limits the total duration of an upload.
+    pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, TransferError> {
+        let mut activity = self.activity.subscribe();
+        let stalled = async {
+            // The connect timeout applies until the first signal.
+            let _ = activity.changed().await;
+            while timeout(SILENCE, activity.changed()).await.is_ok() {}
+        };
+        tokio::select! {
+            response = request.send() => response.map_err(TransferError::Http),
+            () = stalled => Err(TransferError::Stalled),
+        }
     }
 
     /// Passes on what the server said.
-    pub fn tell(&self, said: &str) {
-        self.output.note(format_args!("the agency says: {said}"));
+    pub(crate) fn tell(&self, said: &str) {
+        (self.progress)(&format!("the agency says: {said}"));
     }
 
     /// Repeats an attempt for as long as the command may wait. The server says how long each pause is.
-    pub fn patiently<T>(
+    pub(crate) async fn patiently<T>(
         &self,
-        mut attempt: impl FnMut() -> Result<T, Trouble>,
+        mut attempt: impl AsyncFnMut() -> Result<T, Trouble>,
     ) -> Result<T, Failure> {
         let began = Instant::now();
         loop {
-            let (why, pause) = match attempt() {
+            let (why, pause) = match attempt().await {
                 Ok(done) => return Ok(done),
                 Err(Trouble::Final(failure)) => return Err(failure),
                 Err(Trouble::Later(why, pause)) => (why, pause),
@@ -192,9 +219,8 @@ impl Agency<'_> {
                 return Err(Failure::unavailable(message).advise(advice));
             }
             let seconds = pause.as_secs();
-            self.output
-                .note(format_args!("{why} (asks again in {seconds} s)"));
-            thread::sleep(pause);
+            (self.progress)(&format!("{why} (asks again in {seconds} s)"));
+            sleep(pause).await;
         }
     }
 }
@@ -208,19 +234,44 @@ struct Message {
 /// The text of an answer, for people.
 pub fn said(text: &[u8]) -> String {
     match serde_json::from_slice::<Message>(text) {
-        Ok(it) => foreign(&it.message),
+        Ok(it) => plain(&it.message).into_owned(),
         Err(_) => "without a reason".to_owned(),
     }
 }
 
+/// Passes each chunk of a response body of at most `max` bytes to `consume`.
+pub async fn receive<E: From<TransferError>>(
+    response: &mut Response,
+    max: u64,
+    mut consume: impl FnMut(&[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut size = 0;
+    loop {
+        let chunk = timeout(SILENCE, response.chunk()).await;
+        let chunk = chunk.map_err(|_| TransferError::Stalled)?;
+        let Some(chunk) = chunk.map_err(TransferError::Http)? else {
+            return Ok(());
+        };
+        size += chunk.len() as u64;
+        if size > max {
+            return Err(TransferError::TooLarge(max).into());
+        }
+        consume(&chunk)?;
+    }
+}
+
 /// The answer's text, which is short.
-pub fn text(answer: &mut Response<Body>) -> Result<Vec<u8>, ureq::Error> {
-    let body = answer.body_mut().with_config();
-    body.limit(ANSWER_BYTES_MAX).read_to_vec()
+pub async fn text(answer: &mut Response) -> Result<Vec<u8>, TransferError> {
+    let mut text = Vec::new();
+    let received = receive(answer, ANSWER_BYTES_MAX, |chunk| {
+        text.extend_from_slice(chunk);
+        Ok(())
+    });
+    received.await.map(|()| text)
 }
 
 /// What to do about an answer that is a refusal for every request alike.
-pub fn refused(answer: &Response<Body>, text: &[u8]) -> Trouble {
+pub fn refused(answer: &Response, text: &[u8]) -> Trouble {
     let (status, said) = (answer.status(), said(text));
     let after = answer.headers().get(header::RETRY_AFTER);
     let after = after.and_then(|it| it.to_str().ok()?.trim().parse().ok());

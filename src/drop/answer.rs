@@ -1,65 +1,62 @@
-//! `refrain drop answer`: holds the broker's records against the lists, and writes the answers.
+//! Matches the broker's records against the lists and writes the answers.
 
 use std::{
     collections::HashSet,
     path::{Path, PathBuf},
 };
 
-use clap::Args;
-use refrain_command::target::is_pipe;
-use serde_json::json;
+use refrain_command::Failure;
 
 use super::{
-    super::program::{Ended, Failure, Output, counted, exit},
+    Progress,
     answers::{Answers, before},
+    entry::Status,
     folder::Folder,
     history::Kept,
     lists::List,
     matched::Matches,
-    matches::{AT_ONCE, Status, statuses},
+    matches::{AT_ONCE, statuses},
     records::Asked,
     removed,
     rows::{Id, Row, Rows},
-    tables::TablesArgs,
+    tables::Tables,
     unread::Unread,
 };
 
-const ABOUT: &str = "\
-Holds your records against the lists that the agency waits for answers about, and writes a status for each entry: 5 not found, 3 deleted, 2 exempted, \
-or 4 opted out, where several of your consumers share an identifier.
-
-What became of a record that matches, only you know: say it with --matched, or with a column. --matches names these records first. Nothing is written until all of it is told. The columns are found \
-by their names; --column names others.";
-
-#[derive(Debug, Args)]
-#[command(about = "Holds your records against the lists, and writes the answers", long_about = ABOUT)]
-pub struct AnswerArgs {
-    #[command(flatten)]
-    tables: TablesArgs,
-
-    /// What became of the records that match: `deleted` or `exempted`
-    #[arg(long, value_name = "STATUS", value_parser = Status::read)]
-    matched: Option<Status>,
-
-    /// Answer nothing yet, and write to this file which of your records match, and whether to delete them or to opt the consumers out
-    #[arg(long, value_name = "FILE.csv", conflicts_with_all = ["matched", "status_column"])]
-    matches: Option<PathBuf>,
-
-    /// Replace the file of --matches if it is there already
-    #[arg(long, requires = "matches")]
-    force: bool,
-
-    /// Answer the lists of the last download again, since the agency found answers wrong after the upload
-    #[arg(long, conflicts_with = "amend")]
-    again: bool,
-
-    /// Hold the records against all lists that were answered before, and write what has changed, for `refrain drop amend`
-    #[arg(long)]
-    amend: bool,
+/// Options for matching the broker's records against the lists.
+pub struct AnswerOptions {
+    pub tables: Tables,
+    /// The status of matching records that have none of their own.
+    pub matched: Option<Status>,
+    /// A file for the matching records. If it is set, no answers are written.
+    pub matches: Option<PathBuf>,
+    /// Whether to overwrite `matches`.
+    pub force: bool,
+    /// Whether to answer the lists of the last download again.
+    pub again: bool,
+    /// Whether to write corrections to answers that were already sent.
+    pub amend: bool,
 }
 
-impl AnswerArgs {
-    pub fn run(self, path: &Path, output: &Output) -> Ended {
+/// The result of matching.
+pub struct Answered {
+    pub written: Written,
+    /// Unreadable rows in the files of canceled entries.
+    pub cancelled: Unread,
+    /// Unreadable rows in the lists, which got no answer.
+    pub unread: Unread,
+}
+
+pub enum Written {
+    /// The number of matching records, and whether any list needed answers.
+    Matches { count: u64, has_lists: bool },
+    /// Each file with its number of answers.
+    Answers(Vec<(PathBuf, u64)>),
+}
+
+impl AnswerOptions {
+    /// Writes the answers, or the matching records, for the lists in the directory at `path`.
+    pub fn run(&self, path: &Path, progress: Progress) -> Result<Answered, Failure> {
         let mut folder = Folder::open(path)?;
         let matches = self.matches.as_ref();
         let matches = matches.map(|it| Matches::begin(it, self.force, &self.tables));
@@ -87,62 +84,34 @@ impl AnswerArgs {
         let lists: Vec<List> = answers.iter().filter_map(|it| it.file.name.list).collect();
         let known = folder.history.lists().filter_map(|it| it.name.list);
         let known: HashSet<List> = known.collect();
-        self.tables.can_match(&asked, &lists, &known, output)?;
+        self.tables.can_match(&asked, &lists, &known, progress)?;
         let (cancelled, unread) = (Unread::default(), Unread::default());
         let ids = removed::cancelled(&folder, &cancelled)?;
         let files: Vec<Kept> = answers.iter().map(|it| it.file.clone()).collect();
-        let entries = entries(&folder, &files, &ids, &unread);
-        if let Some(matches) = matches {
-            self.name_matches(matches, &asked, entries, !files.is_empty(), output)?;
+        let written = if let Some(mut matches) = matches {
+            for some in entries(&folder, &files, &ids, &unread) {
+                let some: Vec<Row> = some?.iter().map(|(_, row)| *row).collect();
+                matches.add(&some, &self.tables, &asked)?;
+            }
+            Written::Matches {
+                count: matches.finish(&self.tables)?,
+                has_lists: !files.is_empty(),
+            }
         } else {
+            let entries = entries(&folder, &files, &ids, &unread);
             self.hold(&folder, &asked, entries, &mut answers)?;
             imported(&folder, &answers)?;
-            self.finish(&mut folder, answers, unread.count(), output)?;
-        }
-        cancelled.tell(
-            output,
-            "of cancelled entries can't be read, and these entries are answered as the others",
-        );
-        unread.tell(
-            output,
-            "can't be read, and got no answer; get the list from the agency again, and give it to `refrain drop import`",
-        );
-        Ok(if unread.count() == 0 {
-            exit::OK
-        } else {
-            exit::DATA
-        })
-    }
-
-    /// Writes which records match, and what is to be done with them.
-    fn name_matches(
-        &self,
-        mut matches: Matches,
-        asked: &Asked,
-        entries: impl Iterator<Item = Result<Vec<(usize, Row)>, Failure>>,
-        has_lists: bool,
-        output: &Output,
-    ) -> Ended {
-        for some in entries {
-            let some: Vec<Row> = some?.iter().map(|it| it.1).collect();
-            matches.add(&some, &self.tables, asked)?;
-        }
-        let count = matches.finish(&self.tables)?;
-        let text = match count {
-            0 if !has_lists => {
-                "no answers are owed; --again takes the lists of the last download".to_owned()
+            let mut paths = Vec::new();
+            for file in answers {
+                paths.extend(file.finish(&mut folder, self.amend)?);
             }
-            0 => "no record matches\n  next: refrain drop answer, with the same records".to_owned(),
-            _ => format!(
-                "wrote {}\n  next: do what the file says, then refrain drop answer --matched deleted, with the same records",
-                counted(count, "matching record")
-            ),
+            Written::Answers(paths)
         };
-        if self.matches.as_deref().is_some_and(is_pipe) {
-            output.note(text);
-            return Ok(exit::OK);
-        }
-        output.show(text, json!({ "matches": count }))
+        Ok(Answered {
+            written,
+            cancelled,
+            unread,
+        })
     }
 
     /// Holds the records against the lists, and writes the answers aside.
@@ -169,37 +138,6 @@ impl AnswerArgs {
             }
         }
         Ok(())
-    }
-
-    /// Puts all answers in their places, and notes them.
-    fn finish(
-        &self,
-        folder: &mut Folder,
-        answers: Vec<Answers>,
-        unread: u64,
-        output: &Output,
-    ) -> Ended {
-        let (mut lines, mut shown) = (Vec::new(), Vec::new());
-        for it in answers {
-            let Some((path, count)) = it.finish(folder, self.amend)? else {
-                continue;
-            };
-            let answers = counted(count, "answer");
-            lines.push(format!("wrote {answers} to {}", path.display()));
-            shown.push(json!({ "file": path, "answers": count }));
-        }
-        let next = match (lines.is_empty(), self.amend) {
-            (true, _) if unread > 0 => "no answers were written",
-            (true, true) => "nothing has changed",
-            (true, false) => "no answers are owed",
-            (false, true) => "  next: refrain drop amend",
-            (false, false) => "  next: refrain drop upload",
-        };
-        lines.push(next.to_owned());
-        output.show(
-            lines.join("\n"),
-            json!({ "files": shown, "unread": unread }),
-        )
     }
 
     /// The lists that are to be answered.

@@ -7,12 +7,13 @@ use std::{
     path::PathBuf,
 };
 
+use refrain_command::Failure;
+
 use super::{
-    super::program::Failure,
     aside::Aside,
+    entry::Status,
     folder::Folder,
     history::{Kept, What},
-    matches::Status,
     rows::{Id, Row, id_of},
 };
 

@@ -6,11 +6,11 @@ use std::{
     path::PathBuf,
 };
 
+use refrain_command::Failure;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use super::{
-    super::program::Failure,
     aside::{new_folder, sync_folder},
     folder::Folder,
     history::{Filed, Kept, What},

@@ -1,25 +1,20 @@
-//! `refrain drop download`: fetches the agency's newest lists, and keeps them.
+//! Downloads and stores the agency's newest lists.
 
 use std::{
     fmt::Display,
     fs::{self, File},
-    io::{self, Read as _, Write as _},
-    path::Path,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
 
-use clap::Args;
-use refrain::clock::Millis;
-use serde_json::{Value, json};
-use ureq::{
-    Body,
-    http::{Response, StatusCode, header},
-};
+use refrain_base::clock::Millis;
+use refrain_command::Failure;
+use reqwest::{Method, Response, StatusCode, header};
 use zip::ZipArchive;
 
 use super::{
-    super::program::{Ended, Failure, Output, counted},
-    agency::{Agency, AgencyArgs, Trouble, refused, said, text},
+    agency::{Agency, Trouble, receive, refused, said, text},
     aside::Aside,
     batch::{Arrived, Batch, NotKept},
     folder::Folder,
@@ -36,79 +31,72 @@ const FILES_MAX: usize = 1_000;
 /// The most damaged archives that are kept.
 const ASIDE_MAX: u32 = 9;
 
-#[derive(Debug, Args)]
-pub struct DownloadArgs {
-    #[command(flatten)]
-    agency: AgencyArgs,
+/// The result of a download.
+pub enum Downloaded {
+    NothingNew,
+    /// The previous download was complete except for removing its archive. No request was sent.
+    LeftoverArchive,
+    Lists {
+        /// The directory that contains the new files.
+        folder: PathBuf,
+        files: Vec<String>,
+        /// Files that were already stored.
+        repeated: Vec<String>,
+    },
 }
 
-impl DownloadArgs {
-    pub fn run(self, path: &Path, output: &Output) -> Ended {
-        let agency = self.agency.open(output)?;
-        let mut folder = Folder::open(path)?;
-        let from = agency.address.clone();
-        belongs(&folder, &from)?;
-        let archive = path.join("download.zip");
-        // One that is there was fetched by a run that was interrupted. The agency may not give it out twice.
-        let was_there = archive.exists();
-        if !was_there && !agency.patiently(|| fetch(&agency, &archive))? {
-            folder.note(What::NothingNew { from })?;
-            let text = "nothing is new since the last download; this one counts too";
-            return output.show(text, json!({ "files": [] }));
-        }
-        let failed = Failure::file("read", &archive);
-        let fetched = archive.metadata().and_then(|it| it.modified());
-        let fetched = fetched.map_err(&failed)?.duration_since(UNIX_EPOCH);
-        let fetched = fetched.map_err(|it| failed(io::Error::other(it)))?;
-        let at = Millis(u64::try_from(fetched.as_millis()).unwrap_or_default());
-        let remove = || fs::remove_file(&archive).map_err(Failure::file("remove", &archive));
-        if was_there && folder.history.has_download(at) {
-            remove()?;
-            let text = "the last download had ended, and only its archive was left\n  for newer lists, run this again";
-            return output.show(text, json!({ "files": [] }));
-        }
-        let arrived = unpack(&folder, &archive)?;
-        let (text, json) = told(path, &arrived);
-        let Arrived {
+/// Downloads the newest lists into the directory at `path`, or resumes an interrupted download.
+pub async fn download(path: &Path, agency: &Agency<'_>) -> Result<Downloaded, Failure> {
+    let mut folder = Folder::open(path)?;
+    let from = agency.address.clone();
+    belongs(&folder, &from)?;
+    let archive = path.join("download.zip");
+    // One that is there was fetched by a run that was interrupted. The agency may not give it out twice.
+    let was_there = archive.exists();
+    if !was_there
+        && !agency
+            .patiently(async || fetch(agency, &archive).await)
+            .await?
+    {
+        folder.note(What::NothingNew { from })?;
+        return Ok(Downloaded::NothingNew);
+    }
+    let failed = Failure::file("read", &archive);
+    let fetched = archive.metadata().and_then(|it| it.modified());
+    let fetched = fetched.map_err(&failed)?.duration_since(UNIX_EPOCH);
+    let fetched = fetched.map_err(|it| failed(io::Error::other(it)))?;
+    let at = Millis(u64::try_from(fetched.as_millis()).unwrap_or_default());
+    let remove = || fs::remove_file(&archive).map_err(Failure::file("remove", &archive));
+    if was_there && folder.history.has_download(at) {
+        remove()?;
+        return Ok(Downloaded::LeftoverArchive);
+    }
+    let arrived = unpack(&folder, &archive)?;
+    let downloaded = Downloaded::Lists {
+        folder: path.join(&arrived.batch),
+        files: arrived
+            .files
+            .iter()
+            .map(|file| file.name.to_string())
+            .collect(),
+        repeated: arrived.repeated.iter().map(Kept::to_string).collect(),
+    };
+    let Arrived {
+        batch,
+        files,
+        repeated,
+    } = arrived;
+    folder.note_at(
+        at,
+        What::Downloaded {
+            from,
             batch,
             files,
             repeated,
-        } = arrived;
-        folder.note_at(
-            at,
-            What::Downloaded {
-                from,
-                batch,
-                files,
-                repeated,
-            },
-        )?;
-        remove()?;
-        output.show(text, json)
-    }
-}
-
-/// What arrived, for people and for programs.
-fn told(path: &Path, arrived: &Arrived) -> (String, Value) {
-    let names: Vec<String> = arrived.files.iter().map(|it| it.name.to_string()).collect();
-    let repeated: Vec<String> = arrived.repeated.iter().map(Kept::to_string).collect();
-    let folder = path.join(&arrived.batch);
-    let mut lines = Vec::new();
-    if !names.is_empty() || repeated.is_empty() {
-        let count = counted(names.len() as u64, "file");
-        lines.push(format!("downloaded {count} into {}", folder.display()));
-    }
-    if !repeated.is_empty() {
-        let were = if repeated.len() == 1 { "was" } else { "were" };
-        let count = counted(repeated.len() as u64, "file");
-        lines.push(format!(
-            "{count} {were} kept already: {}",
-            repeated.join(", ")
-        ));
-    }
-    lines.push("  next: refrain drop import".to_owned());
-    let json = json!({ "folder": folder, "files": names, "repeated": repeated });
-    (lines.join("\n"), json)
+        },
+    )?;
+    remove()?;
+    Ok(downloaded)
 }
 
 /// Refuses to mix made-up people of the sandbox with real ones.
@@ -124,18 +112,17 @@ pub fn belongs(folder: &Folder, address: &str) -> Result<(), Failure> {
 }
 
 /// Asks for the archive; `false` if the agency has nothing new.
-fn fetch(agency: &Agency, to: &Path) -> Result<bool, Trouble> {
-    let address = format!("{}/data/download", agency.address);
-    let asked = agency.agent.get(address);
+async fn fetch(agency: &Agency<'_>, to: &Path) -> Result<bool, Trouble> {
+    let asked = agency.request(Method::GET, "download");
     let asked = asked.header("accept", "application/zip, application/json");
-    let mut answer = asked.header("x-api-key", agency.key()).call()?;
+    let mut answer = agency.send(asked).await?;
     let kind = answer.headers().get(header::CONTENT_TYPE);
     let is_text = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/json"));
     if answer.status() == StatusCode::OK && !is_text {
-        save(&mut answer, to)?;
+        save(&mut answer, to).await?;
         return Ok(true);
     }
-    let text = text(&mut answer)?;
+    let text = text(&mut answer).await?;
     match answer.status() {
         StatusCode::OK => {
             agency.tell(&said(&text));
@@ -158,20 +145,11 @@ fn fetch(agency: &Agency, to: &Path) -> Result<bool, Trouble> {
 }
 
 /// Writes an archive to the disk as it comes, and keeps it if it is whole.
-fn save(answer: &mut Response<Body>, to: &Path) -> Result<(), Trouble> {
+async fn save(answer: &mut Response, to: &Path) -> Result<(), Trouble> {
     let failed = |error| Trouble::Final(Failure::file("write", to)(error));
-    let body = answer.body_mut().with_config();
-    let mut body = body.limit(ZIP_BYTES_MAX).reader();
     let mut aside = Aside::create(to.to_owned()).map_err(failed)?;
-    let mut piece = vec![0; 64 << 10];
-    loop {
-        match body.read(&mut piece) {
-            Ok(0) => break,
-            Ok(read) => aside.file.write_all(&piece[..read]).map_err(failed)?,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(ureq::Error::from(error).into()),
-        }
-    }
+    let write = |chunk: &[u8]| aside.file.write_all(chunk).map_err(failed);
+    receive(answer, ZIP_BYTES_MAX, write).await?;
     aside.finish().map_err(failed)?;
     // Its table of contents is at its end.
     let opened = File::open(to).map_err(Into::into).and_then(ZipArchive::new);

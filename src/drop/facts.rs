@@ -1,10 +1,9 @@
 //! What the columns of the broker's records tell, by their names.
 
-use clap::ValueEnum;
 use refrain_table::columns::{Holds, plain};
 
 /// What a column tells of a consumer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fact {
     Email,
     Phone,
@@ -17,9 +16,7 @@ pub enum Fact {
     Vin,
     /// Nothing that is to be read.
     Ignore,
-    #[value(skip)]
     Status,
-    #[value(skip)]
     Consumer,
 }
 

@@ -7,10 +7,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain::clock::{Clock as _, Millis, SystemClock};
+use refrain_base::clock::{Clock as _, Millis, SystemClock};
+use refrain_command::Failure;
 
 use super::{
-    super::program::Failure,
     aside::clear,
     history::{Entry, History, Kept, What},
     lists::FileName,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use prost_types::Timestamp;
-use refrain::clock::{Millis, moment};
+use refrain_base::clock::{Millis, moment};
 use serde::{Deserialize, Serialize};
 
 use super::lists::FileName;

@@ -1,25 +1,20 @@
-//! `refrain drop import`: opts out everybody on the agency's lists.
+//! Opts out everybody on the agency's lists.
 
 use std::{
-    cell::{Cell, RefCell},
+    cell::Cell,
     path::{Path, PathBuf},
 };
 
-use clap::Args;
 use futures::stream;
-use refrain::{
-    client::{ImportStep, TaggedRow, identifier},
-    clock::{Clock as _, SystemClock, said},
-    proto::v1::{ImportHeader, ImportRow},
-};
+use refrain_base::clock::{Clock as _, SystemClock, said};
+use refrain_client::{Client, ImportStep, TaggedRow, identifier};
+use refrain_command::Failure;
+use refrain_formats::words::grouped;
+use refrain_proto::v1::{ImportHeader, ImportRow};
 use refrain_table::{Refused, now};
-use serde_json::json;
 
 use super::{
-    super::{
-        import::{report::Report, rows::refused_of},
-        program::{Ended, Failure, Session, counted, exit, grouped},
-    },
+    Progress,
     batch::bring,
     folder::Folder,
     history::{Kept, What},
@@ -33,30 +28,63 @@ const ROWS_NOTED: u64 = 100_000;
 
 const GO_ON: &str = "what was imported is kept: run the same command again to continue";
 
-const ABOUT: &str = "\
-Opts out everybody on the agency's lists, from sale and sharing; without FILES, on those that `download` has fetched and that aren't imported yet. What \
-was imported into another cluster or namespace, or for other purposes, isn't imported yet.
+pub struct ImportOptions {
+    /// Lists to copy into the directory first.
+    pub files: Vec<PathBuf>,
+    pub purposes: Vec<String>,
+    /// Whether to import every list again.
+    pub again: bool,
+    /// The client's endpoints. Progress is recorded per combination of endpoints, namespace and purposes.
+    pub endpoints: Vec<String>,
+    pub namespace: Option<String>,
+}
 
-`Removed` names entries that people have cancelled. What such an entry brought is lifted, unless another entry of the same list has the same digest.";
+/// An import in progress, which holds the lock on the directory.
+pub struct Import {
+    folder: Folder,
+    purposes: Vec<String>,
+    /// The journal's key for the destination.
+    into: String,
+}
 
-#[derive(Debug, Args)]
-#[command(about = "Opts out everybody on the agency's lists", long_about = ABOUT)]
-pub struct ImportArgs {
-    /// Lists from the agency's portal, under the names that they have there; the folder keeps a copy
-    #[arg(value_name = "FILE.csv")]
-    files: Vec<PathBuf>,
+/// The result of an import.
+pub struct Imported {
+    pub files: Vec<(String, ImportedFile)>,
+    /// The failure that stopped the import after these files, if any.
+    pub ended: Result<(), Failure>,
+}
 
-    /// What the people are opted out of; may be repeated
-    #[arg(long, value_name = "PURPOSE", default_values = ["sale", "sharing"])]
-    purpose: Vec<String>,
+pub enum ImportedFile {
+    List {
+        rows: u64,
+        changed: u64,
+        refused: u64,
+    },
+    /// A file of canceled entries.
+    Removed { lifted: u64 },
+}
 
-    /// Import all lists of the folder once more, such as after the cluster was restored from a backup
-    #[arg(long)]
-    again: bool,
+/// Counts the rejected rows of one file, and reports each with the file's name.
+struct Rejections<'a> {
+    file: &'a Kept,
+    report: &'a dyn Fn(Refused),
+    count: Cell<u64>,
+}
 
-    /// Write all refused rows to this file, as CSV: line, reason, message
-    #[arg(long, value_name = "FILE")]
-    report: Option<PathBuf>,
+impl<'a> Rejections<'a> {
+    fn new(file: &'a Kept, report: &'a dyn Fn(Refused)) -> Self {
+        Self {
+            file,
+            report,
+            count: Cell::new(0),
+        }
+    }
+
+    fn add(&self, refused: Refused) {
+        let message = format!("{}: {}", self.file, refused.message);
+        self.count.set(self.count.get() + 1);
+        (self.report)(Refused { message, ..refused });
+    }
 }
 
 /// What became of a list.
@@ -67,139 +95,142 @@ struct Taken {
     refused_by_cluster: u64,
 }
 
-impl ImportArgs {
-    pub async fn run(self, path: &Path, session: &Session) -> Ended {
+impl Import {
+    /// Locks the directory at `path` and stores the given lists in it.
+    pub fn begin(path: &Path, options: ImportOptions) -> Result<Self, Failure> {
         let mut folder = Folder::open(path)?;
-        bring(&mut folder, &self.files)?;
-        let into = progress::into(session, &self.purpose);
+        bring(&mut folder, &options.files)?;
+        let purposes = options.purposes;
+        let into = progress::into(&options.endpoints, options.namespace.as_deref(), &purposes);
         // One that was interrupted goes on.
-        if self.again && !folder.history.is_at_it_again(&into) {
+        if options.again && !folder.history.is_at_it_again(&into) {
             folder.note(What::Again { into: into.clone() })?;
         }
         pass_over_replaced(&mut folder, &into)?;
-        let is_due = |it: &Kept| !folder.history.is_imported(it, &into);
-        let due: Vec<Kept> = folder.history.lists().filter(is_due).collect();
-        // What was cancelled goes last: it may be about a list that comes with it.
-        let (lists, removed): (Vec<_>, Vec<_>) =
-            due.into_iter().partition(|it| it.name.list.is_some());
+        Ok(Self {
+            folder,
+            purposes,
+            into,
+        })
+    }
 
-        let report = RefCell::new(Report::begin(self.report.as_deref())?);
-        let (mut lines, mut shown) = (Vec::new(), Vec::new());
-        // What stops the command is told after what was done.
-        let mut ended = Ok(());
+    /// Imports the files that are not imported yet, and passes each rejected row to `on_refused`.
+    pub async fn run(
+        &mut self,
+        client: &Client,
+        on_refused: &dyn Fn(Refused),
+        progress: Progress<'_>,
+    ) -> Result<Imported, Failure> {
+        let history = &self.folder.history;
+        let due = history
+            .lists()
+            .filter(|file| !history.is_imported(file, &self.into));
+        // What was cancelled goes last: it may be about a list that comes with it.
+        let (lists, removed): (Vec<_>, Vec<_>) = due.partition(|file| file.name.list.is_some());
+        let mut files = Vec::new();
         for file in lists {
             let Some(list) = file.name.list else { continue };
-            let before = report.borrow().count();
-            let taken = self.import(&mut folder, session, &file, list, &into, &report);
-            let taken = match taken.await {
+            let rejections = Rejections::new(&file, on_refused);
+            let taken = match self
+                .import(client, &file, list, &rejections, progress)
+                .await
+            {
                 Ok(taken) => taken,
                 Err(failure) => {
-                    ended = Err(failure);
-                    break;
+                    return Ok(Imported {
+                        files,
+                        ended: Err(failure),
+                    });
                 }
             };
-            let refused = report.borrow().count() - before;
+            let refused = rejections.count.get();
             // What the cluster refused may be taken next time; a row that can't be read never is. Where none can be, only a newer copy helps.
             if taken.refused_by_cluster == 0 && !taken.is_headless {
-                let (file, into) = (file.clone(), into.clone());
-                folder.note(What::Imported {
-                    file,
-                    refused,
-                    into,
-                })?;
+                self.note_imported(&file, refused)?;
             }
-            let rows = counted(taken.rows, "row");
-            let changed = grouped(taken.changed);
-            lines.push(format!("imported {file}: {rows}, {changed} new"));
-            shown.push(json!({ "file": file.to_string(), "rows": taken.rows, "changed": taken.changed, "refused": refused }));
+            let Taken { rows, changed, .. } = taken;
+            files.push((
+                file.to_string(),
+                ImportedFile::List {
+                    rows,
+                    changed,
+                    refused,
+                },
+            ));
         }
         for file in removed {
-            if ended.is_err() {
-                break;
-            }
-            let count = self.lift(&mut folder, session, &file, &into, &report);
-            match count.await {
-                Ok(count) => {
-                    lines.push(format!(
-                        "imported {file}: lifted {}",
-                        counted(count, "identifier")
-                    ));
-                    shown.push(json!({ "file": file.to_string(), "lifted": count }));
+            match self.lift(client, &file, on_refused).await {
+                Ok(lifted) => files.push((file.to_string(), ImportedFile::Removed { lifted })),
+                Err(failure) => {
+                    return Ok(Imported {
+                        files,
+                        ended: Err(failure),
+                    });
                 }
-                Err(failure) => ended = Err(failure),
             }
         }
-        let mut report = report.into_inner();
-        report.finish()?;
-        if report.count() > 0 {
-            lines.push(format!("refused {}", counted(report.count(), "row")));
-            lines.push(report.text());
+        Ok(Imported {
+            files,
+            ended: Ok(()),
+        })
+    }
+
+    /// Records that a repeated import is complete. Call it only after a run that no failure stopped.
+    pub fn finish(mut self) -> Result<(), Failure> {
+        if self.folder.history.is_at_it_again(&self.into) {
+            self.folder.note(What::AgainDone { into: self.into })?;
         }
-        if lines.is_empty() && ended.is_ok() {
-            lines.push("every list is imported".to_owned());
-        }
-        if !lines.is_empty() {
-            let json = json!({ "files": shown, "refusals": report.json() });
-            session.output.show(lines.join("\n"), json)?;
-        }
-        ended?;
-        if folder.history.is_at_it_again(&into) {
-            folder.note(What::AgainDone { into })?;
-        }
-        Ok(if report.count() == 0 {
-            exit::OK
-        } else {
-            exit::DATA
+        Ok(())
+    }
+
+    fn note_imported(&mut self, file: &Kept, refused: u64) -> Result<(), Failure> {
+        let (file, into) = (file.clone(), self.into.clone());
+        self.folder.note(What::Imported {
+            file,
+            refused,
+            into,
         })
     }
 
     /// Lifts what a file of cancelled entries had brought; tells how many identifiers these are.
     async fn lift(
-        &self,
-        folder: &mut Folder,
-        session: &Session,
+        &mut self,
+        client: &Client,
         file: &Kept,
-        into: &str,
-        report: &RefCell<Report>,
+        on_refused: &dyn Fn(Refused),
     ) -> Result<u64, Failure> {
-        let path = folder.file(file);
-        let before = report.borrow().count();
+        let path = self.folder.file(file);
+        let rejections = Rejections::new(file, on_refused);
         let rows = Rows::open(&path, &file.name)?;
         let is_headless = rows.is_headless();
         for row in rows {
             if let Err(refused) = row.map_err(Failure::file("read", &path))? {
-                refuse(report, file, refused);
+                rejections.add(refused);
             }
         }
-        let refused = report.borrow().count() - before;
-        let count = removed::import(folder, session, file, &self.purpose).await?;
+        let count = removed::import(&self.folder, client, file, &self.purposes).await?;
         if !is_headless {
-            let (file, into) = (file.clone(), into.to_owned());
-            folder.note(What::Imported {
-                file,
-                refused,
-                into,
-            })?;
+            self.note_imported(file, rejections.count.get())?;
         }
         Ok(count)
     }
 
     async fn import(
-        &self,
-        folder: &mut Folder,
-        session: &Session,
+        &mut self,
+        client: &Client,
         file: &Kept,
         list: List,
-        into: &str,
-        report: &RefCell<Report>,
+        rejections: &Rejections<'_>,
+        progress: Progress<'_>,
     ) -> Result<Taken, Failure> {
+        let (folder, into) = (&mut self.folder, self.into.as_str());
         let path = folder.file(file);
         let after = folder.history.taken(file, into);
         // The people asked before the agency made the list: whoever has consented since has changed her mind. Until that day is over
         // everywhere, it is now. Without any time, a new request of somebody who stands on the list already would count for nothing.
         let day = said(&file.name.day(), SystemClock.now()).unwrap_or_default();
         let expressed_at = Some(day.unwrap_or_else(now));
-        let refuse = |refused| refuse(report, file, refused);
+        let refuse = |refused| rejections.add(refused);
         let (unread, stopped) = (Cell::new(None), Cell::new(false));
         let rows = Rows::open(&path, &file.name)?;
         let is_headless = rows.is_headless();
@@ -218,13 +249,19 @@ impl ImportArgs {
                 tag: row.line,
                 row: ImportRow {
                     identifiers: vec![identifier::sha256(list.identifier_type(), row.hash)],
-                    purposes: self.purpose.clone(),
+                    purposes: self.purposes.clone(),
                     expressed_at,
                 },
             });
         let (mut refused_by_cluster, mut unnoted, mut noted) = (0, 0, Ok(()));
         let on_step = |step: &ImportStep| {
-            refused_of(step).for_each(refuse);
+            for row in &step.refused {
+                refuse(Refused {
+                    line: row.tag,
+                    reason: row.reason.clone(),
+                    message: row.message.clone(),
+                });
+            }
             let refused = step.refused.len() as u64;
             refused_by_cluster += refused;
             // Where every row is refused, such as for an unknown purpose, the others would be too.
@@ -232,16 +269,13 @@ impl ImportArgs {
             unnoted += step.rows;
             if refused_by_cluster == 0 && unnoted >= ROWS_NOTED && noted.is_ok() {
                 let (file, line) = (file.clone(), step.last_tag);
-                let output = &session.output;
-                output.note(format_args!("{file}: taken up to line {}", grouped(line)));
+                progress(&format!("{file}: taken up to line {}", grouped(line)));
                 let into = into.to_owned();
                 noted = folder.note(What::Taken { file, line, into });
                 unnoted = 0;
             }
         };
-        let import = session
-            .client
-            .import(header(list), stream::iter(rows), on_step);
+        let import = client.import(header(list), stream::iter(rows), on_step);
         let import = import
             .await
             .map_err(|error| Failure::from(error).advise(GO_ON))?;
@@ -274,12 +308,6 @@ fn pass_over_replaced(folder: &mut Folder, into: &str) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// Reports a row that stays out, with its file.
-fn refuse(report: &RefCell<Report>, file: &Kept, refused: Refused) {
-    let message = format!("{file}: {}", refused.message);
-    report.borrow_mut().add(Refused { message, ..refused });
 }
 
 /// What all rows of a list have in common.

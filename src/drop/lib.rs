@@ -1,4 +1,6 @@
-//! `refrain drop`: takes the deletion lists of California's DROP, answers them, and says what is owed by when.
+//! Downloads, imports and answers the deletion lists of California's DROP.
+//!
+//! Every operation works on one directory, which keeps the lists, the answers and a journal. Nothing here prints.
 
 mod agency;
 mod answer;
@@ -6,6 +8,7 @@ mod answers;
 mod aside;
 mod batch;
 mod download;
+mod entry;
 mod facts;
 mod folder;
 mod history;
@@ -24,55 +27,20 @@ mod tables;
 mod unread;
 mod upload;
 
-use std::path::PathBuf;
+pub use self::{
+    agency::{Agency, AgencyOptions, Server},
+    answer::{AnswerOptions, Answered, Written},
+    download::{Downloaded, download},
+    entry::Status,
+    facts::Fact,
+    import::{Import, ImportOptions, Imported, ImportedFile},
+    lists::{FileName, List},
+    standard::DateOrder,
+    status::{Owed, status},
+    tables::Tables,
+    unread::Unread,
+    upload::{Uploaded, upload},
+};
 
-use clap::{Args, Subcommand};
-
-pub use lists::{FileName, List};
-
-use super::program::{Ended, Session};
-
-const ABOUT: &str = "\
-Takes the deletion lists of California's DROP, which data brokers must fetch at least every 45 days.
-
-Each time: `download`, `import`, `answer`, `upload`. All work on one folder, which keeps every list for ever: the law wants new records held against \
-them too. A command that was interrupted is run again, and goes on.";
-
-#[derive(Debug, Args)]
-#[command(about = "Takes the deletion lists of California's DROP, and answers them", long_about = ABOUT)]
-pub struct DropArgs {
-    /// The folder with the lists, the answers and the journal
-    #[arg(long, global = true, value_name = "FOLDER", default_value = "drop")]
-    folder: PathBuf,
-
-    #[command(subcommand)]
-    command: DropCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum DropCommand {
-    /// Fetches the newest lists from the agency, and waits until they are ready
-    Download(download::DownloadArgs),
-    Import(import::ImportArgs),
-    Answer(Box<answer::AnswerArgs>),
-    /// Sends the answers that are owed
-    Upload(upload::UploadArgs),
-    /// Corrects answers that were sent before, as `answer --amend` has written them
-    Amend(upload::AmendArgs),
-    /// Says by when the next download is due, and what else is owed: exit status 2 if that is soon
-    Status(status::StatusArgs),
-}
-
-impl DropArgs {
-    pub async fn run(self, session: &Session) -> Ended {
-        let (folder, output) = (&*self.folder, &session.output);
-        match self.command {
-            DropCommand::Download(args) => args.run(folder, output),
-            DropCommand::Import(args) => args.run(folder, session).await,
-            DropCommand::Answer(args) => args.run(folder, output),
-            DropCommand::Upload(args) => args.run(folder, output),
-            DropCommand::Amend(args) => args.run(folder, output),
-            DropCommand::Status(args) => args.run(folder, output),
-        }
-    }
-}
+/// A callback that receives progress messages.
+pub type Progress<'a> = &'a dyn Fn(&str);

@@ -6,15 +6,14 @@ use std::{
     path::Path,
 };
 
-use refrain_command::target::{Target, finish, place};
+use refrain_command::{
+    Failure,
+    target::{Target, finish, place},
+};
+use refrain_table::harmless;
 
 use super::{
-    super::program::{Failure, harmless},
-    lists::List,
-    matches::{Status, statuses},
-    records::Asked,
-    rows::Row,
-    tables::TablesArgs,
+    entry::Status, lists::List, matches::statuses, records::Asked, rows::Row, tables::Tables,
     unread::Unread,
 };
 
@@ -34,7 +33,7 @@ pub struct Matches {
 
 impl Matches {
     /// Begins the file, which only its user may read.
-    pub fn begin(path: &Path, replaces: bool, tables: &TablesArgs) -> Result<Self, Failure> {
+    pub fn begin(path: &Path, replaces: bool, tables: &Tables) -> Result<Self, Failure> {
         let target = Target::begin(path, replaces, 0o600)?;
         let mut records = tables.records.iter().filter_map(|it| place(it).ok());
         if records.any(|it| target.place() == Some(&it)) {
@@ -48,12 +47,7 @@ impl Matches {
     }
 
     /// Adds the records that match these entries.
-    pub fn add(
-        &mut self,
-        entries: &[Row],
-        tables: &TablesArgs,
-        asked: &Asked,
-    ) -> Result<(), Failure> {
+    pub fn add(&mut self, entries: &[Row], tables: &Tables, asked: &Asked) -> Result<(), Failure> {
         // As if all were deleted: then only shared identifiers have another status.
         let found = statuses(entries, &mut tables.open(asked)?, Some(Status::Deleted))?;
         for (at, mut table) in tables.open(asked)?.into_iter().enumerate() {
@@ -77,7 +71,7 @@ impl Matches {
     }
 
     /// Writes the file, and tells how many records it has.
-    pub fn finish(self, tables: &TablesArgs) -> Result<u64, Failure> {
+    pub fn finish(self, tables: &Tables) -> Result<u64, Failure> {
         let failed = |error: csv::Error| Failure::other(format!("cannot write matches: {error}"));
         let mut file = csv::Writer::from_writer(&*self.target.file);
         let head = ["table", "line", "consumer", "lists", "do"];

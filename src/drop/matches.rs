@@ -5,8 +5,11 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
 };
 
+use refrain_command::Failure;
+use refrain_formats::words::counted;
+
 use super::{
-    super::program::{Failure, counted},
+    entry::Status,
     lists::List,
     records::{Consumer, Consumers},
     rows::Row,
@@ -18,49 +21,6 @@ pub const AT_ONCE: usize = 1_000_000;
 
 /// A digest, and the list that has it.
 type Key = (List, [u8; 32]);
-
-/// What became of an entry, by the agency's numbers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
-    Exempted = 2,
-    Deleted = 3,
-    OptedOut = 4,
-    NotFound = 5,
-}
-
-impl Status {
-    /// Reads what the broker says of a matched record.
-    pub fn read(text: &str) -> Result<Self, String> {
-        match text.to_lowercase().replace(['-', '_'], " ").as_str() {
-            "exempted" | "exempt" | "2" => Ok(Self::Exempted),
-            "deleted" | "3" => Ok(Self::Deleted),
-            "opted out" | "4" => Err("opted-out is for identifiers that several of your consumers share, and `answer` finds these itself: \
-                give deleted or exempted, or nothing".to_owned()),
-            _ => Err("give deleted or exempted".to_owned()),
-        }
-    }
-
-    /// Reads what the agency was told.
-    pub fn by_number(text: &str) -> Option<Self> {
-        let all = [
-            Self::Exempted,
-            Self::Deleted,
-            Self::OptedOut,
-            Self::NotFound,
-        ];
-        let number: u8 = text.parse().ok()?;
-        all.into_iter().find(|it| *it as u8 == number)
-    }
-
-    /// What is to be said after what was said before: the records of then are gone, or some of those who shared an identifier.
-    pub fn after(self, before: Option<Self>) -> Self {
-        match (self, before) {
-            (Self::NotFound, Some(before)) => before,
-            (Self::Deleted, Some(Self::OptedOut)) => Self::OptedOut,
-            _ => self,
-        }
-    }
-}
 
 /// What matched a digest.
 #[derive(Clone, Copy)]

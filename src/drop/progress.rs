@@ -2,23 +2,19 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::{
-    super::program::Session,
-    history::{Entry, History, Kept, What},
-};
+use super::history::{Entry, History, Kept, What};
 
 /// Names where an import goes and what for, in the journal. It is a digest, since an address may have a password in it.
-pub fn into(session: &Session, purposes: &[String]) -> String {
+pub fn into(endpoints: &[String], namespace: Option<&str>, purposes: &[String]) -> String {
     let sorted = |mut all: Vec<&str>| {
         all.sort_unstable();
         all.dedup();
         all.join("\n")
     };
-    let namespace = session.flags.namespace.as_deref();
     let namespace = namespace.filter(|it| !it.is_empty()).unwrap_or("default");
     let purposes = purposes.iter().map(String::as_str).collect();
     let all = [
-        sorted(session.flags.endpoints()),
+        sorted(endpoints.iter().map(String::as_str).collect()),
         namespace.to_owned(),
         sorted(purposes),
     ];

@@ -2,10 +2,9 @@
 
 use std::{fs::File, path::PathBuf};
 
-use refrain::{
-    client::identifier,
-    proto::v1::{Identifier, identifier::Form},
-};
+use refrain_client::identifier;
+use refrain_command::Failure;
+use refrain_proto::v1::{Identifier, identifier::Form};
 use refrain_table::{
     columns::{is_nothing, plain},
     records::{Record, Records},
@@ -13,10 +12,9 @@ use refrain_table::{
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    super::program::{Failure, foreign},
+    entry::Status,
     facts::{Fact, fact},
     lists::List,
-    matches::Status,
     standard::{DateOrder, ctv, date, device, email, phone, vin, zip},
     unread::Unread,
 };
@@ -97,7 +95,7 @@ impl<'a> Consumers<'a> {
         };
         let (read, ignored): (Vec<_>, Vec<_>) = (0..self.names.len()).partition(is_read);
         let names = |all: Vec<usize>| {
-            let names = all.iter().map(|it| foreign(&self.names[*it]));
+            let names = all.iter().map(|it| refrain_domain::plain(&self.names[*it]));
             match names.collect::<Vec<_>>().join(", ") {
                 none if none.is_empty() => "nothing".to_owned(),
                 some => some,

@@ -2,13 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use refrain::{
-    client::identifier,
-    proto::v1::{Evidence, Identifier, SetOptInRequest},
-};
+use refrain_client::{Client, identifier};
+use refrain_command::Failure;
+use refrain_formats::words::counted;
+use refrain_proto::v1::{Evidence, Identifier, SetOptInRequest};
 
 use super::{
-    super::program::{Failure, Session, counted},
     folder::Folder,
     history::Kept,
     lists::List,
@@ -22,7 +21,7 @@ const CANCELLED_MAX: usize = 10_000_000;
 /// Takes off the cluster's lists what the cancelled entries of a file had brought; tells how many identifiers these are.
 pub async fn import(
     folder: &Folder,
-    session: &Session,
+    client: &Client,
     file: &Kept,
     purposes: &[String],
 ) -> Result<u64, Failure> {
@@ -33,7 +32,7 @@ pub async fn import(
         let who = identifier::sha256(row.list.identifier_type(), row.hash);
         let id = String::from_utf8_lossy(&row.id);
         let evidence = format!("{file}, line {}: {id}", row.line);
-        let done = take_off(session, row.list, who, purposes, evidence).await;
+        let done = take_off(client, row.list, who, purposes, evidence).await;
         done.map_err(|failure| failure.advise(format!("{file} has {all} to lift")))?;
     }
     Ok(count)
@@ -41,7 +40,7 @@ pub async fn import(
 
 /// Takes an identifier off one of the cluster's lists; what the person said elsewhere stays.
 async fn take_off(
-    session: &Session,
+    client: &Client,
     list: List,
     identifier: Identifier,
     purposes: &[String],
@@ -57,7 +56,7 @@ async fn take_off(
         list: list.on_cluster(),
         ..SetOptInRequest::default()
     };
-    match session.client.opt_in(request).await {
+    match client.opt_in(request).await {
         // It was taken off before, or the list was never imported here.
         Err(error) if error.reason() == "NOT_LISTED" => Ok(()),
         done => Ok(done.map(drop)?),

@@ -3,12 +3,10 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain_command::Failure;
 use refrain_table::{Refused, records::Records};
 
-use super::{
-    super::program::Failure,
-    lists::{FileName, List},
-};
+use super::lists::{FileName, List};
 
 /// The number that the agency gives an entry: 12 letters and digits, the same for ever.
 pub type Id = [u8; 12];

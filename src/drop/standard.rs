@@ -2,22 +2,17 @@
 //!
 //! What can't be on a list becomes an empty text. A cell that holds something else than one of them is `None`: the person might be on a list.
 
-use clap::ValueEnum;
-
 /// The most digits of a telephone number, with those that dial another country.
 const PHONE_DIGITS_MAX: usize = 18;
 
 /// What birth dates begin with.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DateOrder {
     /// 1985-07-04
-    #[value(name = "year-first")]
     Year,
     /// 07/04/1985
-    #[value(name = "month-first")]
     Month,
     /// 04.07.1985
-    #[value(name = "day-first")]
     Day,
 }
 

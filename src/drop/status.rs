@@ -1,43 +1,30 @@
-//! `refrain drop status`: by when the next download is due, and what else is owed, for people and for Prometheus.
+//! Computes when the next download is due, and which answers and imports are outstanding.
 
-use std::{
-    fmt::Write as _,
-    io::Write as _,
-    path::{Path, PathBuf},
-};
+use std::{fmt::Write as _, io::Write as _, path::Path};
 
-use clap::Args;
-use prost_types::Timestamp;
-use refrain::clock::{Clock as _, SystemClock};
-use serde_json::json;
+use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_command::Failure;
 
 use super::{
-    super::program::{Bad, Ended, Failure, Good, Output, exit},
     aside::Aside,
     folder::{history, unknown},
     history::{DAY_SECONDS, DAYS, History, Kept},
     rows::Rows,
 };
 
-#[derive(Debug, Args)]
-pub struct StatusArgs {
-    /// End with exit status 2 so many days before the next download is due
-    #[arg(long, value_name = "DAYS", default_value_t = 10)]
-    warn_days: u32,
-
-    /// Write the same as metrics, for the textfile collector of Prometheus' node exporter
-    #[arg(long, value_name = "FILE.prom")]
-    metrics: Option<PathBuf>,
-}
-
 /// What is owed.
-struct Owed {
-    last: Option<i64>,
+pub struct Owed {
+    /// The time of the last download, in seconds since 1970.
+    pub last: Option<i64>,
     /// By when the next download is due, in seconds since 1970; 0 if there was none.
-    due: i64,
-    answers: Vec<String>,
-    imports: Vec<String>,
-    unknown: Vec<String>,
+    pub due: i64,
+    /// Lists that still need answers.
+    pub answers: Vec<String>,
+    /// Lists that are not imported yet.
+    pub imports: Vec<String>,
+    /// Lists on disk that are missing from the journal.
+    pub unknown: Vec<String>,
+    now: i64,
 }
 
 impl Owed {
@@ -59,7 +46,17 @@ impl Owed {
             answers,
             imports: imports.map(|it: Kept| it.to_string()).collect(),
             unknown: unknown(path, history).map_err(Failure::file("read", path))?,
+            now: i64::try_from(SystemClock.now().0 / 1_000).unwrap_or(i64::MAX),
         })
+    }
+
+    /// Returns the whole days until the next download is due, negative if it is overdue.
+    pub fn days_left(&self) -> i64 {
+        (self.due - self.now).div_euclid(DAY_SECONDS)
+    }
+
+    pub fn is_due_within(&self, days: u32) -> bool {
+        self.due - self.now <= i64::from(days) * DAY_SECONDS
     }
 
     fn metrics(&self) -> String {
@@ -97,68 +94,15 @@ impl Owed {
     }
 }
 
-impl StatusArgs {
-    pub fn run(self, path: &Path, output: &Output) -> Ended {
-        let owed = Owed::of(path, &history(path)?)?;
-        if let Some(file) = &self.metrics {
-            let written = Aside::create(file.clone()).and_then(|mut aside| {
-                aside.file.write_all(owed.metrics().as_bytes())?;
-                aside.finish()
-            });
-            written.map_err(Failure::file("write", file))?;
-        }
-        let now = i64::try_from(SystemClock.now().0 / 1_000).unwrap_or(i64::MAX);
-        let days = (owed.due - now).div_euclid(DAY_SECONDS);
-        let is_soon = owed.due - now <= i64::from(self.warn_days) * DAY_SECONDS;
-        let day = |seconds| {
-            let text = Timestamp { seconds, nanos: 0 }.to_string();
-            text.split('T').next().unwrap_or_default().to_owned()
-        };
-        let tone = if is_soon { Bad } else { Good };
-        let due = match owed.last {
-            None => format!(
-                "no list was ever downloaded into {}: the first download is due",
-                path.display()
-            ),
-            Some(last) if days < 0 => {
-                format!(
-                    "overdue: the next download was due by {}; the last was on {}",
-                    day(owed.due),
-                    day(last)
-                )
-            }
-            Some(last) => format!(
-                "the next download is due by {}, in {days} days; the last was on {}",
-                day(owed.due),
-                day(last)
-            ),
-        };
-        let mut lines = vec![output.paint.text(tone, due)];
-        lines.extend(
-            owed.answers
-                .iter()
-                .map(|it| format!("  answers are owed about {it}")),
-        );
-        lines.extend(
-            owed.imports
-                .iter()
-                .map(|it| format!("  not imported: {it}")),
-        );
-        lines.extend(
-            owed.unknown
-                .iter()
-                .map(|it| format!("  not in the journal: {it}; give it to `refrain drop import`")),
-        );
-        let json = json!({
-            "last_download": owed.last.map(day),
-            "due": owed.last.map(|_| day(owed.due)),
-            "days_left": owed.last.map(|_| days),
-            "is_due": is_soon,
-            "answers_owed": owed.answers,
-            "not_imported": owed.imports,
-            "not_in_journal": owed.unknown,
+/// Returns the outstanding work in the directory at `path` without locking it, and writes it to `metrics` in Prometheus text format.
+pub fn status(path: &Path, metrics: Option<&Path>) -> Result<Owed, Failure> {
+    let owed = Owed::of(path, &history(path)?)?;
+    if let Some(file) = metrics {
+        let written = Aside::create(file.to_owned()).and_then(|mut aside| {
+            aside.file.write_all(owed.metrics().as_bytes())?;
+            aside.finish()
         });
-        output.show(lines.join("\n"), json)?;
-        Ok(if is_soon { exit::ALARM } else { exit::OK })
+        written.map_err(Failure::file("write", file))?;
     }
+    Ok(owed)
 }

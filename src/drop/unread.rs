@@ -7,10 +7,7 @@ use std::{
 
 use refrain_table::Refused;
 
-use super::{
-    super::program::{Output, counted},
-    history::Kept,
-};
+use super::history::Kept;
 
 const SHOWN: usize = 20;
 
@@ -21,11 +18,11 @@ pub struct Unread {
 }
 
 impl Unread {
-    pub fn add(&self, file: &Kept, refused: &Refused) {
+    pub(crate) fn add(&self, file: &Kept, refused: &Refused) {
         self.add_at(file, refused.line, &refused.message);
     }
 
-    pub fn add_at(&self, file: impl Display, line: u64, why: &str) {
+    pub(crate) fn add_at(&self, file: impl Display, line: u64, why: &str) {
         let mut first = self.first.borrow_mut();
         if first.len() < SHOWN {
             first.push(format!("\n  {file}, line {line}: {why}"));
@@ -35,15 +32,6 @@ impl Unread {
 
     pub fn count(&self) -> u64 {
         self.count.get()
-    }
-
-    /// Says what becomes of these rows, and names them.
-    pub fn tell(&self, output: &Output, what: &str) {
-        if self.count() == 0 {
-            return;
-        }
-        let count = counted(self.count(), "row");
-        output.note(format_args!("{count} {what}:{}", self.lines()));
     }
 
     /// The first of them, each in a line of its own, and how many more there are.

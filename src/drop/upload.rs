@@ -1,18 +1,18 @@
-//! `refrain drop upload` and `amend`: send answers to the agency, each file once.
+//! Sends answers and corrections to the agency, each file once.
 
-use std::{io, path::Path};
+use std::path::Path;
 
-use clap::Args;
-use serde::Deserialize;
-use serde_json::json;
-use ureq::{
-    http::StatusCode,
-    unversioned::multipart::{Form, Part},
+use refrain_command::{Failure, exit};
+use refrain_domain::plain;
+use reqwest::{
+    Method, StatusCode,
+    multipart::{Form, Part},
 };
+use serde::Deserialize;
+use tokio::fs::File;
 
 use super::{
-    super::program::{Ended, Failure, Output, exit, foreign},
-    agency::{Agency, AgencyArgs, Trouble, refused, said, text},
+    agency::{Agency, TransferError, Trouble, refused, said, text},
     download::belongs,
     folder::Folder,
     history::What,
@@ -30,28 +30,12 @@ const NOT_ABOUT_THE_FILE: [StatusCode; 5] = [
     StatusCode::TOO_MANY_REQUESTS,
 ];
 
-#[derive(Debug, Args)]
-pub struct UploadArgs {
-    #[command(flatten)]
-    agency: AgencyArgs,
-}
-
-#[derive(Debug, Args)]
-pub struct AmendArgs {
-    #[command(flatten)]
-    agency: AgencyArgs,
-}
-
-impl UploadArgs {
-    pub fn run(self, path: &Path, output: &Output) -> Ended {
-        send_all(self.agency, false, path, output)
-    }
-}
-
-impl AmendArgs {
-    pub fn run(self, path: &Path, output: &Output) -> Ended {
-        send_all(self.agency, true, path, output)
-    }
+/// The result of an upload.
+pub struct Uploaded {
+    /// The name of each file that was sent, with the reason if the agency rejected it.
+    pub files: Vec<(String, Option<String>)>,
+    /// The failure that stopped the upload after these files, if any.
+    pub ended: Result<(), Failure>,
 }
 
 /// What the agency says of files that were sent.
@@ -74,12 +58,11 @@ struct Rejected {
     message: String,
 }
 
-fn send_all(agency: AgencyArgs, amends: bool, path: &Path, output: &Output) -> Ended {
-    let agency = agency.open(output)?;
+/// Sends the unsent answers in the directory at `path`, or with `amends` the unsent corrections.
+pub async fn upload(path: &Path, agency: &Agency<'_>, amends: bool) -> Result<Uploaded, Failure> {
     let mut folder = Folder::open(path)?;
     belongs(&folder, &agency.address)?;
-    let (mut lines, mut sent, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
-    // What stops the command is told after what was done.
+    let mut files = Vec::new();
     let mut ended = Ok(());
     for (file, name) in folder.history.unsent(amends) {
         let answers = folder.answers(&file, &name);
@@ -91,9 +74,9 @@ fn send_all(agency: AgencyArgs, amends: bool, path: &Path, output: &Output) -> E
             file: file.clone(),
             name: name.clone(),
         })?;
-        let done =
-            agency.patiently(|| send(&agency, &answers, &name, (amends, is_owed), &mut is_unclear));
-        let why = match done {
+        let attempt =
+            async || send(agency, &answers, &name, (amends, is_owed), &mut is_unclear).await;
+        let why = match agency.patiently(attempt).await {
             Ok(why) => why,
             Err(failure) if is_unclear => {
                 ended = Err(failure.with_status(exit::TEMPORARY));
@@ -105,52 +88,38 @@ fn send_all(agency: AgencyArgs, amends: bool, path: &Path, output: &Output) -> E
                 break;
             }
         };
-        if let Some(why) = why {
-            lines.push(format!("rejected {name}: {why}"));
-            rejected.push(json!({ "file": name, "message": why }));
-            folder.note(What::Rejected { file, name })?;
-        } else {
-            lines.push(format!("accepted {name}"));
-            sent.push(name.clone());
-            folder.note(What::Sent { file, name })?;
-        }
+        files.push((name.clone(), why.clone()));
+        folder.note(match why {
+            Some(_) => What::Rejected { file, name },
+            None => What::Sent { file, name },
+        })?;
     }
-    if lines.is_empty() && ended.is_ok() {
-        lines.push("there are no answers to send: `refrain drop answer` writes them".to_owned());
-    } else if !sent.is_empty() && rejected.is_empty() {
-        lines.push(
-            "  the agency looks at each row later, and tells by mail what it finds wrong"
-                .to_owned(),
-        );
-    }
-    let is_ok = rejected.is_empty();
-    if !lines.is_empty() {
-        let json = json!({ "accepted": sent, "rejected": rejected });
-        output.show(lines.join("\n"), json)?;
-    }
-    ended?;
-    Ok(if is_ok { exit::OK } else { exit::DATA })
+    Ok(Uploaded { files, ended })
 }
 
 /// Sends one file; says why the agency rejects it, if it does.
-fn send(
-    agency: &Agency,
+async fn send(
+    agency: &Agency<'_>,
     path: &Path,
     name: &str,
     (amends, is_owed): (bool, bool),
     is_unclear: &mut bool,
 ) -> Result<Option<String>, Trouble> {
     let unreadable = Failure::file("read", path);
-    let part = Part::file(path).map_err(unreadable)?.file_name(name);
-    let form = Form::new().part("files", part.mime_str("text/csv")?);
-    let call = if amends { "amend" } else { "upload" };
-    let request = agency.agent.post(format!("{}/data/{call}", agency.address));
-    let request = request.header("x-api-key", agency.key());
-    let answer = request.send(form).and_then(|mut answer| {
-        let text = text(&mut answer)?;
+    let file = File::open(path).await.map_err(&unreadable)?;
+    let size = file.metadata().await.map_err(unreadable)?.len();
+    let part = Part::stream_with_length(agency.body(file), size).file_name(name.to_owned());
+    let part = part.mime_str("text/csv").map_err(TransferError::Http)?;
+    let request = agency.request(Method::POST, if amends { "amend" } else { "upload" });
+    let request = request.multipart(Form::new().part("files", part));
+    let exchange = async {
+        let mut answer = agency.send(request).await?;
+        let text = text(&mut answer).await?;
         Ok((answer, text))
-    });
-    let (answer, text) = answer.inspect_err(|it| *is_unclear |= may_have_arrived(it))?;
+    };
+    let (answer, text) = exchange
+        .await
+        .inspect_err(|error| *is_unclear |= may_have_arrived(error))?;
     let status = answer.status();
     match status {
         StatusCode::ACCEPTED | StatusCode::BAD_REQUEST => {}
@@ -192,19 +161,13 @@ fn send(
         return Ok(None);
     }
     let rejected = receipt.rejected.iter().find(|it| it.file_name == name);
-    let why = rejected.map_or_else(|| said(&text), |it| foreign(&it.message));
+    let why = rejected.map_or_else(|| said(&text), |it| plain(&it.message).into_owned());
     unless_known(why, *is_unclear)
 }
 
-/// Whether something was sent before this went wrong.
-fn may_have_arrived(error: &ureq::Error) -> bool {
-    use ureq::Error::{ConnectProxyFailed, ConnectionFailed, HostNotFound, Io, Timeout};
-    match error {
-        HostNotFound
-        | ConnectionFailed
-        | ConnectProxyFailed(_)
-        | Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect) => false,
-        Io(error) => error.kind() != io::ErrorKind::ConnectionRefused,
-        _ => true,
-    }
+/// Returns false only if no connection was established: DNS, TCP, the proxy tunnel or the TLS handshake failed or timed out.
+///
+/// The client never retries or follows redirects, so a connect error cannot follow an earlier transmission of the same request.
+fn may_have_arrived(error: &TransferError) -> bool {
+    !matches!(error, TransferError::Http(error) if error.is_connect())
 }

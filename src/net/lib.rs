@@ -3,6 +3,9 @@
 #[cfg(feature = "server")]
 mod door;
 #[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod http;
+#[cfg(feature = "server")]
 mod listener;
 #[cfg(feature = "server")]
 mod lists;

@@ -2,61 +2,59 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use anyhow::{Context as _, ensure};
-use ureq::{
-    Agent, Body,
-    http::{Response, StatusCode, header},
-    tls::{PemItem, RootCerts, TlsConfig, parse_pem},
-};
+use anyhow::{Context as _, Error, bail, ensure};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, header};
+use rustls::RootCertStore;
 
-use super::tls::provider;
+use super::{
+    http,
+    tls::{self, Trust, Unusable},
+};
 
 /// Reaches one server. It blocks.
 pub struct Web {
-    agent: Agent,
+    client: Client,
     /// Bytes of an answer. With more, it is none.
     most: u64,
 }
 
 impl Web {
-    /// `ca_file` names who may have signed the server's certificate; without it, the authorities that browsers trust. `here`: the server
-    /// is on this machine, and what isn't encrypted stays on it, whatever proxy the environment names.
+    /// Trusts the CAs in `ca_file`; without it, the system's root certificates, or the bundled Mozilla roots if the system has none.
+    /// With `here`, the server is on this machine and proxy variables are ignored, so unencrypted requests never leave it.
     pub fn new(
         ca_file: Option<&Path>,
         here: bool,
         patience: Duration,
         most: u64,
     ) -> anyhow::Result<Self> {
-        let roots = match ca_file {
-            Some(file) => authorities(file)?,
-            None => RootCerts::WebPki,
+        let builder = match ca_file {
+            Some(file) => http::with_roots(&Trust::default(), authorities(file)?)?,
+            None => http::builder(&Trust::default())?,
         };
-        let tls = TlsConfig::builder()
-            .root_certs(roots)
-            .unversioned_rustls_crypto_provider(provider());
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .timeout_global(Some(patience))
-            .tls_config(tls.build());
-        let config = if here { config.proxy(None) } else { config };
-        let agent = config.build().new_agent();
-        Ok(Self { agent, most })
+        let builder = if here {
+            builder
+        } else {
+            http::with_env_proxy(builder)
+        };
+        let client = builder.timeout(patience).build()?;
+        Ok(Self { client, most })
     }
 
     /// A document, and what the server says of keeping it (`cache-control`).
     pub fn get(&self, url: &str) -> anyhow::Result<(Vec<u8>, String)> {
         let request = self
-            .agent
+            .client
             .get(url)
             .header(header::ACCEPT, "application/json");
-        let answer = request
-            .call()
-            .with_context(|| format!("cannot get {url}"))?;
-        let cached = answer.headers().get(header::CACHE_CONTROL);
-        let cached = cached.and_then(|it| it.to_str().ok()).unwrap_or_default();
-        let cached = cached.to_owned();
-        Ok((self.read(url, answer)?, cached))
+        http::block_on(async {
+            let answer = send(request)
+                .await
+                .with_context(|| format!("cannot get {url}"))?;
+            let cached = answer.headers().get(header::CACHE_CONTROL);
+            let cached = cached.and_then(|value| value.to_str().ok());
+            let cached = cached.unwrap_or_default().to_owned();
+            Ok((self.read(url, answer).await?, cached))
+        })?
     }
 
     /// The answer to a form.
@@ -66,25 +64,36 @@ impl Web {
         authorization: Option<&str>,
         form: &[(&str, &str)],
     ) -> anyhow::Result<Vec<u8>> {
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(form)
+            .finish();
         let mut request = self
-            .agent
+            .client
             .post(url)
-            .header(header::ACCEPT, "application/json");
+            .header(header::ACCEPT, "application/json")
+            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(form);
         if let Some(authorization) = authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let answer = request.send_form(form.iter().copied());
-        self.read(url, answer.with_context(|| format!("cannot ask {url}"))?)
+        http::block_on(async {
+            let answer = send(request)
+                .await
+                .with_context(|| format!("cannot ask {url}"))?;
+            self.read(url, answer).await
+        })?
     }
 
     /// Sends JSON to whoever only has to take it.
     pub fn tell(&self, url: &str, headers: &[(&str, String)], json: &str) -> anyhow::Result<()> {
-        let mut request = self.agent.post(url).content_type("application/json");
+        let mut request = self
+            .client
+            .post(url)
+            .header(header::CONTENT_TYPE, "application/json");
         for (name, value) in headers {
             request = request.header(*name, value);
         }
-        let status = request
-            .send(json)
+        let status = http::block_on(send(request.body(json.to_owned())))?
             .with_context(|| format!("cannot reach {url}"))?
             .status();
         ensure!(
@@ -94,31 +103,37 @@ impl Web {
         Ok(())
     }
 
-    fn read(&self, url: &str, mut answer: Response<Body>) -> anyhow::Result<Vec<u8>> {
+    async fn read(&self, url: &str, answer: Response) -> anyhow::Result<Vec<u8>> {
         let status = answer.status();
         ensure!(
             status == StatusCode::OK,
             "{url} answers with the status {status}"
         );
-        let body = answer.body_mut().with_config().limit(self.most);
-        let text = body.read_to_vec();
+        let text = http::read(answer, self.most).await.map_err(Error::msg);
         text.with_context(|| format!("cannot read the answer of {url}"))
     }
 }
 
-fn authorities(file: &Path) -> anyhow::Result<RootCerts> {
+async fn send(request: RequestBuilder) -> anyhow::Result<Response> {
+    request
+        .send()
+        .await
+        .map_err(http::cause)
+        .map_err(Error::msg)
+}
+
+fn authorities(file: &Path) -> anyhow::Result<RootCertStore> {
     let named = || format!("cannot read its `ca_file`, {}", file.display());
-    let text = fs::read(file).with_context(named)?;
-    let mut authorities = Vec::new();
-    for item in parse_pem(&text) {
-        if let PemItem::Certificate(certificate) = item.with_context(named)? {
-            authorities.push(certificate);
+    let certificates = match tls::certificates(&fs::read(file).with_context(named)?) {
+        Err(Unusable::NoCertificate) => {
+            bail!(
+                "there is no certificate in its `ca_file`, {}",
+                file.display()
+            )
         }
-    }
-    ensure!(
-        !authorities.is_empty(),
-        "there is no certificate in its `ca_file`, {}",
-        file.display()
-    );
-    Ok(RootCerts::from(authorities))
+        parsed => parsed.with_context(named)?,
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    Ok(roots)
 }

@@ -7,7 +7,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::REFRAIN;
+use crate::support::{REFRAIN, get_page};
 
 /// Ended as by Ctrl-C, since a killed demo would leave its folder.
 struct Demo(Child);
@@ -31,8 +31,7 @@ fn the_links_of_the_demo_open_the_console_and_a_persons_page() {
         let mut words = said.split_whitespace();
         let link = words.find(|it| it.starts_with("http://") && it.contains(path));
         let link = link.unwrap_or_else(|| panic!("no link to {path}:\n{said}"));
-        let mut page = ureq::get(link).call().unwrap();
-        page.body_mut().read_to_string().unwrap()
+        get_page(link).unwrap()
     };
     assert!(opened("/console").contains("Services that broke the rules"));
     assert!(opened("/console/person").contains("Address, number or account"));

@@ -7,7 +7,7 @@ use refrain::client::{Client, ClientBuilder};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, PATIENCE, REFRAIN, expect, refrain, write_key};
+use crate::support::{Cluster, PATIENCE, REFRAIN, expect, get_page, refrain, write_key};
 
 pub struct Gated {
     /// Its nodes take calls without TLS too.
@@ -114,12 +114,7 @@ impl Sidecar {
 
     /// How many checks it has decided by itself.
     pub fn decided(&self) -> u64 {
-        let page = ureq::get(format!("http://{}/metrics", self.address))
-            .call()
-            .unwrap()
-            .body_mut()
-            .read_to_string()
-            .unwrap();
+        let page = get_page(&format!("http://{}/metrics", self.address)).unwrap();
         page.lines()
             .find_map(|it| it.strip_prefix("refrain_gate_checks_total{by=\"gate\"} "))
             .unwrap()

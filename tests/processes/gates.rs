@@ -11,7 +11,7 @@ use refrain::proto::v1::{
 use rustix::process::Signal;
 
 use crate::gated::Gated;
-use crate::support::{channel, email, eventually, expect, refrain};
+use crate::support::{channel, email, eventually, expect, fetch, get_page, http_client, refrain};
 
 fn run(address: &str, line: &str, status: i32) -> String {
     expect(
@@ -206,19 +206,13 @@ async fn clients_work_with_a_sidecar_as_with_a_node() {
         "--proxies",
         concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/proxies/rules.toml"),
     ]);
-    let http: ureq::Agent = ureq::Agent::config_builder()
-        .http_status_as_error(false)
-        .build()
-        .into();
+    let http = http_client();
     let url = |path: &str| format!("http://{}{path}", sidecar.address);
     let post = |path: &str, body: &str| {
-        http.post(url(path))
-            .content_type("application/json")
-            .send(body)
-            .unwrap()
-            .body_mut()
-            .read_to_string()
-            .unwrap()
+        let request = http
+            .post(url(path))
+            .header("content-type", "application/json");
+        fetch(request.body(body.to_owned())).unwrap().1
     };
     let (by_socket, ada) = (
         Client::builder()
@@ -250,12 +244,13 @@ async fn clients_work_with_a_sidecar_as_with_a_node() {
             .contains(decision)
         );
         assert_eq!(
-            http.get(url("/authorize/shop"))
-                .header("x-email", "ada@example.com")
-                .header("x-forwarded-uri", "/")
-                .call()
-                .unwrap()
-                .status(),
+            fetch(
+                http.get(url("/authorize/shop"))
+                    .header("x-email", "ada@example.com")
+                    .header("x-forwarded-uri", "/")
+            )
+            .unwrap()
+            .0,
             if allows { 200 } else { 403 }
         );
         let asked = tokio_stream::iter([v1::CheckStreamRequest {
@@ -298,7 +293,7 @@ async fn clients_work_with_a_sidecar_as_with_a_node() {
         (Reason::DefaultAllow, 12)
     );
     assert_eq!(
-        ["/readyz", "/console"].map(|it| http.get(url(it)).call().unwrap().status().as_u16()),
+        ["/readyz", "/console"].map(|path| fetch(http.get(url(path))).unwrap().0),
         [200, 404]
     );
     sidecar.signal(Signal::TERM);
@@ -344,7 +339,7 @@ async fn the_token_key_alone_signs_only_links_which_opt_out() {
     let client = holder.client().build().unwrap();
     let link = client.create_link(link).await.unwrap().path;
     let node = &gated.cluster.nodes[0].client;
-    let opens = |path: &str| ureq::get(format!("http://{node}{path}")).call().is_ok();
+    let opens = |path: &str| get_page(&format!("http://{node}{path}")).is_ok();
     assert!(opens(&link) && opens(&page(&gated).await));
     assert!(!opens(&page(&holder).await));
 }

@@ -23,6 +23,30 @@ pub const REFRAIN: &str = env!("CARGO_BIN_EXE_refrain");
 /// How long anything may take before the test fails; no measurement.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Returns an HTTP client that follows redirects.
+pub fn http_client() -> reqwest::Client {
+    let builder = refrain::net::http::plaintext().unwrap();
+    let builder = builder.redirect(reqwest::redirect::Policy::default());
+    builder.referer(false).build().unwrap()
+}
+
+/// Sends a request and blocks until it has the status and the body.
+pub fn fetch(request: reqwest::RequestBuilder) -> reqwest::Result<(u16, String)> {
+    let exchange = async {
+        let response = request.send().await?;
+        Ok((response.status().as_u16(), response.text().await?))
+    };
+    refrain::net::http::block_on(exchange).unwrap()
+}
+
+/// Returns the body at `url`. A status of 400 or higher is an error.
+pub fn get_page(url: &str) -> Result<String, String> {
+    match fetch(http_client().get(url)) {
+        Ok((..400, body)) => Ok(body),
+        failed => Err(format!("{failed:?}")),
+    }
+}
+
 /// Repeats a question until it has an answer, and fails the test if it never has.
 pub async fn eventually<T, F: Future<Output = Option<T>>>(
     what: &str,

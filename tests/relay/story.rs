@@ -16,7 +16,10 @@ use tokio::sync::Mutex;
 use crate::{
     gated::Gated,
     process::Process,
-    support::{Node, PATIENCE, REFRAIN, eventually, expect, principal, token_key},
+    support::{
+        Node, PATIENCE, REFRAIN, eventually, expect, fetch, get_page, http_client, principal,
+        token_key,
+    },
 };
 
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
@@ -330,9 +333,9 @@ pub async fn answers_that_grew_old_beside_slower_ones_are_asked_for_again<S: Ser
     let flags = format!("--timeout 30s --token-file {}", token.display());
     let _relay = relay(&it.server, &it.node, &flags);
     it.arrive(it.sent).await;
-    let page = ureq::get(format!("http://{}/metrics", it.node.client));
-    let mut page = page.header("authorization", "Bearer relay").call().unwrap();
-    let page = page.body_mut().read_to_string().unwrap();
+    let request = http_client().get(format!("http://{}/metrics", it.node.client));
+    let (status, page) = fetch(request.bearer_auth("relay")).unwrap();
+    assert_eq!(status, 200, "{page}");
     let counts = page
         .lines()
         .filter(|it| it.starts_with("refrain_decisions_total"));
@@ -380,12 +383,7 @@ pub async fn speed<S: Server>(count: u32) {
     let reached = |count: u32| {
         let metrics = &metrics;
         eventually("messages are passed on", move || async move {
-            let page = ureq::get(metrics)
-                .call()
-                .ok()?
-                .body_mut()
-                .read_to_string()
-                .ok()?;
+            let page = get_page(metrics).ok()?;
             let passed: u32 = page
                 .split_once("\"passed\"} ")?
                 .1

@@ -26,7 +26,7 @@ pub struct Issuer {
     pub url: String,
     /// Whom its tokens have to be for. One for another service proves nothing here.
     pub audience: String,
-    /// Who signs its server's certificate; without it, the authorities that browsers trust.
+    /// CAs for its server's certificate. Defaults to the system's root certificates, or the bundled roots if it has none.
     pub ca_file: Option<PathBuf>,
     /// Where its keys are; without it, its configuration document tells.
     pub jwks_url: Option<String>,

@@ -17,6 +17,7 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
 use refrain::proto::v1::{ImportHeader, UndoImport, pending_change::Change};
+use refrain_drop::{FileName, List};
 use refrain_table::{Asked, Table, list_name};
 use serde_json::json;
 
@@ -27,7 +28,6 @@ use self::{
     sidecar::{Mark, Opening},
 };
 use super::{
-    drop::{FileName, List},
     program::{
         Bad, Ended, Failure, Good, Output, RequestArgs, Session, TableArgs, counted, exit, grouped,
         progress,

@@ -1,13 +1,10 @@
 //! Requests over plain HTTP, for what the Rust client has no call for.
 
-use std::{error::Error, time::Duration};
+use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Method, Request, StatusCode, Uri, body::Bytes, client::conn::http1, header};
-use hyper_util::rt::TokioIo;
-use refrain::net::{Connector, tls::Trust};
+use ::http::{Method, StatusCode, Uri, header};
+use refrain::net::{http, tls::Trust};
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
 pub struct Server {
     pub encrypted: bool,
@@ -57,40 +54,31 @@ impl Server {
         json: Option<&'static str>,
         most: usize,
         patience: Duration,
-    ) -> Result<(StatusCode, Bytes), String> {
-        let mut request = Request::builder()
-            .uri(format!("{}/{path}", self.prefix))
-            .header(header::HOST, &self.host);
+    ) -> Result<(StatusCode, Vec<u8>), String> {
+        let (scheme, builder) = if self.encrypted {
+            ("https", http::builder(&self.trust))
+        } else {
+            ("http", http::plaintext())
+        };
+        let builder = builder.map_err(|error| error.to_string())?;
+        let client = builder.build().map_err(http::cause)?;
+        let url = format!("{scheme}://{}{}/{path}", self.host, self.prefix);
+        let method = json.map_or(Method::GET, |_| Method::POST);
+        let mut request = client.request(method, url).header(header::HOST, &self.host);
         if let Some(token) = bearer {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            request = request.bearer_auth(token);
         }
-        if json.is_some() {
-            request = request.method(Method::POST);
-            request = request.header(header::CONTENT_TYPE, "application/json");
+        if let Some(json) = json {
+            request = request
+                .header(header::CONTENT_TYPE, "application/json")
+                .body(json);
         }
-        let body = Full::from(json.unwrap_or_default());
-        let request = request.body(body).map_err(|error| error.to_string())?;
-        match timeout(patience, self.send(request, most)).await {
-            Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no answer within {} ms", patience.as_millis())),
-        }
-    }
-
-    async fn send(
-        &self,
-        request: Request<Full<Bytes>>,
-        most: usize,
-    ) -> Result<(StatusCode, Bytes), Box<dyn Error + Send + Sync>> {
-        let mut connector = Connector::tcp();
-        if self.encrypted {
-            connector = connector.encrypted(self.trust.config("http/1.1")?);
-        }
-        let connection = connector.connect(self.host.clone()).await?;
-        let (mut sender, driving) = http1::handshake(TokioIo::new(connection)).await?;
-        let _driving = AbortOnDropHandle::new(tokio::spawn(driving));
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, most).collect().await?;
-        Ok((head.status, body.to_bytes()))
+        let exchange = async {
+            let response = request.send().await.map_err(http::node_cause)?;
+            Ok((response.status(), http::read(response, most as u64).await?))
+        };
+        let late = |_| format!("no answer within {} ms", patience.as_millis());
+        timeout(patience, exchange).await.map_err(late)?
     }
 }
 

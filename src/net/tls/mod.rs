@@ -69,6 +69,15 @@ impl Trust {
         } else {
             roots(&self.authorities)?
         };
+        self.config_with(roots, protocol).map(Arc::new)
+    }
+
+    /// Builds the configuration with `roots` instead of `authorities`.
+    pub(crate) fn config_with(
+        &self,
+        roots: RootCertStore,
+        protocol: &str,
+    ) -> Result<ClientConfig, Unusable> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
@@ -79,12 +88,12 @@ impl Trust {
             None => config.with_no_client_auth(),
         };
         config.alpn_protocols = vec![protocol.as_bytes().to_vec()];
-        Ok(Arc::new(config))
+        Ok(config)
     }
 }
 
 /// The authorities that the system trusts: some hundred files, which are read once for all connections of a process.
-fn of_system() -> Result<RootCertStore, Unusable> {
+pub(crate) fn of_system() -> Result<RootCertStore, Unusable> {
     static SYSTEM: OnceLock<RootCertStore> = OnceLock::new();
     if let Some(roots) = SYSTEM.get() {
         return Ok(roots.clone());
@@ -139,19 +148,24 @@ impl Connector {
     }
 }
 
-/// A server without TLS answers in its own protocol, or hangs up, as one does that stops.
 fn explained(error: io::Error) -> io::Error {
-    let inner = error.get_ref().and_then(|it| it.downcast_ref());
-    let message = match inner {
+    match handshake_hint(&error) {
+        Some(message) => io::Error::new(error.kind(), message),
+        None => error,
+    }
+}
+
+/// A server without TLS answers in its own protocol, or hangs up, as one does that stops.
+pub(crate) fn handshake_hint(error: &io::Error) -> Option<&'static str> {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {
-            "what listens there speaks no TLS: use http://, or give the node a certificate"
+            Some("what listens there speaks no TLS: use http://, or give the node a certificate")
         }
         _ if error.kind() == io::ErrorKind::UnexpectedEof => {
-            "it hung up within the TLS handshake: it is stopping, or speaks no TLS"
+            Some("it hung up within the TLS handshake: it is stopping, or speaks no TLS")
         }
-        _ => return error,
-    };
-    io::Error::new(error.kind(), message)
+        _ => None,
+    }
 }
 
 impl Connection {

@@ -19,7 +19,7 @@ use expected::Expected;
 use refrain::node::domain::FEATURE_LEVEL;
 use tempfile::TempDir;
 
-use crate::support::{Node, REFRAIN, eventually, expect, write_key};
+use crate::support::{Node, REFRAIN, eventually, expect, get_page, write_key};
 use story::ADA;
 
 /// Arguments of a node that changes nothing by itself during the test.
@@ -134,7 +134,7 @@ async fn a_link_that_the_token_key_has_signed_confirms_until_there_can_be_gates(
         let path = said.split_whitespace().find_map(|it| it.split_once("/u/"));
         format!("http://{}/u/{}", node.client, path.expect(&said).1)
     };
-    let opens = |link: &str| ureq::get(link).call().is_ok();
+    let opens = |link: &str| get_page(link).is_ok();
     let earlier = ask(&node);
     node.env.push((
         "REFRAIN_PEER_KEY_FILE".to_owned(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hyper::{StatusCode, body::Bytes};
+use http::StatusCode;
 use refrain_base::limits;
 use zeroize::Zeroizing;
 
@@ -78,17 +78,17 @@ impl Log {
     }
 
     /// Its newest checkpoint. It is open to everybody, so no token is sent.
-    pub async fn checkpoint(&self) -> Result<Bytes, Failure> {
+    pub async fn checkpoint(&self) -> Result<Vec<u8>, Failure> {
         self.ask("checkpoint", limits::CHECKPOINT_BYTES, &Bearer::None)
             .await
     }
 
     /// A resource below the log's prefix, of at most so many bytes.
-    pub async fn get(&self, path: &str, most: usize) -> Result<Bytes, Failure> {
+    pub async fn get(&self, path: &str, most: usize) -> Result<Vec<u8>, Failure> {
         self.ask(path, most, &self.bearer).await
     }
 
-    async fn ask(&self, path: &str, most: usize, bearer: &Bearer) -> Result<Bytes, Failure> {
+    async fn ask(&self, path: &str, most: usize, bearer: &Bearer) -> Result<Vec<u8>, Failure> {
         let host = &self.server.host;
         let what = |why: &str| format!("cannot get {path} of {host}: {why}");
         let token = match bearer {

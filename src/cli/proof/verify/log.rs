@@ -35,8 +35,8 @@ pub async fn verify(
     let since = args.since.as_deref();
     let since = since.map(|path| kept(path, keys)).transpose()?;
     let signed = log.checkpoint().await?;
-    let signed = String::from_utf8(signed.to_vec())
-        .map_err(|_| Failure::other("the checkpoint is not a text"))?;
+    let signed =
+        String::from_utf8(signed).map_err(|_| Failure::other("the checkpoint is not a text"))?;
     let (newer, key) = Checkpoint::verify(&signed, keys)
         .map_err(|error| Failure::other(format!("the checkpoint of {url}: {error}")))?;
     if let Some(older) = &since {

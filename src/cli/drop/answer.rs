@@ -1,0 +1,132 @@
+//! `refrain drop answer`: holds the broker's records against the lists, and writes the answers.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use refrain_command::target::is_pipe;
+use refrain_drop::{AnswerOptions, Answered, Status, Unread, Written};
+use serde_json::json;
+
+use super::tables::TablesArgs;
+use crate::cli::program::{Ended, Output, counted, exit};
+
+const ABOUT: &str = "\
+Holds your records against the lists that the agency waits for answers about, and writes a status for each entry: 5 not found, 3 deleted, 2 exempted, \
+or 4 opted out, where several of your consumers share an identifier.
+
+What became of a record that matches, only you know: say it with --matched, or with a column. --matches names these records first. Nothing is written until all of it is told. The columns are found \
+by their names; --column names others.";
+
+#[derive(Debug, Args)]
+#[command(about = "Holds your records against the lists, and writes the answers", long_about = ABOUT)]
+pub struct AnswerArgs {
+    #[command(flatten)]
+    tables: TablesArgs,
+
+    /// What became of the records that match: `deleted` or `exempted`
+    #[arg(long, value_name = "STATUS", value_parser = Status::read)]
+    matched: Option<Status>,
+
+    /// Answer nothing yet, and write to this file which of your records match, and whether to delete them or to opt the consumers out
+    #[arg(long, value_name = "FILE.csv", conflicts_with_all = ["matched", "status_column"])]
+    matches: Option<PathBuf>,
+
+    /// Replace the file of --matches if it is there already
+    #[arg(long, requires = "matches")]
+    force: bool,
+
+    /// Answer the lists of the last download again, since the agency found answers wrong after the upload
+    #[arg(long, conflicts_with = "amend")]
+    again: bool,
+
+    /// Hold the records against all lists that were answered before, and write what has changed, for `refrain drop amend`
+    #[arg(long)]
+    amend: bool,
+}
+
+impl AnswerArgs {
+    pub fn run(self, path: &Path, output: &Output) -> Ended {
+        let is_piped = self.matches.as_deref().is_some_and(is_pipe);
+        let options = AnswerOptions {
+            tables: self.tables.into(),
+            matched: self.matched,
+            matches: self.matches,
+            force: self.force,
+            again: self.again,
+            amend: self.amend,
+        };
+        let Answered {
+            written,
+            cancelled,
+            unread,
+        } = options.run(path, &|text| output.note(text))?;
+        match written {
+            Written::Matches { count, has_lists } => {
+                show_matches(count, has_lists, is_piped, output)?
+            }
+            Written::Answers(files) => show_answers(files, self.amend, unread.count(), output)?,
+        };
+        note_unread(
+            &cancelled,
+            output,
+            "of cancelled entries can't be read, and these entries are answered as the others",
+        );
+        note_unread(
+            &unread,
+            output,
+            "can't be read, and got no answer; get the list from the agency again, and give it to `refrain drop import`",
+        );
+        Ok(if unread.count() == 0 {
+            exit::OK
+        } else {
+            exit::DATA
+        })
+    }
+}
+
+fn show_matches(count: u64, has_lists: bool, is_piped: bool, output: &Output) -> Ended {
+    let text = match count {
+        0 if !has_lists => {
+            "no answers are owed; --again takes the lists of the last download".to_owned()
+        }
+        0 => "no record matches\n  next: refrain drop answer, with the same records".to_owned(),
+        _ => format!(
+            "wrote {}\n  next: do what the file says, then refrain drop answer --matched deleted, with the same records",
+            counted(count, "matching record")
+        ),
+    };
+    if is_piped {
+        output.note(text);
+        return Ok(exit::OK);
+    }
+    output.show(text, json!({ "matches": count }))
+}
+
+fn show_answers(files: Vec<(PathBuf, u64)>, amend: bool, unread: u64, output: &Output) -> Ended {
+    let (mut lines, mut shown) = (Vec::new(), Vec::new());
+    for (path, count) in files {
+        let answers = counted(count, "answer");
+        lines.push(format!("wrote {answers} to {}", path.display()));
+        shown.push(json!({ "file": path, "answers": count }));
+    }
+    let next = match (lines.is_empty(), amend) {
+        (true, _) if unread > 0 => "no answers were written",
+        (true, true) => "nothing has changed",
+        (true, false) => "no answers are owed",
+        (false, true) => "  next: refrain drop amend",
+        (false, false) => "  next: refrain drop upload",
+    };
+    lines.push(next.to_owned());
+    output.show(
+        lines.join("\n"),
+        json!({ "files": shown, "unread": unread }),
+    )
+}
+
+/// Lists unreadable rows after a description of their effect.
+fn note_unread(rows: &Unread, output: &Output, effect: &str) {
+    if rows.count() > 0 {
+        let count = counted(rows.count(), "row");
+        output.note(format_args!("{count} {effect}:{}", rows.lines()));
+    }
+}

@@ -1,0 +1,57 @@
+//! `refrain drop download`: fetches the agency's newest lists, and keeps them.
+
+use std::path::Path;
+
+use clap::Args;
+use refrain_drop::{Downloaded, download};
+use serde_json::{Value, json};
+
+use super::agency::AgencyArgs;
+use crate::cli::program::{Ended, Output, counted};
+
+#[derive(Debug, Args)]
+pub struct DownloadArgs {
+    #[command(flatten)]
+    agency: AgencyArgs,
+}
+
+impl DownloadArgs {
+    pub async fn run(self, path: &Path, output: &Output) -> Ended {
+        let note = |text: &str| output.note(text);
+        let text = match download(path, &self.agency.open(&note)?).await? {
+            Downloaded::Lists {
+                folder,
+                files,
+                repeated,
+            } => {
+                let (text, json) = told(&folder, &files, &repeated);
+                return output.show(text, json);
+            }
+            Downloaded::NothingNew => "nothing is new since the last download; this one counts too",
+            Downloaded::LeftoverArchive => {
+                "the last download had ended, and only its archive was left\n  for newer lists, run this again"
+            }
+        };
+        output.show(text, json!({ "files": [] }))
+    }
+}
+
+/// What arrived, for people and for programs.
+fn told(folder: &Path, names: &[String], repeated: &[String]) -> (String, Value) {
+    let mut lines = Vec::new();
+    if !names.is_empty() || repeated.is_empty() {
+        let count = counted(names.len() as u64, "file");
+        lines.push(format!("downloaded {count} into {}", folder.display()));
+    }
+    if !repeated.is_empty() {
+        let were = if repeated.len() == 1 { "was" } else { "were" };
+        let count = counted(repeated.len() as u64, "file");
+        lines.push(format!(
+            "{count} {were} kept already: {}",
+            repeated.join(", ")
+        ));
+    }
+    lines.push("  next: refrain drop import".to_owned());
+    let json = json!({ "folder": folder, "files": names, "repeated": repeated });
+    (lines.join("\n"), json)
+}

@@ -1,0 +1,107 @@
+//! `refrain drop import`: opts out everybody on the agency's lists.
+
+use std::{
+    cell::RefCell,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use refrain_drop::{Import, ImportOptions, Imported, ImportedFile};
+use serde_json::json;
+
+use crate::cli::{
+    import::report::Report,
+    program::{Ended, Session, counted, exit, grouped},
+};
+
+const ABOUT: &str = "\
+Opts out everybody on the agency's lists, from sale and sharing; without FILES, on those that `download` has fetched and that aren't imported yet. What \
+was imported into another cluster or namespace, or for other purposes, isn't imported yet.
+
+`Removed` names entries that people have cancelled. What such an entry brought is lifted, unless another entry of the same list has the same digest.";
+
+#[derive(Debug, Args)]
+#[command(about = "Opts out everybody on the agency's lists", long_about = ABOUT)]
+pub struct ImportArgs {
+    /// Lists from the agency's portal, under the names that they have there; the folder keeps a copy
+    #[arg(value_name = "FILE.csv")]
+    files: Vec<PathBuf>,
+
+    /// What the people are opted out of; may be repeated
+    #[arg(long, value_name = "PURPOSE", default_values = ["sale", "sharing"])]
+    purpose: Vec<String>,
+
+    /// Import all lists of the folder once more, such as after the cluster was restored from a backup
+    #[arg(long)]
+    again: bool,
+
+    /// Write all refused rows to this file, as CSV: line, reason, message
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+impl ImportArgs {
+    pub async fn run(self, path: &Path, session: &Session) -> Ended {
+        let options = ImportOptions {
+            files: self.files,
+            purposes: self.purpose,
+            again: self.again,
+            endpoints: session
+                .flags
+                .endpoints()
+                .into_iter()
+                .map(str::to_owned)
+                .collect(),
+            namespace: session.flags.namespace.clone(),
+        };
+        let mut import = Import::begin(path, options)?;
+        let report = RefCell::new(Report::begin(self.report.as_deref())?);
+        let on_refused = |refused| report.borrow_mut().add(refused);
+        let note = |text: &str| session.output.note(text);
+        let Imported { files, ended } = import.run(&session.client, &on_refused, &note).await?;
+        let (mut lines, mut shown) = (Vec::new(), Vec::new());
+        for (file, imported) in files {
+            match imported {
+                ImportedFile::List {
+                    rows,
+                    changed,
+                    refused,
+                } => {
+                    lines.push(format!(
+                        "imported {file}: {}, {} new",
+                        counted(rows, "row"),
+                        grouped(changed)
+                    ));
+                    shown.push(json!({ "file": file, "rows": rows, "changed": changed, "refused": refused }));
+                }
+                ImportedFile::Removed { lifted } => {
+                    lines.push(format!(
+                        "imported {file}: lifted {}",
+                        counted(lifted, "identifier")
+                    ));
+                    shown.push(json!({ "file": file, "lifted": lifted }));
+                }
+            }
+        }
+        let mut report = report.into_inner();
+        report.finish()?;
+        if report.count() > 0 {
+            lines.push(format!("refused {}", counted(report.count(), "row")));
+            lines.push(report.text());
+        }
+        if lines.is_empty() && ended.is_ok() {
+            lines.push("every list is imported".to_owned());
+        }
+        if !lines.is_empty() {
+            let json = json!({ "files": shown, "refusals": report.json() });
+            session.output.show(lines.join("\n"), json)?;
+        }
+        ended?;
+        import.finish()?;
+        Ok(if report.count() == 0 {
+            exit::OK
+        } else {
+            exit::DATA
+        })
+    }
+}

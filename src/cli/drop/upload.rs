@@ -1,0 +1,64 @@
+//! `refrain drop upload` and `amend`: send answers to the agency, each file once.
+
+use std::path::Path;
+
+use clap::Args;
+use refrain_drop::{Uploaded, upload};
+use serde_json::json;
+
+use super::agency::AgencyArgs;
+use crate::cli::program::{Ended, Output, exit};
+
+#[derive(Debug, Args)]
+pub struct UploadArgs {
+    #[command(flatten)]
+    agency: AgencyArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct AmendArgs {
+    #[command(flatten)]
+    agency: AgencyArgs,
+}
+
+impl UploadArgs {
+    pub async fn run(self, path: &Path, output: &Output) -> Ended {
+        send_all(self.agency, false, path, output).await
+    }
+}
+
+impl AmendArgs {
+    pub async fn run(self, path: &Path, output: &Output) -> Ended {
+        send_all(self.agency, true, path, output).await
+    }
+}
+
+async fn send_all(agency: AgencyArgs, amends: bool, path: &Path, output: &Output) -> Ended {
+    let note = |text: &str| output.note(text);
+    let Uploaded { files, ended } = upload(path, &agency.open(&note)?, amends).await?;
+    let (mut lines, mut sent, mut rejected) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, rejection) in files {
+        if let Some(why) = rejection {
+            lines.push(format!("rejected {name}: {why}"));
+            rejected.push(json!({ "file": name, "message": why }));
+        } else {
+            lines.push(format!("accepted {name}"));
+            sent.push(name);
+        }
+    }
+    if lines.is_empty() && ended.is_ok() {
+        lines.push("there are no answers to send: `refrain drop answer` writes them".to_owned());
+    } else if !sent.is_empty() && rejected.is_empty() {
+        lines.push(
+            "  the agency looks at each row later, and tells by mail what it finds wrong"
+                .to_owned(),
+        );
+    }
+    let is_ok = rejected.is_empty();
+    if !lines.is_empty() {
+        let json = json!({ "accepted": sent, "rejected": rejected });
+        output.show(lines.join("\n"), json)?;
+    }
+    ended?;
+    Ok(if is_ok { exit::OK } else { exit::DATA })
+}
