@@ -1,7 +1,11 @@
 //! Storage in a cloud: S3 and what speaks its protocol, Google's and Azure's.
 
 use futures::{StreamExt as _, TryStreamExt as _, future::ready};
-use object_store::{Error, ObjectStore, ObjectStoreExt as _, parse_url_opts, path::Path};
+use object_store::{
+    Certificate, ClientOptions, Error, ObjectStore, ObjectStoreExt as _, ObjectStoreScheme,
+    aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder, parse_url,
+    path::Path,
+};
 use refrain_command::Failure;
 use url::Url;
 
@@ -32,7 +36,7 @@ impl Store {
             ours.any(|it| name.starts_with(it))
         });
         let settings = settings.map(|(name, value)| (name.to_ascii_lowercase(), value));
-        let (objects, at) = parse_url_opts(&parsed, settings).map_err(|error| failed(&error))?;
+        let (objects, at) = open(&parsed, settings).map_err(|error| failed(&error))?;
         Ok(Self {
             objects,
             at,
@@ -80,4 +84,42 @@ impl Store {
             .try_for_each(|_| async { Ok(()) });
         removed.await.map_err(|error| self.failed(&error))
     }
+}
+
+/// Like `object_store::parse_url_opts`, but trusts the bundled root certificates if the system has none.
+fn open(
+    url: &Url,
+    settings: impl Iterator<Item = (String, String)>,
+) -> Result<(Box<dyn ObjectStore>, Path), Error> {
+    let mut options = ClientOptions::new();
+    for root in refrain_net::http::fallback_roots() {
+        options = options.with_root_certificate(Certificate::from_der(root)?);
+    }
+    // The builders share no trait. The options go first, because they replace the client settings that `with_config` has made.
+    macro_rules! build {
+        ($builder:ty, $options:expr) => {{
+            let builder = <$builder>::new()
+                .with_url(url.as_str())
+                .with_client_options($options);
+            let known = settings.filter_map(|(key, value)| Some((key.parse().ok()?, value)));
+            Box::new(
+                known
+                    .fold(builder, |builder, (key, value)| {
+                        builder.with_config(key, value)
+                    })
+                    .build()?,
+            )
+        }};
+    }
+    let (scheme, path) = ObjectStoreScheme::parse(url)?;
+    let store: Box<dyn ObjectStore> = match scheme {
+        ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder, options),
+        // Google's builder allows HTTP by default.
+        ObjectStoreScheme::GoogleCloudStorage => {
+            build!(GoogleCloudStorageBuilder, options.with_allow_http(true))
+        }
+        ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder, options),
+        _ => return parse_url(url),
+    };
+    Ok((store, path))
 }
