@@ -1,7 +1,7 @@
-"""Asks whether data about a person may be used, takes the answer as a stamp, and reads that stamp without asking anybody.
+"""Checks whether a person's data may be used, gets the decision as a stamp, and verifies that stamp offline.
 
-    pip install -r examples/python/requirements.txt
-    python examples/python/check.py 127.0.0.1:7400
+pip install -r examples/python/requirements.txt
+python examples/python/check.py 127.0.0.1:7400
 """
 
 import sys
@@ -9,7 +9,6 @@ import time
 import uuid
 
 import grpc
-
 import stubs
 from stamps import Denied, Keys
 

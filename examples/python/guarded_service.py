@@ -1,15 +1,14 @@
 """A service over HTTP that asks before it processes: nothing but a fresh ALLOW of the authority lets a request through.
 
-    pip install -r examples/python/requirements.txt
-    python examples/python/guarded_service.py 127.0.0.1:7400 127.0.0.1:8080
-    curl -H 'x-account: 4711' http://127.0.0.1:8080/recommendations
+pip install -r examples/python/requirements.txt
+python examples/python/guarded_service.py 127.0.0.1:7400 127.0.0.1:8080
+curl -H 'x-account: 4711' http://127.0.0.1:8080/recommendations
 """
 
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import grpc
-
 import stubs
 
 PURPOSE = "personalization"
@@ -34,7 +33,7 @@ class Handler(BaseHTTPRequestHandler):
         return self.answer(200, f"recommendations, as of revision {revision}")
 
     def may_use(self, account):
-        """A status, and the revision of an ALLOW. Whatever is no ALLOW denies: no account, no answer, an unknown value."""
+        """Returns a status and the revision of an ALLOW. A missing account, an error or an unknown value denies."""
         if not account:
             return 403, None
         who = types.Identifier(type="account", value=account)

@@ -3,8 +3,8 @@
     pip install -r examples/python/requirements.txt
     python examples/python/message_queue.py 127.0.0.1:7400
 
-An event is a CloudEvent, and carries its stamp in the extension attribute `refrainstamp`; where it goes on by HTTP, the stamp
-goes with it in the header `Refrain-Stamp`.
+Each event is a CloudEvent with its stamp in the extension attribute `refrainstamp`. When it is forwarded over HTTP,
+the stamp goes in the `Refrain-Stamp` header.
 """
 
 import queue
@@ -12,7 +12,6 @@ import sys
 import uuid
 
 import grpc
-
 import stubs
 from check import PURPOSE, may_use, stamped
 from stamps import Denied, LiveStamps

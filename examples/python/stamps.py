@@ -8,9 +8,8 @@ import time
 
 import grpc
 import jwt
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-
 import stubs
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 TYPE = "refrain-stamp+jws"
 LIFE = 15 * 60  # seconds that a stamp lives at most

@@ -1,6 +1,6 @@
-"""The calls of Refrain, made from its proto files when a program starts. A real program generates them when it is built:
+"""gRPC stubs for Refrain, generated from its proto files at startup. A real program generates them at build time:
 
-    python -m grpc_tools.protoc -I proto --python_out=. --grpc_python_out=. proto/refrain/v1/*.proto
+python -m grpc_tools.protoc -I proto --python_out=. --grpc_python_out=. proto/refrain/v1/*.proto
 """
 
 import pathlib
@@ -21,9 +21,16 @@ if _status != 0:
     raise RuntimeError("the proto files do not compile")
 sys.path.insert(0, _made.name)
 
-from refrain.v1 import decision_pb2, decision_pb2_grpc  # noqa: E402, F401
-from refrain.v1 import preference_pb2, preference_pb2_grpc  # noqa: E402, F401
-from refrain.v1 import registry_pb2, registry_pb2_grpc  # noqa: E402, F401
-from refrain.v1 import stamp_pb2, stamp_pb2_grpc  # noqa: E402, F401
-from refrain.v1 import types_pb2  # noqa: E402, F401
-from refrain.v1 import watch_pb2, watch_pb2_grpc  # noqa: E402, F401
+from refrain.v1 import (  # noqa: E402, F401
+    decision_pb2,
+    decision_pb2_grpc,
+    preference_pb2,
+    preference_pb2_grpc,
+    registry_pb2,
+    registry_pb2_grpc,
+    stamp_pb2,
+    stamp_pb2_grpc,
+    types_pb2,
+    watch_pb2,
+    watch_pb2_grpc,
+)

@@ -2,8 +2,9 @@
 
     python tests/live/NAME.py URL PID FOLDER [PICTURES]
 
-URL is that of a node with the principals `ida` and `ole`, who may do everything, and `guest`, who may only ask; each has its name for a
-token. PID is the node's, which is killed at the end. FOLDER has its configuration, and gets a receipt. PICTURES gets pictures for the manual.
+URL is a node with the principals `ida` and `ole`, who have every permission, and `guest`, who may only check. Each
+uses its name as its access token. PID is the node's process, which is killed at the end. FOLDER contains its
+configuration and receives a receipt. PICTURES receives screenshots for the manual.
 """
 
 import contextlib
@@ -95,7 +96,7 @@ def everybody_can_use(window, where):
 
 
 def is_sound(window, where):
-    """On a desk and on a phone: accessible, no wider than the screen, small, and nothing ran that a user had written."""
+    """Checks at desktop and phone size that the page is accessible, fits, is small and ran no injected script."""
     page = window.page
     size = page.evaluate("performance.getEntriesByType('navigation')[0].transferSize")
     assert size < 100_000
@@ -108,14 +109,20 @@ def is_sound(window, where):
     assert not page.locator("main img[src=x], main script").count(), f"{where} has made HTML of what a user wrote"
     paints = sorted(first_paint(page) for _ in range(int(os.environ.get("TEST_PAINTS", 0))))
     if paints:
-        print(f"{where}: {size} bytes, first paint after {paints[len(paints) // 2]:.0f} ms ({paints[0]:.0f} to {paints[-1]:.0f})")
+        print(
+            f"{where}: {size} bytes, first paint after {paints[len(paints) // 2]:.0f} ms "
+            f"({paints[0]:.0f} to {paints[-1]:.0f})"
+        )
 
 
 def first_paint(page):
     """Milliseconds from a reload, once the browser has come to rest."""
     page.wait_for_timeout(400)
     page.reload()
-    return page.evaluate("new Promise(it => new PerformanceObserver(all => it(all.getEntries()[0].startTime)).observe({type: 'paint', buffered: true}))")
+    return page.evaluate(
+        "new Promise(resolve => new PerformanceObserver(list => resolve(list.getEntries()[0].startTime))"
+        ".observe({type: 'paint', buffered: true}))"
+    )
 
 
 def call(method, path, body=None):

@@ -6,11 +6,23 @@ import os
 import signal
 import statistics
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from browser import ADA, FOLDER, HOSTILE, PID, URL, Window, call, chromium, email, everybody_can_use, expect, is_sound
 
-PAGES = ["", "/person", "/lists", "/approvals", "/overrides", "/purposes", "/namespaces", "/services", "/anomalies", "/audit", "/cluster"]
+PAGES = [
+    "",
+    "/person",
+    "/lists",
+    "/approvals",
+    "/overrides",
+    "/purposes",
+    "/namespaces",
+    "/services",
+    "/anomalies",
+    "/audit",
+    "/cluster",
+]
 
 
 def signing_in(browser):
@@ -21,7 +33,9 @@ def signing_in(browser):
     stranger.sees("You can't sign in with that")
     everybody_can_use(stranger, "sign in")
     guest = Window(browser, "guest")
-    expect(guest.page.get_by_role("navigation").get_by_role("link")).to_have_text(["Today", "Person", "Lists", "Purposes", "Namespaces"])
+    expect(guest.page.get_by_role("navigation").get_by_role("link")).to_have_text(
+        ["Today", "Person", "Lists", "Purposes", "Namespaces"]
+    )
     guest.look_up(ADA)
     expect(guest.page.get_by_role("button", name="Opt out")).to_have_count(0)
     for path in ("/overrides", "/services", "/anomalies", "/audit"):
@@ -34,14 +48,16 @@ def signing_in(browser):
 
 
 def mails(service, after=0, decision_id=""):
-    at = (datetime.now(timezone.utc) + timedelta(seconds=after)).isoformat()
+    at = (datetime.now(UTC) + timedelta(seconds=after)).isoformat()
     mail = {"identifiers": email(ADA), "purpose": "marketing.email", "processed_at": at, "decision_id": decision_id}
     call("POST", "/v1/default/processing", {"service": service, "reports": [mail]})
 
 
 def support(browser):
     """Finds out why Ada got a mail, opts her out everywhere, proves it to her, and sees which service ignored it."""
-    allowed = call("POST", "/v1/default/check", {"identifiers": email(ADA), "purpose": "marketing.email", "service": "newsletter"})
+    allowed = call(
+        "POST", "/v1/default/check", {"identifiers": email(ADA), "purpose": "marketing.email", "service": "newsletter"}
+    )
     mails("newsletter", decision_id=allowed["decision_id"])
     ida, watching = Window(browser, "ida"), Window(browser, "ole", timezone_id="Asia/Tokyo")
     ida.look_up("ada@example.com")
@@ -178,7 +194,9 @@ def namespaces(ida):
 def choose(window, section, text):
     form = window.page.get_by_role("region", name=section)
     form.locator("[name=purpose]").select_option("marketing.email")
-    form.get_by_label("Drag the file here").set_input_files({"name": "people.csv", "mimeType": "text/csv", "buffer": text.encode()})
+    form.get_by_label("Drag the file here").set_input_files(
+        {"name": "people.csv", "mimeType": "text/csv", "buffer": text.encode()}
+    )
 
 
 def lists(ida, ole):
@@ -188,7 +206,11 @@ def lists(ida, ole):
     choose(ida, "Import people", f"email,id,{HOSTILE}\nbob@example.com,account:{HOSTILE},x\n")
     ida.sees(HOSTILE)
     is_sound(ida, "a list as it is understood")
-    choose(ida, "Import people", "Name;E-Mail\n" + "".join(f"N;reader{it}@example.com\n" for it in range(1500)) + "Eve;eve at home\n")
+    choose(
+        ida,
+        "Import people",
+        "Name;E-Mail\n" + "".join(f"N;reader{it}@example.com\n" for it in range(1500)) + "Eve;eve at home\n",
+    )
     ida.sees("1,500 rows would be opted out")
     ida.picture("console-lists")
     ida.press("Import")
@@ -225,7 +247,11 @@ def long_history(ida):
 
     def flap(who, purpose, times):
         for turn in range(times):
-            wish = {"preferences": {purpose: "in"}, "evidence": {"statement": "a test"}} if turn % 2 else {"preferences": {purpose: "out"}}
+            wish = (
+                {"preferences": {purpose: "in"}, "evidence": {"statement": "a test"}}
+                if turn % 2
+                else {"preferences": {purpose: "out"}}
+            )
             call("PATCH", "/v1/default/preferences", {"identifiers": email(who), **wish})
 
     took = {10: [], int(os.environ.get("TEST_EVENTS", 30)): []}
@@ -233,7 +259,9 @@ def long_history(ida):
         flap(f"{count}@example.com", "sale", count)
     for count in list(took) * 15:
         began = time.monotonic()
-        assert ida.context.request.post(URL + "/console/person", form={"who": f"{count}@example.com"}, headers={"origin": URL}).ok
+        assert ida.context.request.post(
+            URL + "/console/person", form={"who": f"{count}@example.com"}, headers={"origin": URL}
+        ).ok
         took[count].append(time.monotonic() - began)
     for count, times in took.items():
         print(f"a person with {count} events: answered after {statistics.median(times) * 1000:.1f} ms")

@@ -2,8 +2,8 @@
 
     python tests/live/grpcio_client.py 127.0.0.1:7400
 
-Needs grpcio, grpcio-reflection and protobuf. No stubs are generated: the messages are made from the descriptors that the
-node itself hands out by server reflection. Prints what it does; exit status 0 when all of it held, 1 when not.
+Needs grpcio, grpcio-reflection and protobuf. It uses no generated stubs and builds its messages from the descriptors
+that the node serves by reflection. Prints each step, and exits with 0 if all of them pass and with 1 otherwise.
 """
 
 import hashlib
@@ -272,12 +272,37 @@ def main(address):
     step(f"ImportOptOuts: one row taken, one refused ({imported.refusals[0].reason})")
 
     for code, call, fields, reason in [
-        (grpc.StatusCode.NOT_FOUND, decisions.Check, dict(identifiers=[ada], purpose="no.such_purpose"), "PURPOSE_UNKNOWN"),
-        (grpc.StatusCode.NOT_FOUND, decisions.Check, dict(identifiers=[ada], purpose=purpose, namespace="nowhere"), "NAMESPACE_UNKNOWN"),
+        (
+            grpc.StatusCode.NOT_FOUND,
+            decisions.Check,
+            dict(identifiers=[ada], purpose="no.such_purpose"),
+            "PURPOSE_UNKNOWN",
+        ),
+        (
+            grpc.StatusCode.NOT_FOUND,
+            decisions.Check,
+            dict(identifiers=[ada], purpose=purpose, namespace="nowhere"),
+            "NAMESPACE_UNKNOWN",
+        ),
         (grpc.StatusCode.INVALID_ARGUMENT, decisions.Check, dict(purpose=purpose), "IDENTIFIERS_REQUIRED"),
-        (grpc.StatusCode.INVALID_ARGUMENT, preferences.SetOptIn, dict(identifiers=[ada], purposes=[purpose]), "EVIDENCE_REQUIRED"),
-        (grpc.StatusCode.FAILED_PRECONDITION, preferences.SetOptOut, dict(identifiers=[ada], purposes=["service.security"]), "PURPOSE_ESSENTIAL"),
-        (grpc.StatusCode.FAILED_PRECONDITION, decisions.Check, dict(identifiers=[ada], purpose=purpose, min_revision=1 << 60), "REVISION_AHEAD"),
+        (
+            grpc.StatusCode.INVALID_ARGUMENT,
+            preferences.SetOptIn,
+            dict(identifiers=[ada], purposes=[purpose]),
+            "EVIDENCE_REQUIRED",
+        ),
+        (
+            grpc.StatusCode.FAILED_PRECONDITION,
+            preferences.SetOptOut,
+            dict(identifiers=[ada], purposes=["service.security"]),
+            "PURPOSE_ESSENTIAL",
+        ),
+        (
+            grpc.StatusCode.FAILED_PRECONDITION,
+            decisions.Check,
+            dict(identifiers=[ada], purpose=purpose, min_revision=1 << 60),
+            "REVISION_AHEAD",
+        ),
     ]:
         details, info = refused(code, call, **fields)
         assert reason.encode() in info, f"{code}: no {reason} in ErrorInfo"

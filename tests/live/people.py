@@ -40,7 +40,8 @@ class Company(BaseHTTPRequestHandler):
             f"""<script src="{URL}/u/refrain.js" data-link="{link}"></script>
             <p data-refrain="sale" hidden>sold</p><p data-refrain="analytics" hidden>measured</p>
             <p data-refrain="personalization" hidden>fitted</p><p data-refrain="marketing.sms" hidden>texted</p>
-            <iframe id="choices" src="{URL}{link}" height="600"></iframe><iframe id="form" src="{URL}/u/form/do-not-sell" height="600"></iframe>
+            <iframe id="choices" src="{URL}{link}" height="600"></iframe>
+            <iframe id="form" src="{URL}/u/form/do-not-sell" height="600"></iframe>
             <iframe id="own" src="{URL}{page_link(BOB)}"></iframe>""".encode()
         )
 
@@ -93,8 +94,13 @@ def her_choices(ada):
     (FOLDER / "receipt.json").write_bytes(receipt)
     ada.page.goto(ada.page.get_by_role("link", name="Verify a receipt").evaluate("it => it.href"))
     is_sound(ada, "verifying")
-    for file, said in ((receipt.replace(b'"*"', b'"sale"'), "proves nothing"), (receipt, "Everything that is not essential")):
-        ada.page.get_by_label("Your receipt").set_input_files({"name": "receipt.json", "mimeType": "application/json", "buffer": file})
+    for file, said in (
+        (receipt.replace(b'"*"', b'"sale"'), "proves nothing"),
+        (receipt, "Everything that is not essential"),
+    ):
+        ada.page.get_by_label("Your receipt").set_input_files(
+            {"name": "receipt.json", "mimeType": "application/json", "buffer": file}
+        )
         ada.press("Verify")
         ada.sees(said)
 
@@ -112,7 +118,12 @@ def in_her_language_without_script(browser):
 
 
 def confirming(window):
-    wish = {"identifiers": email("eve@example.com"), "preferences": {"surveys": "in"}, "evidence": {"statement": "a form"}, "confirm": True}
+    wish = {
+        "identifiers": email("eve@example.com"),
+        "preferences": {"surveys": "in"},
+        "evidence": {"statement": "a form"},
+        "confirm": True,
+    }
     window.page.goto(URL + call("PATCH", "/v1/default/preferences", wish)["confirmation_path"])
     window.sees(HOSTILE)
     is_sound(window, "confirming")

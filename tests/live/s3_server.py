@@ -1,4 +1,4 @@
-"""A server that speaks S3's protocol, with the bucket `backups`: prints its address, and ends with its standard input."""
+"""An S3 server with the bucket `backups`. Prints its address and exits when its standard input closes."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Signing in by the company's sign-on in a real browser. The issuer has the socket that is standard input, and is another site than the node."""
+"""SSO login in a real browser. The issuer listens on the socket on standard input, cross-site from the node."""
 
 import base64
 import hashlib
@@ -11,9 +11,8 @@ from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt
-from cryptography.hazmat.primitives.asymmetric import ec
-
 from browser import ADA, FOLDER, HOSTILE, PATIENCE, PID, URL, Window, chromium, everybody_can_use, expect, serve
+from cryptography.hazmat.primitives.asymmetric import ec
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 
@@ -30,20 +29,30 @@ class Issuer(BaseHTTPRequestHandler):
             self.answer("application/json", json.dumps({"keys": [{**key, "kid": "one"}]}))
         else:
             places = {"jwks_uri": "/keys", "authorization_endpoint": "/sign-in", "token_endpoint": "/token"}
-            self.answer("application/json", json.dumps({"issuer": ISSUER} | {name: ISSUER + path for name, path in places.items()}))
+            self.answer(
+                "application/json",
+                json.dumps({"issuer": ISSUER} | {name: ISSUER + path for name, path in places.items()}),
+            )
 
     def choices(self, asked):
         answers = {who: {"code": f"{asked['code_challenge']} {who}"} for who in ("una", "stranger")}
         answers["cancel"] = {"error": "access_denied", "error_description": HOSTILE}
-        back = {name: asked["redirect_uri"] + "?" + urlencode(it | {"state": asked["state"]}) for name, it in answers.items()}
+        back = {
+            name: asked["redirect_uri"] + "?" + urlencode(it | {"state": asked["state"]})
+            for name, it in answers.items()
+        }
         return "".join(f'<p><a href="{html.escape(link)}">{name}</a>' for name, link in back.items())
 
     def do_POST(self):
         form = dict(parse_qsl(self.rfile.read(int(self.headers["content-length"])).decode()))
         challenge, who = form["code"].split()
-        assert challenge == base64.urlsafe_b64encode(hashlib.sha256(form["code_verifier"].encode()).digest()).decode().rstrip("=")
+        assert challenge == base64.urlsafe_b64encode(
+            hashlib.sha256(form["code_verifier"].encode()).digest()
+        ).decode().rstrip("=")
         claims = {"iss": ISSUER, "aud": "refrain", "sub": who, "exp": int(time.time()) + 600}
-        self.answer("application/json", json.dumps({"id_token": jwt.encode(claims, KEY, "ES256", headers={"kid": "one"})}))
+        self.answer(
+            "application/json", json.dumps({"id_token": jwt.encode(claims, KEY, "ES256", headers={"kid": "one"})})
+        )
 
     def answer(self, kind, text):
         self.send_response(200)

@@ -1,5 +1,5 @@
-"""Holds the Python example of live stamps against a made-up cluster whose watches go silent and fall behind: each is given up
-for another.
+"""Tests the live stamps example against a fake cluster whose watches stall and lag. Each must be replaced by
+another.
 """
 
 import pathlib
@@ -9,10 +9,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "examples" / "python"))
 
-import grpc  # noqa: E402
-
-import stubs  # noqa: E402
-from stamps import LiveStamps  # noqa: E402
+import grpc
+import stubs
+from stamps import LiveStamps
 
 PATIENCE = 60  # seconds until the test fails
 

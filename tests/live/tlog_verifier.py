@@ -1,4 +1,4 @@
-"""A verifier of transparency logs that knows nothing of Refrain, aics-tlog, holds a cluster's journal against its checkpoints.
+"""Verifies a cluster's journal against its checkpoints with aics-tlog, an independent transparency log verifier.
 
 Usage: tlog_verifier.py KEYS OLDER RECEIPT TOKEN_FILE URL...
 
