@@ -14,17 +14,8 @@ use super::{
     endpoints::{Connecting, Endpoints},
     error::Error,
     headers::Headers,
+    settings::{Limits, Settings, WAIT_MAX},
 };
-
-/// How long a call may take with all its attempts, and how long each of them.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) call: Duration,
-    pub(super) attempt: Duration,
-}
-
-/// The longest that a client waits for anything; longer settings count as this, since a deadline must be a point in time.
-pub(super) const WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Builds a [`Client`]. Nothing is connected until the first call.
 #[derive(Clone)]
@@ -35,22 +26,6 @@ pub struct ClientBuilder {
     headers: Result<Headers, Error>,
     connecting: Connecting,
     settings: Settings,
-}
-
-/// What every call looks at.
-#[derive(Clone)]
-pub(super) struct Settings {
-    pub(super) limits: Limits,
-    pub(super) import_deadline: Duration,
-    pub(super) attempts_max: usize,
-    pub(super) connect_patience: Duration,
-    pub(super) backoff_min: Duration,
-    pub(super) backoff_max: Duration,
-    pub(super) namespace: String,
-    pub(super) schema_version: u32,
-    pub(super) service: String,
-    pub(super) clock: Arc<dyn Clock>,
-    pub(super) entropy: Arc<dyn Entropy>,
 }
 
 impl Default for ClientBuilder {

@@ -8,9 +8,9 @@ use tonic::{Request, Response, Status};
 
 use super::{
     ANSWER_BYTES_MAX, Client,
-    builder::{Limits, Settings, WAIT_MAX},
     endpoints::{Channel, Endpoint},
     error::{Attempts, Effect, Error, Outcome},
+    settings::{Limits, Settings, WAIT_MAX},
 };
 
 /// With less time left than this, no further attempt is made: if it timed out, the outcome would be in doubt although an

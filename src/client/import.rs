@@ -11,8 +11,8 @@ use refrain_proto::v1::{
 
 use super::{
     Client,
-    builder::Limits,
     error::{Effect, Error, Outcome},
+    settings::Limits,
 };
 
 /// Rows that make a step full. The server lists as many refusals for one step, so that none is left out.

@@ -33,6 +33,7 @@ mod overrides;
 mod permit;
 mod preferences;
 mod registry;
+mod settings;
 pub mod stamps;
 mod stream;
 mod watch;
@@ -53,7 +54,7 @@ pub use watch::Seen;
 
 use refrain_base::clock::Millis;
 
-use self::{builder::Settings, endpoints::Endpoints};
+use self::{endpoints::Endpoints, settings::Settings};
 
 /// The most bytes of one answer: a page of 1,000 events of the largest size fits.
 const ANSWER_BYTES_MAX: usize = 64 << 20;

@@ -6,8 +6,8 @@ use refrain_proto::v1::{
 
 use super::{
     Client,
-    builder::Limits,
     error::{Effect, Error},
+    settings::Limits,
 };
 
 impl Client {

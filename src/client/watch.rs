@@ -12,8 +12,8 @@ use tonic::Code;
 
 use super::{
     Client,
-    builder::WAIT_MAX,
     error::{Effect, Error, reason},
+    settings::WAIT_MAX,
     stream::{Patience, Resumed},
 };
 use crate::limits;

@@ -13,9 +13,9 @@ use super::{
 };
 use crate::{
     Error, Outcome,
-    builder::Limits,
     error::Effect,
     limits::{LEASE_MS, RETRY_PAUSE},
+    settings::Limits,
     stream::Resumed,
 };
 

@@ -10,10 +10,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::{
     floors::Floors,
     ledger::{Lost, Moment},
-    live::Shared,
     reader,
+    shared::Shared,
 };
-use crate::{Error, Seen, builder::Limits, call::Backoff};
+use crate::{Error, Seen, call::Backoff, settings::Limits};
 
 /// Follows for ever. Whatever breaks is begun anew; until then nothing is a go-ahead.
 pub(super) async fn run(shared: &Shared) {

@@ -1,23 +1,17 @@
 //! Stamps that are checked against a live watch: a go-ahead without a call for each.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use refrain_stamp::{AllowedAsOf, KeySet, Offline, Wanted};
+use refrain_stamp::{AllowedAsOf, Offline, Wanted};
 use tokio::{
-    sync::watch,
     task::AbortHandle,
     time::{Instant, timeout_at},
 };
 
 use super::{
     denied::NoGoAhead,
-    floors::Floors,
     follow,
-    ledger::{Ledger, Moment, Terms},
+    shared::{Options, Shared},
 };
 use crate::{Client, Error, limits};
 
@@ -55,10 +49,9 @@ impl GoAhead {
 #[derive(Clone)]
 #[must_use]
 pub struct LiveStampsBuilder {
-    pub(super) client: Client,
-    pub(super) namespaces: BTreeSet<String>,
-    pub(super) heartbeat: Duration,
-    pub(super) bound: Duration,
+    client: Client,
+    namespaces: BTreeSet<String>,
+    heartbeat: Duration,
     remembered: usize,
 }
 
@@ -68,7 +61,6 @@ impl LiveStampsBuilder {
             client,
             namespaces: BTreeSet::new(),
             heartbeat: Duration::from_millis(limits::STAMP_HEARTBEAT_MS),
-            bound: limits::STAMP_WORD_AGE,
             remembered: limits::STAMP_CHANGES,
         }
     }
@@ -96,28 +88,20 @@ impl LiveStampsBuilder {
 
     /// Begins to watch, in a task that ends with the last clone. Must be called within a tokio runtime. Fails if the
     /// heartbeat is too short or too long.
-    pub fn start(mut self) -> Result<LiveStamps, Error> {
+    pub fn start(self) -> Result<LiveStamps, Error> {
         let least = Duration::from_millis(limits::HEARTBEAT_MIN_MS.into());
         if !(least..=limits::STAMP_WORD_AGE).contains(&self.heartbeat) {
             return Err(Error::setting(
                 "the heartbeat must lie between 100 ms and 5 s",
             ));
         }
-        self.bound = (self.heartbeat * limits::STAMP_HEARTBEATS).min(limits::STAMP_WORD_AGE);
-        let terms = Terms {
-            bound: self.bound,
-            remembered: self.remembered,
-            dense: self.namespaces.is_empty(),
+        let options = Options {
+            client: self.client,
+            namespaces: self.namespaces,
+            heartbeat: self.heartbeat,
+            bound: (self.heartbeat * limits::STAMP_HEARTBEATS).min(limits::STAMP_WORD_AGE),
         };
-        let shared = Arc::new(Shared {
-            how: self,
-            known: Mutex::new(Known {
-                ledger: Ledger::new(terms),
-                keys: Err("they were not asked for yet".to_owned()),
-                floors: Err("they were not asked for yet".to_owned()),
-            }),
-            news: watch::Sender::new(()),
-        });
+        let shared = Arc::new(Shared::new(options, self.remembered));
         let followed = Arc::clone(&shared);
         let task = tokio::spawn(async move { follow::run(&followed).await });
         Ok(LiveStamps(Arc::new(Watching {
@@ -145,56 +129,7 @@ impl Drop for Watching {
     }
 }
 
-/// What the task writes and the checks read.
-pub(super) struct Shared {
-    pub(super) how: LiveStampsBuilder,
-    known: Mutex<Known>,
-    news: watch::Sender<()>,
-}
-
-pub(super) struct Known {
-    pub(super) ledger: Ledger,
-    pub(super) keys: Result<Arc<KeySet>, String>,
-    pub(super) floors: Result<Floors, String>,
-}
-
-impl Known {
-    /// The schema floors, unless they have changed since they were read.
-    pub(super) fn floors(&self) -> Result<&Floors, NoGoAhead> {
-        let floors = self.floors.as_ref();
-        let floors = floors.map_err(|why| NoGoAhead::FloorsUnread(why.clone()))?;
-        if floors.revision() < self.ledger.rules() {
-            let why = "they have changed, and were not read yet";
-            return Err(NoGoAhead::FloorsUnread(why.to_owned()));
-        }
-        Ok(floors)
-    }
-}
-
 impl Shared {
-    pub(super) fn now(&self) -> Moment {
-        Moment {
-            at: Instant::now(),
-            wall: self.how.client.0.settings.clock.now(),
-        }
-    }
-
-    /// Changes what is known, and wakes those who wait for it.
-    pub(super) fn learn<T>(&self, learn: impl FnOnce(&mut Known) -> T) -> T {
-        let learnt = learn(&mut self.known());
-        self.news.send_replace(());
-        learnt
-    }
-
-    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
-        // A panic may have left it half changed: begin anew.
-        self.known.lock().unwrap_or_else(|poisoned| {
-            let mut known = PoisonError::into_inner(poisoned);
-            known.ledger.lose("the watching task failed".to_owned());
-            known
-        })
-    }
-
     fn judge(
         &self,
         stamp: &str,

@@ -48,6 +48,7 @@ mod follow;
 mod ledger;
 mod live;
 mod reader;
+mod shared;
 #[cfg(test)]
 mod tests;
 
@@ -65,10 +66,10 @@ use refrain_stamp::Wanted;
 
 use super::{
     Client,
-    builder::Limits,
     check::{Allowed, Denied, judge},
     error::Effect,
     error::Error,
+    settings::Limits,
 };
 
 impl Client {
