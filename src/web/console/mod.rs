@@ -1,7 +1,7 @@
 //! The console: pages for those who answer for opt-outs, made of the same calls as gRPC and REST.
 //!
-//! [`visitor`] finds out who looks, and makes calls in that name; [`frame`] is what is around each page; [`events`], [`changes`] and
-//! [`chart`] are pieces that pages share. The other files and folders are one page each.
+//! [`visitor`] finds out who looks, and makes calls in that name; [`layout`] adds the menu to each page; [`frame`], [`events`],
+//! [`changes`] and [`chart`] are pieces that pages share. The other files and folders are one page each.
 
 mod anomalies;
 mod approvals;
@@ -12,6 +12,7 @@ mod cluster;
 mod events;
 mod frame;
 mod home;
+mod layout;
 mod lists;
 mod namespaces;
 mod overrides;
@@ -91,7 +92,7 @@ pub fn routes() -> Router<WebState> {
         .route("/console/revision", get(revision))
         .route("/console/sign-in", get(home::show).post(sign_in::enter))
         .route("/console/sign-out", post(sign_in::leave))
-        .route(sign_on::BEGIN, get(sign_on::begin))
+        .route(sign_in::SIGN_ON, get(sign_on::begin))
         .route(SIGNED_ON, get(sign_on::end))
         .layer(from_fn(visitor::from_own_pages))
 }

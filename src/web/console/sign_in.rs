@@ -1,12 +1,14 @@
 //! Signing in and out, and what is said to whoever can't be let in.
 
+use std::sync::Arc;
+
 use axum::{
     extract::State,
     http::{HeaderMap, StatusCode, header},
     response::Response,
 };
 use maud::{Markup, html};
-use refrain_admission::{Bearer, Shown};
+use refrain_admission::{Bearer, Issuer, Shown};
 use refrain_api::status::Failure;
 use refrain_base::limits;
 use refrain_domain::Millis;
@@ -14,12 +16,13 @@ use zeroize::Zeroizing;
 
 use super::{
     PLACES,
-    frame::{self, bare, prose},
+    frame::{self, bare, prose, with_query},
     session::{self, Held, SESSION},
-    sign_on,
-    visitor::is_encrypted,
 };
 use crate::{WebState, fields::Fields};
+
+/// The page that leads to an issuer.
+pub const SIGN_ON: &str = "/console/sign-on";
 
 /// Asks for a token, or leads to the company's sign-on. `ended`: there was a session.
 pub fn first(web: &WebState, ended: bool, next: &str) -> Response {
@@ -32,8 +35,8 @@ pub fn form(web: &WebState, said: Option<&str>, next: &str) -> Response {
         @if let Some(said) = said {
             p.notice.bad role="alert" { (said) }
         }
-        @for issuer in sign_on::issuers(web) {
-            p { a.button href=(sign_on::begins_at(&issuer, next)) { "Sign in with " (sign_on::name(&issuer)) } }
+        @for issuer in issuers(web) {
+            p { a.button href=(sign_on_url(&issuer, next)) { "Sign in with " (issuer_name(&issuer)) } }
         }
         form method="post" action="/console/sign-in" {
             input type="hidden" name="next" value=(next);
@@ -48,6 +51,25 @@ pub fn form(web: &WebState, said: Option<&str>, next: &str) -> Response {
         }
     };
     bare(StatusCode::UNAUTHORIZED, "Sign in", &content)
+}
+
+/// The issuers with which people can sign in.
+pub fn issuers(web: &WebState) -> Vec<Arc<Issuer>> {
+    let principals = web.parts().principals.now();
+    let issuers = principals.issuers().iter();
+    let issuers = issuers.filter(|it| it.redirect_url.is_some());
+    issuers.cloned().collect()
+}
+
+/// What people call it: its host.
+fn issuer_name(issuer: &Issuer) -> &str {
+    let (_, host) = issuer.url.split_once("://").unwrap_or_default();
+    host.split('/').next().unwrap_or_default()
+}
+
+fn sign_on_url(issuer: &Issuer, next: &str) -> String {
+    let fields = [("issuer", &*issuer.url), ("next", next)];
+    with_query(SIGN_ON, &fields)
 }
 
 /// For whom a token wouldn't help.
@@ -138,4 +160,10 @@ pub fn with_cookie(mut answer: Response, cookie: &str, value: &str, encrypted: b
         .headers_mut()
         .extend(cookie.map(|it| (header::SET_COOKIE, it)));
     answer
+}
+
+/// Whether the browser has reached the page over TLS, be it a proxy's.
+fn is_encrypted(headers: &HeaderMap) -> bool {
+    let origin = headers.get(header::ORIGIN);
+    origin.is_some_and(|it| it.as_bytes().starts_with(b"https://"))
 }

@@ -21,12 +21,9 @@ use zeroize::Zeroizing;
 use super::{
     frame::{self, with_query},
     session::{self, Held, SIGNING_ON},
-    sign_in::{form, welcome, with_cookie},
+    sign_in::{form, issuers, welcome, with_cookie},
 };
 use crate::{WebState, fields::Fields};
-
-/// The page that leads to an issuer.
-pub const BEGIN: &str = "/console/sign-on";
 
 /// What is to be known again when somebody comes back.
 #[derive(Serialize, Deserialize)]
@@ -35,25 +32,6 @@ struct Begun {
     /// Only who began can make a token of the code (RFC 7636).
     verifier: String,
     next: String,
-}
-
-/// The issuers with which people can sign in.
-pub fn issuers(web: &WebState) -> Vec<Arc<Issuer>> {
-    let principals = web.parts().principals.now();
-    let issuers = principals.issuers().iter();
-    let issuers = issuers.filter(|it| it.redirect_url.is_some());
-    issuers.cloned().collect()
-}
-
-/// What people call it: its host.
-pub fn name(issuer: &Issuer) -> &str {
-    let (_, host) = issuer.url.split_once("://").unwrap_or_default();
-    host.split('/').next().unwrap_or_default()
-}
-
-pub fn begins_at(issuer: &Issuer, next: &str) -> String {
-    let fields = [("issuer", &*issuer.url), ("next", next)];
-    with_query(BEGIN, &fields)
 }
 
 /// Sends the browser to the issuer.

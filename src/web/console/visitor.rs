@@ -166,12 +166,6 @@ fn is_from_own_page(headers: &HeaderMap, uri: &Uri) -> bool {
     origin.is_some_and(|(_, origin)| host(headers, uri) == Some(origin))
 }
 
-/// Whether the browser has reached the page over TLS, be it a proxy's.
-pub fn is_encrypted(headers: &HeaderMap) -> bool {
-    let origin = headers.get(header::ORIGIN);
-    origin.is_some_and(|it| it.as_bytes().starts_with(b"https://"))
-}
-
 #[cfg(test)]
 mod tests {
     use axum::http::{HeaderName, HeaderValue};
