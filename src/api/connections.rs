@@ -10,44 +10,12 @@ use hyper_util::{
     server::{conn::auto, graceful::GracefulShutdown},
     service::TowerToHyperService,
 };
-use refrain_authority::Unavailable;
 use refrain_net::Connection;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{body::Body, transport::server::Connected as _};
 use tower::{Service, ServiceExt as _};
 
-use super::{
-    middleware::is_probe,
-    status::{Failure, Transport},
-};
-use crate::limits;
-
-/// Through which port, or part of one, a call came, and so what it may reach.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Through {
-    /// The port for clients.
-    Clients,
-    /// The port for clients, when all its connections are taken: for probes alone.
-    Reserve,
-    /// The port for the public pages.
-    Public,
-}
-
-impl Through {
-    /// Why a call of this path can't be made here.
-    pub fn refuses(self, path: &str) -> Option<Failure> {
-        match self {
-            Self::Reserve if !is_probe(path) => Some(Unavailable::Overloaded.into()),
-            Self::Public if !PUBLIC.iter().any(|it| path.starts_with(it)) => {
-                Some(Transport::RouteUnknown.into())
-            }
-            Self::Clients | Self::Reserve | Self::Public => None,
-        }
-    }
-}
-
-/// The pages for the people themselves: links, and what a site says about Global Privacy Control.
-const PUBLIC: [&str; 2] = ["/u/", "/.well-known/"];
+use crate::{ingress::Through, limits};
 
 /// The connections that a node has room for.
 struct Places {

@@ -21,10 +21,10 @@ use tonic_health::{
 use tower::Layer as _;
 
 use super::{
-    Api, Parts,
-    connections::{self, Through},
+    Api, Parts, connections,
     grpc::{self, Served},
     health::{self, Readiness, Reporting},
+    ingress::Through,
     middleware::{Middleware, access::Access, respond, speaks_grpc},
     proxy, rest,
     status::Transport,

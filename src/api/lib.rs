@@ -16,6 +16,7 @@ pub mod convert;
 mod edge;
 mod grpc;
 mod health;
+mod ingress;
 mod limits;
 pub mod middleware;
 mod proxy;

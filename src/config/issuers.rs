@@ -1,15 +1,11 @@
-//! Reads `[[issuer]]`, whose signed tokens prove who calls, and what these have to say of a principal.
+//! Reads `[[issuer]]`: the identity providers whose signed tokens authenticate callers.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use refrain_admission::{Claim, Issuer, SIGNED_ON, SignOn, is_issuer};
-use refrain_base::limits;
-use toml::{Table, Value};
+use refrain_admission::{Issuer, SIGNED_ON, is_issuer};
+use toml::Table;
 
-use super::{
-    layers::{Layers, shown, suggestion, text_of},
-    principals::{Noted, Reading, tables},
-};
+use super::layers::{Layers, shown, suggestion, tables, text_of};
 
 const TABLE: &str = "issuer";
 
@@ -107,71 +103,4 @@ fn issuer(layers: &mut Layers, place: &str, table: &Table) -> Option<Issuer> {
         refuse("jwks_url", shown(Some(jwks_url)), expected);
     }
     valid.then_some(issuer)
-}
-
-impl Reading<'_> {
-    /// What an issuer's tokens have to say of it.
-    pub(super) fn sign_on(
-        &mut self,
-        table: &Table,
-        issuers: &BTreeMap<String, Arc<Issuer>>,
-    ) -> Result<Option<SignOn>, Noted> {
-        let (issuer, claims) = match (table.get("issuer"), table.get("claims")) {
-            (None, None) => return Ok(None),
-            (Some(issuer), Some(claims)) => (text_of(issuer), claims.as_table()),
-            (Some(_), None) => {
-                let expected =
-                    "say what its tokens have to claim, such as claims = { sub = \"...\" }";
-                self.refuse(
-                    ", claims",
-                    "not given, so whoever has a token of the issuer would do",
-                    expected,
-                );
-                return Err(Noted);
-            }
-            (None, Some(_)) => {
-                self.refuse(
-                    ", issuer",
-                    "not given",
-                    "say whose tokens claim that: the `url` of an `[[issuer]]`",
-                );
-                return Err(Noted);
-            }
-        };
-        let Some(issuer) = issuer.as_ref().and_then(|url| issuers.get(url)) else {
-            let expected = "expected the `url` of a valid `[[issuer]]`";
-            self.refuse(", issuer", shown(issuer.as_deref()), expected);
-            return Err(Noted);
-        };
-        let Some(claims) = claims.filter(|it| (1..=limits::CLAIMS).contains(&it.len())) else {
-            let expected = format!(
-                "expected 1 to {} claims, such as {{ sub = \"...\" }}",
-                limits::CLAIMS
-            );
-            self.refuse(", claims", "not so many claims", expected);
-            return Err(Noted);
-        };
-        let mut read = BTreeMap::new();
-        for (name, value) in claims {
-            let claim = match value {
-                Value::Boolean(truth) => Some(Claim::Truth(*truth)),
-                // Whoever writes a `*` means more than that sign.
-                Value::String(text) if !text.trim().is_empty() && !text.contains('*') => {
-                    Some(Claim::Text(text.clone()))
-                }
-                _ => None,
-            };
-            let Some(claim) = claim else {
-                let expected = "expected the whole text that the claim has or lists, without a `*` for others, or true or false";
-                let place = format!(", claims, {name}");
-                self.refuse(&place, shown(text_of(value).as_deref()), expected);
-                return Err(Noted);
-            };
-            read.insert(name.clone(), claim);
-        }
-        Ok(Some(SignOn {
-            issuer: Arc::clone(issuer),
-            claims: read,
-        }))
-    }
 }

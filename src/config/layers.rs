@@ -236,3 +236,11 @@ pub(super) fn shown(text: Option<&str>) -> String {
         format!("read `{}`", text.escape_debug())
     })
 }
+
+/// The tables of a list of tables.
+pub(super) fn tables(value: &Value) -> Option<Vec<&Table>> {
+    let Value::Array(values) = value else {
+        return None;
+    };
+    values.iter().map(Value::as_table).collect()
+}

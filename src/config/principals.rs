@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use refrain_admission::{
-    BadEntry, Entry, Grant, Issuer, Permission, Permissions, Principals, TokenHash,
+    BadEntry, Claim, Entry, Grant, Issuer, Permission, Permissions, Principals, SignOn, TokenHash,
 };
 use refrain_base::limits;
 use refrain_domain::{Namespace, Principal, PurposeName, ServiceName};
@@ -11,7 +11,7 @@ use toml::{Table, Value};
 
 use super::{
     issuers,
-    layers::{Layers, shown, suggestion, text_of},
+    layers::{Layers, shown, suggestion, tables, text_of},
 };
 
 const TABLE: &str = "principal";
@@ -194,6 +194,71 @@ impl<'a> Reading<'a> {
         Some(hashes)
     }
 
+    /// What an issuer's tokens have to say of it.
+    fn sign_on(
+        &mut self,
+        table: &Table,
+        issuers: &BTreeMap<String, Arc<Issuer>>,
+    ) -> Result<Option<SignOn>, Noted> {
+        let (issuer, claims) = match (table.get("issuer"), table.get("claims")) {
+            (None, None) => return Ok(None),
+            (Some(issuer), Some(claims)) => (text_of(issuer), claims.as_table()),
+            (Some(_), None) => {
+                let expected =
+                    "say what its tokens have to claim, such as claims = { sub = \"...\" }";
+                self.refuse(
+                    ", claims",
+                    "not given, so whoever has a token of the issuer would do",
+                    expected,
+                );
+                return Err(Noted);
+            }
+            (None, Some(_)) => {
+                self.refuse(
+                    ", issuer",
+                    "not given",
+                    "say whose tokens claim that: the `url` of an `[[issuer]]`",
+                );
+                return Err(Noted);
+            }
+        };
+        let Some(issuer) = issuer.as_ref().and_then(|url| issuers.get(url)) else {
+            let expected = "expected the `url` of a valid `[[issuer]]`";
+            self.refuse(", issuer", shown(issuer.as_deref()), expected);
+            return Err(Noted);
+        };
+        let Some(claims) = claims.filter(|it| (1..=limits::CLAIMS).contains(&it.len())) else {
+            let expected = format!(
+                "expected 1 to {} claims, such as {{ sub = \"...\" }}",
+                limits::CLAIMS
+            );
+            self.refuse(", claims", "not so many claims", expected);
+            return Err(Noted);
+        };
+        let mut read = BTreeMap::new();
+        for (name, value) in claims {
+            let claim = match value {
+                Value::Boolean(truth) => Some(Claim::Truth(*truth)),
+                // Whoever writes a `*` means more than that sign.
+                Value::String(text) if !text.trim().is_empty() && !text.contains('*') => {
+                    Some(Claim::Text(text.clone()))
+                }
+                _ => None,
+            };
+            let Some(claim) = claim else {
+                let expected = "expected the whole text that the claim has or lists, without a `*` for others, or true or false";
+                let place = format!(", claims, {name}");
+                self.refuse(&place, shown(text_of(value).as_deref()), expected);
+                return Err(Noted);
+            };
+            read.insert(name.clone(), claim);
+        }
+        Ok(Some(SignOn {
+            issuer: Arc::clone(issuer),
+            claims: read,
+        }))
+    }
+
     fn grants(&mut self, table: &Table) -> Option<Vec<Grant>> {
         let Some(value) = table.get("grant") else {
             return Some(Vec::new());
@@ -280,12 +345,4 @@ impl<'a> Reading<'a> {
         }
         Ok(Some(read))
     }
-}
-
-/// The tables of a list of tables.
-pub(super) fn tables(value: &Value) -> Option<Vec<&Table>> {
-    let Value::Array(values) = value else {
-        return None;
-    };
-    values.iter().map(Value::as_table).collect()
 }

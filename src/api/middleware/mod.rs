@@ -43,15 +43,11 @@ use self::{
     until_outdated::UntilOutdated,
 };
 use super::{
-    connections::Through,
+    ingress::{Through, is_probe},
     proxy,
     status::{Failure, Transport},
 };
 use crate::limits;
-
-/// Paths without a bound or a span: probes and scrapers must get through if there is too much to do, and the statuses of other
-/// services (health, reflection) are their own.
-const UNBOUNDED: [&str; 4] = ["/livez", "/readyz", "/metrics", "/grpc."];
 
 /// Changes wait for it, so it must not wait for their places, or for a turn.
 const RENEWAL: &str = "/refrain.v1.GateService/RenewLease";
@@ -305,11 +301,6 @@ impl Shared {
         counted::count(&self.meters, call, &response, begun);
         future::ready(Ok(response)).boxed()
     }
-}
-
-/// Whether a call of this path tells how the node is, and so must get through if there is too much to do.
-pub fn is_probe(path: &str) -> bool {
-    UNBOUNDED.iter().any(|it| path.starts_with(it))
 }
 
 /// Whether a call came by gRPC, and is to be answered so.

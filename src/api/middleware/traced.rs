@@ -33,7 +33,7 @@ pub struct FailedFor(pub &'static str);
 
 /// The span of a call; none if there is no tracer, or the call is a probe or a scrape.
 pub fn begin(request: &Request<Body>, grpc: bool) -> Span {
-    if !traces::on() || super::is_probe(request.uri().path()) {
+    if !traces::on() || crate::ingress::is_probe(request.uri().path()) {
         return Span::none();
     }
     if !grpc {

@@ -32,7 +32,8 @@ use tonic::{body::Body, service::Routes};
 use tower::{Service as _, service_fn};
 
 use super::{
-    connections::{self, Through},
+    connections,
+    ingress::Through,
     middleware::{respond, speaks_grpc},
     proxy::{self, Decider as _},
     rest,
