@@ -79,7 +79,7 @@ impl Checkpoint {
         signed: &str,
         keys: &VerifierKeys,
     ) -> Result<(Self, VerifierKey), CheckpointInvalid> {
-        let (text, signed_by) = note::verify(signed, keys)?;
+        let (text, signed_by) = note::verify(signed, &keys.iter().collect::<Vec<_>>())?;
         let checkpoint = Self::parse(&text)?;
         let mut refused = None;
         for key in signed_by {

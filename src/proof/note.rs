@@ -10,8 +10,6 @@ use signed_note::{
     Note, NoteError, Signer, StandardVerifier, Verifier, VerifierList, new_ed25519_verifier_key,
 };
 
-use super::keys::VerifierKeys;
-
 /// The type of signatures that are Ed25519 over the text, as signed-note numbers them.
 const ED25519: u8 = 0x01;
 
@@ -133,7 +131,7 @@ impl FromStr for VerifierKey {
     }
 }
 
-fn verifiers(keys: &VerifierKeys) -> VerifierList {
+fn verifiers(keys: &[&VerifierKey]) -> VerifierList {
     let verifiers = keys.iter().filter_map(|key| {
         let verifier = StandardVerifier::new(&key.text).ok()?;
         Some(Box::new(verifier) as Box<dyn Verifier>)
@@ -152,7 +150,7 @@ pub(super) fn sign(text: &str, signer: &JournalSigner) -> Result<String, NoteInv
 /// each verifier has to pass over them.
 pub(super) fn verify(
     signed: &str,
-    keys: &VerifierKeys,
+    keys: &[&VerifierKey],
 ) -> Result<(String, Vec<VerifierKey>), NoteInvalid> {
     if signed.len() > limits::CHECKPOINT_BYTES {
         return Err(NoteInvalid::Malformed);
@@ -173,7 +171,7 @@ pub(super) fn verify(
         let mut signatures = verified.iter();
         signatures.any(|it| key.origin == it.name() && key.id == it.id())
     };
-    let keys: Vec<VerifierKey> = keys.iter().filter(signed_by).cloned().collect();
+    let keys: Vec<VerifierKey> = keys.iter().copied().filter(signed_by).cloned().collect();
     if keys.is_empty() {
         return Err(NoteInvalid::SignedByNobodyKnown);
     }

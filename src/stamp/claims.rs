@@ -5,7 +5,7 @@ use std::fmt;
 use refrain_base::limits;
 use serde::{Deserialize, Serialize};
 
-use super::{StampError, jws::Parts};
+use super::StampError;
 
 /// What a stamp says. The names in JSON are those of RFC 7519 where it has one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,11 +67,6 @@ impl fmt::Debug for Claims {
 }
 
 impl Claims {
-    /// Reads a stamp without verifying it: anybody may have made it. See [`KeySet::verify`](super::KeySet::verify).
-    pub fn unverified(stamp: &str) -> Result<Self, StampError> {
-        Parts::of(stamp)?.unverified()
-    }
-
     /// The rules that do not depend on the time.
     pub(super) fn check(&self) -> Result<(), StampError> {
         let (tokens, purposes) = (&self.tokens, &self.purposes);

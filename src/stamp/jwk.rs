@@ -1,60 +1,17 @@
 //! The public keys of a cluster, and their form as a JWK set (RFC 7517, RFC 8037).
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use ed25519_dalek::VerifyingKey;
 use refrain_base::limits;
 use serde::Deserialize;
-use sha2::{Digest as _, Sha256};
 
 use super::{
     KeySetError, StampError,
     claims::Claims,
     jws::{self, ALGORITHM, Parts},
+    public_key::{CURVE, KEY_TYPE, PublicKey},
 };
 
-const KEY_TYPE: &str = "OKP";
-const CURVE: &str = "Ed25519";
 const USE: &str = "sig";
-
-/// A public key, and its id.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PublicKey {
-    key: VerifyingKey,
-    kid: String,
-}
-
-impl PublicKey {
-    pub(super) fn of(key: VerifyingKey) -> Self {
-        let kid = thumbprint(&URL_SAFE_NO_PAD.encode(key.as_bytes()));
-        Self { key, kid }
-    }
-
-    /// An Ed25519 public key; `None` if it is invalid or weak, so that it accepts forged signatures.
-    pub fn from_bytes(bytes: &[u8; 32]) -> Option<Self> {
-        let key = VerifyingKey::from_bytes(bytes).ok()?;
-        (!key.is_weak()).then(|| Self::of(key))
-    }
-
-    /// The key as bytes.
-    pub fn as_bytes(&self) -> &[u8; 32] {
-        self.key.as_bytes()
-    }
-
-    /// Its id: the JWK thumbprint (RFC 7638), base64url.
-    pub fn kid(&self) -> &str {
-        &self.kid
-    }
-
-    pub(super) fn verifying(&self) -> &VerifyingKey {
-        &self.key
-    }
-}
-
-/// RFC 7638, with the members that RFC 8037 requires.
-fn thumbprint(x: &str) -> String {
-    let members = format!(r#"{{"crv":"{CURVE}","kty":"{KEY_TYPE}","x":"{x}"}}"#);
-    URL_SAFE_NO_PAD.encode(Sha256::digest(members))
-}
 
 /// The keys that verify a cluster's stamps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,7 +34,7 @@ impl KeySet {
     }
 
     fn add(&mut self, key: PublicKey) {
-        if self.key(&key.kid).is_none() {
+        if self.key(key.kid()).is_none() {
             self.keys.push(key);
         }
     }
@@ -94,7 +51,7 @@ impl KeySet {
 
     /// The key with this id.
     pub fn key(&self, kid: &str) -> Option<&PublicKey> {
-        self.keys.iter().find(|key| key.kid == kid)
+        self.keys.iter().find(|key| key.kid() == kid)
     }
 
     /// The key that a stamp names, if the set has it. Only [`KeySet::verify`] checks whether it signed the stamp.
@@ -121,7 +78,7 @@ impl KeySet {
                 "kty": KEY_TYPE,
                 "crv": CURVE,
                 "x": URL_SAFE_NO_PAD.encode(key.as_bytes()),
-                "kid": key.kid,
+                "kid": key.kid(),
                 "use": USE,
                 "alg": ALGORITHM,
             })
@@ -189,7 +146,7 @@ impl Jwk {
             .and_then(|x| URL_SAFE_NO_PAD.decode(x).ok())
             .and_then(|bytes| PublicKey::from_bytes(&bytes.try_into().ok()?))
             .ok_or(KeySetError("a key is no Ed25519 public key"))?;
-        if !absent_or(&self.kid, &key.kid) {
+        if !absent_or(&self.kid, key.kid()) {
             return Err(KeySetError("a key's `kid` is not its thumbprint"));
         }
         Ok(Some(key))

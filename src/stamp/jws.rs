@@ -8,7 +8,7 @@ use ed25519_dalek::Signature;
 use refrain_base::limits;
 use serde::{Deserialize, Serialize};
 
-use super::{StampError, claims::Claims, jwk::PublicKey};
+use super::{StampError, claims::Claims, public_key::PublicKey};
 
 /// The one algorithm: RFC 8037.
 pub(super) const ALGORITHM: &str = "EdDSA";
@@ -134,6 +134,13 @@ impl<'a> Parts<'a> {
     /// The claims, whoever has signed them.
     pub(super) fn unverified(&self) -> Result<Claims, StampError> {
         claims(&self.payload)
+    }
+}
+
+impl Claims {
+    /// Reads a stamp without verifying it: anybody may have made it. See [`KeySet::verify`](super::KeySet::verify).
+    pub fn unverified(stamp: &str) -> Result<Self, StampError> {
+        Parts::of(stamp)?.unverified()
     }
 }
 

@@ -11,14 +11,16 @@ mod claims;
 mod jwk;
 mod jws;
 mod offline;
+mod public_key;
 #[cfg(test)]
 mod tests;
 
 pub use self::{
     claims::{Claims, Stamped},
-    jwk::{KeySet, PublicKey},
+    jwk::KeySet,
     jws::SigningKey,
     offline::{AllowedAsOf, Denied, Offline, Wanted},
+    public_key::PublicKey,
 };
 
 /// Why a stamp is invalid. No message repeats anything of the stamp.

@@ -2,11 +2,12 @@
 //!
 //! A line stands for a row or a value, in their order.
 
-use std::io::{self, BufReader, BufWriter, Cursor, Read, Seek as _};
+use std::io::{self, BufReader, Cursor, Read, Seek as _};
 
 use calamine::{DataRef, Reader as _, Xlsx, XlsxCellReader};
 
 use super::{
+    lines::{Lines, begin, finished, in_a_line, other, write},
     records::BYTE_ORDER_MARK,
     scratch::{Scratch, too_large},
     values::values,
@@ -34,8 +35,6 @@ pub enum Kind {
     /// JSON, before whose first line one with the names was put.
     Json,
 }
-
-pub type Lines = csv::Writer<BufWriter<Scratch>>;
 
 impl<'a> Converted<'a> {
     pub fn new(mut from: impl Read + Send + 'a, memory: Option<usize>) -> io::Result<Self> {
@@ -109,10 +108,6 @@ pub fn head(from: &mut impl Read) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-pub fn other(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
-}
-
 /// Whether a text begins as an object does, or a list of objects or texts: a title may stand in brackets too.
 pub fn is_json(head: &[u8]) -> bool {
     let head = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
@@ -121,25 +116,6 @@ pub fn is_json(head: &[u8]) -> bool {
         (marks.next(), marks.next()),
         (Some(b'{'), Some(b'"' | b'}')) | (Some(b'['), Some(b'{' | b'"' | b']'))
     )
-}
-
-pub fn begin(memory: Option<usize>) -> io::Result<Lines> {
-    let file = BufWriter::new(Scratch::new(memory)?);
-    Ok(csv::WriterBuilder::new().flexible(true).from_writer(file))
-}
-
-pub fn finished(lines: Lines) -> io::Result<Scratch> {
-    let mut file = lines
-        .into_inner()
-        .map_err(csv::IntoInnerError::into_error)?
-        .into_inner()?;
-    file.rewind()?;
-    Ok(file)
-}
-
-/// A field of one line.
-pub fn in_a_line(text: &str) -> String {
-    text.replace(['\r', '\n'], " ")
 }
 
 /// The rows of the one sheet that has any.
@@ -211,14 +187,6 @@ fn copy<R: Read + io::Seek>(
     }
     write(lines, &fields)?;
     Ok(any)
-}
-
-pub fn write(lines: &mut Lines, fields: &[String]) -> csv::Result<()> {
-    if fields.is_empty() {
-        lines.write_record([""])
-    } else {
-        lines.write_record(fields)
-    }
 }
 
 /// A cell as people read it.

@@ -14,10 +14,12 @@ mod form;
 mod fuzz;
 mod head;
 mod left;
+mod lines;
 mod names;
 mod objects;
 mod people;
 pub mod records;
+mod row;
 mod scratch;
 pub mod sorted;
 mod values;
@@ -38,8 +40,9 @@ pub use form::Form;
 pub use fuzz::tables;
 use head::Head;
 use left::{Cell, is_active_subscribed};
-pub use people::{People, Person, Row};
+pub use people::People;
 use records::{Record, Records};
+pub use row::{Person, Row};
 
 /// What is said of a table beside what it says itself.
 #[derive(Debug, Clone, Default)]

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::{
     Asked,
-    converted::other,
     head::{columns, same, with_addresses},
-    people::{Row, person},
+    lines::other,
     records::{RECORD_BYTES_MAX, Record},
+    row::{Row, person},
     values::next_line,
 };
 

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::{
     columns::{Holds, looks_like},
-    converted::{Lines, begin, finished, in_a_line, other, write},
     left::says_left,
+    lines::{Lines, begin, finished, in_a_line, other, write},
     records::{BYTE_ORDER_MARK, RECORD_BYTES_MAX},
     scratch::too_large,
 };

@@ -1,9 +1,9 @@
 //! What is read of a list comes out as it went in, and whoever may be named is asked about.
 
 use encoding_rs::{Encoding, SHIFT_JIS, WINDOWS_1251, WINDOWS_1252};
-use refrain_proto::v1::identifier::Form as Named;
+use refrain_proto::v1::{Identifier, identifier::Form as Named};
 
-use super::super::records::RECORD_BYTES_MAX;
+use super::super::{records::RECORD_BYTES_MAX, row::Person};
 use super::*;
 
 fn open(text: &[u8]) -> People<'_> {

@@ -1,0 +1,48 @@
+//! An Ed25519 public key and its JWK thumbprint.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use ed25519_dalek::VerifyingKey;
+use sha2::{Digest as _, Sha256};
+
+pub(super) const KEY_TYPE: &str = "OKP";
+pub(super) const CURVE: &str = "Ed25519";
+
+/// A public key, and its id.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PublicKey {
+    key: VerifyingKey,
+    kid: String,
+}
+
+impl PublicKey {
+    pub(super) fn of(key: VerifyingKey) -> Self {
+        let kid = thumbprint(&URL_SAFE_NO_PAD.encode(key.as_bytes()));
+        Self { key, kid }
+    }
+
+    /// An Ed25519 public key; `None` if it is invalid or weak, so that it accepts forged signatures.
+    pub fn from_bytes(bytes: &[u8; 32]) -> Option<Self> {
+        let key = VerifyingKey::from_bytes(bytes).ok()?;
+        (!key.is_weak()).then(|| Self::of(key))
+    }
+
+    /// The key as bytes.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        self.key.as_bytes()
+    }
+
+    /// Its id: the JWK thumbprint (RFC 7638), base64url.
+    pub fn kid(&self) -> &str {
+        &self.kid
+    }
+
+    pub(super) fn verifying(&self) -> &VerifyingKey {
+        &self.key
+    }
+}
+
+/// RFC 7638, with the members that RFC 8037 requires.
+fn thumbprint(x: &str) -> String {
+    let members = format!(r#"{{"crv":"{CURVE}","kty":"{KEY_TYPE}","x":"{x}"}}"#);
+    URL_SAFE_NO_PAD.encode(Sha256::digest(members))
+}
