@@ -1,5 +1,7 @@
 //! What callers ask for, and the checks of it that need no state.
 
+mod validate;
+
 use bytes::Bytes;
 use prost::Message as _;
 use refrain_proto::persisted;

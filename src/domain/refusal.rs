@@ -1,6 +1,6 @@
 //! Why a request was refused, free of any transport; every refusal means that nothing was done.
 
-use super::ids::Revision;
+use refrain_base::Revision;
 
 /// The family of a refusal: what the caller can do about it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]

@@ -8,10 +8,6 @@ use proptest::sample::select;
 use super::values::*;
 use crate::*;
 
-pub(super) fn services() -> impl Strategy<Value = ServiceName> {
-    "[a-zA-Z0-9._-]{0,128}".prop_map(|text| ServiceName::parse(&text).unwrap())
-}
-
 pub(super) fn floors() -> impl Strategy<Value = SchemaFloor> {
     (option::of(purpose_names()), any::<u32>())
         .prop_map(|(purpose, version)| SchemaFloor { purpose, version })
@@ -144,18 +140,6 @@ pub(super) fn evidence_read() -> impl Strategy<Value = EvidenceRead> {
 
 fn wrapping_ids() -> impl Strategy<Value = WrappingId> {
     any::<[u8; 16]>().prop_map(WrappingId)
-}
-
-fn addresses() -> impl Strategy<Value = PeerAddress> {
-    "[!-~]{0,40}".prop_map(|text| PeerAddress::parse(&text).unwrap())
-}
-
-pub(super) fn members() -> impl Strategy<Value = Member> {
-    (any::<u64>(), addresses(), any::<bool>()).prop_map(|(node_id, peer_address, voter)| Member {
-        node_id,
-        peer_address,
-        voter,
-    })
 }
 
 pub(super) fn memberships() -> impl Strategy<Value = RecordMembership> {

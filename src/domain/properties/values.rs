@@ -5,7 +5,6 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use super::rule_values::{members, services};
 use crate::*;
 
 pub(super) fn purpose_names() -> impl Strategy<Value = PurposeName> {
@@ -19,6 +18,22 @@ pub(super) fn namespaces() -> impl Strategy<Value = Namespace> {
 
 pub(super) fn principals() -> impl Strategy<Value = Principal> {
     "[!-~]{1,128}".prop_map(|text| Principal::parse(&text).unwrap())
+}
+
+pub(super) fn services() -> impl Strategy<Value = ServiceName> {
+    "[a-zA-Z0-9._-]{0,128}".prop_map(|text| ServiceName::parse(&text).unwrap())
+}
+
+pub(super) fn addresses() -> impl Strategy<Value = PeerAddress> {
+    "[!-~]{0,40}".prop_map(|text| PeerAddress::parse(&text).unwrap())
+}
+
+pub(super) fn members() -> impl Strategy<Value = Member> {
+    (any::<u64>(), addresses(), any::<bool>()).prop_map(|(node_id, peer_address, voter)| Member {
+        node_id,
+        peer_address,
+        voter,
+    })
 }
 
 pub(super) fn subject_tokens() -> impl Strategy<Value = SubjectToken> {

@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
 use super::super::State;
-use super::super::preferences::{Question, Reason, Records, Verdict, regions};
+use super::super::preferences::{Question, Reason, Records, Verdict, region_row};
 use super::super::registry::NamespaceId;
 use super::scope::{Scope, fingerprint, read_records};
 use crate::{
@@ -95,7 +95,7 @@ impl Excerpt {
             }
         }
         for row in changes.regions.as_chunks().0 {
-            let (key, region) = regions::from_row(row)?;
+            let (key, region) = region_row::from_row(row)?;
             self.note(fingerprint(&key.token().bytes));
             if let Some(exact) = &mut self.exact {
                 exact.records.set_region(key, region);

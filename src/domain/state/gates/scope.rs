@@ -6,7 +6,7 @@ use std::iter;
 use refrain_proto::v1::{GateChanges, GatePosition, GetGateSnapshotResponse};
 
 use super::super::State;
-use super::super::preferences::{Key, Record, record, regions};
+use super::super::preferences::{Key, Record, record, region_row};
 use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
 use crate::{gate::Subscription, ids::Millis, refusal::Refusal, registry::PurposeId};
@@ -40,7 +40,7 @@ impl Scope {
                     .records
                     .region(key)
                     .into_iter()
-                    .flat_map(|it| regions::row(key, it)),
+                    .flat_map(|it| region_row::row(key, it)),
             );
         }
     }
@@ -138,7 +138,7 @@ impl State {
                     Some(record) => write_record(&key, &record, &mut changes),
                     None => changes
                         .regions
-                        .extend(region.into_iter().flat_map(|it| regions::row(&key, it))),
+                        .extend(region.into_iter().flat_map(|it| region_row::row(&key, it))),
                 }
             }
             changes

@@ -2,7 +2,7 @@
 
 use super::super::State;
 use super::super::registry::NamespaceId;
-use super::gather::Gathered;
+use super::gather::{Gathered, Said};
 use super::record::{Key, Mark, Record};
 use super::records::SubjectRecords;
 use crate::{
@@ -329,18 +329,6 @@ impl State {
             self.said(namespace, &tokens[0], at)
         }
     }
-}
-
-/// What is known of an identifier.
-#[derive(Clone, Copy)]
-pub struct Said<'a> {
-    pub own: SubjectRecords<'a>,
-    /// The person's records in the parent of the namespace: only opt-outs hold below.
-    pub above: SubjectRecords<'a>,
-    /// What lists say of the person, or of somebody whose number has the same end.
-    pub told: SubjectRecords<'a>,
-    /// When: a consent may have ended by then.
-    pub at: Millis,
 }
 
 /// What a person is out of, and the opt-out that says so, or the consent that has ended.

@@ -1,13 +1,24 @@
 //! An identifier that is stored under several tokens, and named by lists, read as one.
 
 use super::super::registry::NamespaceId;
-use super::decide::Said;
 use super::record::{Key, Mark, Record};
 use super::records::{Records, SubjectRecords};
 use crate::{
     ids::{Millis, Revision},
     token::{Role, SubjectToken},
 };
+
+/// What is known of an identifier.
+#[derive(Clone, Copy)]
+pub struct Said<'a> {
+    pub own: SubjectRecords<'a>,
+    /// The person's records in the parent of the namespace: only opt-outs hold below.
+    pub above: SubjectRecords<'a>,
+    /// What lists say of the person, or of somebody whose number has the same end.
+    pub told: SubjectRecords<'a>,
+    /// When: a consent may have ended by then.
+    pub at: Millis,
+}
 
 /// What stands under the tokens of one identifier, of each place the newest. Unused where it has one token and nothing is listed: its records are
 /// read where they lie.

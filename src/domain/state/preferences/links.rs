@@ -1,12 +1,11 @@
 //! Which identifiers are one person's: each names the next of them and the last one the first, in a ring.
 
 use refrain_proto::persisted::UsageSection;
-use sha2::{Digest as _, Sha256};
 
 use super::super::State;
-use super::super::hash::Row;
 use super::super::registry::{LINKED_TYPES, NamespaceId, Namespaces};
 use super::super::snapshot::batches;
+use super::link_row::{LINK_BYTES, Link};
 use super::record::Key;
 use super::records::Records;
 use crate::{
@@ -14,14 +13,8 @@ use crate::{
     event::Event,
     limits,
     names::Namespace,
-    token::{Role, SubjectToken, Token},
+    token::{Role, SubjectToken},
 };
-
-/// Bytes of a link's row.
-const LINK_BYTES: usize = 39;
-
-/// About how many bytes of a snapshot a link takes.
-pub const LINK_ROW_BYTES: u64 = LINK_BYTES as u64;
 
 /// The identifiers that an event from before they were linked named together, where there are two or more.
 pub fn named_together(event: &Event) -> Option<(Namespace, Vec<SubjectToken>)> {
@@ -30,15 +23,6 @@ pub fn named_together(event: &Event) -> Option<(Namespace, Vec<SubjectToken>)> {
     let linked = named.filter(|it| LINKED_TYPES.contains(&it.identifier_type.as_str()));
     let linked: Vec<SubjectToken> = linked.cloned().collect();
     (linked.len() > 1).then_some((namespace, linked))
-}
-
-/// The next identifier of the same person, and the number of this one's type. 19 bytes without alignment, because there are many
-/// millions of them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Link {
-    next: [u8; 16],
-    generation: [u8; 2],
-    kind: u8,
 }
 
 /// Set in the number of a type for another token of an identifier. There are far fewer types.
@@ -155,64 +139,6 @@ impl State {
     }
 }
 
-impl Link {
-    fn to(next: &Key, kind: u8) -> Self {
-        let token = next.token();
-        Self {
-            next: token.bytes,
-            generation: token.generation.to_be_bytes(),
-            kind,
-        }
-    }
-
-    fn next(&self, namespace: NamespaceId) -> Key {
-        let token = Token {
-            generation: u16::from_be_bytes(self.generation),
-            bytes: self.next,
-        };
-        Key::new(namespace, token)
-    }
-
-    /// Namespace (2), generation (2) and token (16), type (1), generation (2) and token (16) of the next; all big-endian.
-    fn row(&self, key: &Key) -> [u8; LINK_BYTES] {
-        let token = key.token();
-        let mut row = [0; LINK_BYTES];
-        row[..2].copy_from_slice(&key.namespace().0.to_be_bytes());
-        row[2..4].copy_from_slice(&token.generation.to_be_bytes());
-        row[4..20].copy_from_slice(&token.bytes);
-        row[20] = self.kind;
-        row[21..23].copy_from_slice(&self.generation);
-        row[23..].copy_from_slice(&self.next);
-        row
-    }
-
-    fn from_row(row: &[u8; LINK_BYTES]) -> (Key, Self) {
-        let two = |at: usize| [row[at], row[at + 1]];
-        let sixteen = |at: usize| {
-            let mut bytes = [0; 16];
-            bytes.copy_from_slice(&row[at..at + 16]);
-            bytes
-        };
-        let token = Token {
-            generation: u16::from_be_bytes(two(2)),
-            bytes: sixteen(4),
-        };
-        let link = Self {
-            next: sixteen(23),
-            generation: two(21),
-            kind: row[20],
-        };
-        let namespace = NamespaceId(u16::from_be_bytes(two(0)));
-        (Key::new(namespace, token), link)
-    }
-
-    pub fn hash(&self, key: &Key) -> [u8; 32] {
-        let mut hash = Sha256::new_with_prefix([Row::Link as u8]);
-        hash.update(self.row(key));
-        hash.finalize().into()
-    }
-}
-
 impl Records {
     /// All identifiers of a person, the one that is named first.
     pub fn person(&self, one: Identifier) -> Vec<Identifier> {
@@ -291,7 +217,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::*;
+    use crate::{fixtures::*, token::Token};
 
     fn identifier(n: u8) -> Identifier {
         let token = Token {

@@ -3,6 +3,7 @@
 mod change;
 mod decide;
 mod gather;
+mod link_row;
 mod links;
 mod lists;
 mod named_by;
@@ -10,7 +11,8 @@ mod person;
 mod query;
 pub(super) mod record;
 mod records;
-pub(super) mod regions;
+pub(super) mod region_row;
+mod regions;
 mod spread;
 mod standing;
 mod table;

@@ -1,50 +1,19 @@
 //! Which imports of a list say something, so that it ends when all of them are undone.
 
-use std::collections::BTreeSet;
-
 use refrain_proto::persisted::UsageSection;
 
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
-use super::record::Key;
+use super::record::{Key, NamedBy};
 use super::records::Records;
 use crate::{
     encoding::DecodeError,
-    limits,
     token::{SubjectToken, Token},
 };
 
 /// Bytes of the row that tells which imports made a link.
 const ROW_BYTES: usize = 28;
-
-/// The numbers of the first import and of the last. Both are 0 where one of the imports has no number, and can't be undone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NamedBy(pub u64);
-
-impl NamedBy {
-    /// Those that said it before, and one more.
-    pub fn and(before: Option<Self>, number: u32) -> Self {
-        let (first, last) = before.map_or((number, number), Self::numbers);
-        if first == 0 || number == 0 {
-            return Self(0);
-        }
-        Self(u64::from(first.min(number)) << 20 | u64::from(last.max(number)))
-    }
-
-    fn numbers(self) -> (u32, u32) {
-        let number = |bits: u64| u32::try_from(bits & u64::from(limits::IMPORTS_OF_LIST));
-        (
-            number(self.0 >> 20).unwrap_or_default(),
-            number(self.0).unwrap_or_default(),
-        )
-    }
-
-    pub fn are_all_undone(self, undone: &BTreeSet<u32>) -> bool {
-        let (first, last) = self.numbers();
-        first > 0 && (first..=last).all(|it| undone.contains(&it))
-    }
-}
 
 impl State {
     /// Notes that an import names identifiers together, where its list links them.

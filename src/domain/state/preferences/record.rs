@@ -1,13 +1,15 @@
 //! One preference record, packed for memory, and its row: the bytes that are hashed and that lie in snapshots.
 
+use std::collections::BTreeSet;
+
 use uuid::Uuid;
 
 use super::super::registry::NamespaceId;
-use super::named_by::NamedBy;
 use crate::{
     command::{Change, Signal},
     event::{Event, EventKind},
     ids::{EventId, Millis, Revision},
+    limits,
     registry::PurposeId,
     token::Token,
 };
@@ -20,6 +22,34 @@ const PLACE_BYTES: usize = 23;
 
 /// Bytes of a repeat: the place of what was said again, and when, as a row ends with it.
 pub const REPEAT_BYTES: usize = PLACE_BYTES + 8;
+
+/// The numbers of the first import and of the last. Both are 0 where one of the imports has no number, and can't be undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NamedBy(pub u64);
+
+impl NamedBy {
+    /// Those that said it before, and one more.
+    pub fn and(before: Option<Self>, number: u32) -> Self {
+        let (first, last) = before.map_or((number, number), Self::numbers);
+        if first == 0 || number == 0 {
+            return Self(0);
+        }
+        Self(u64::from(first.min(number)) << 20 | u64::from(last.max(number)))
+    }
+
+    fn numbers(self) -> (u32, u32) {
+        let number = |bits: u64| u32::try_from(bits & u64::from(limits::IMPORTS_OF_LIST));
+        (
+            number(self.0 >> 20).unwrap_or_default(),
+            number(self.0).unwrap_or_default(),
+        )
+    }
+
+    pub fn are_all_undone(self, undone: &BTreeSet<u32>) -> bool {
+        let (first, last) = self.numbers();
+        first > 0 && (first..=last).all(|it| undone.contains(&it))
+    }
+}
 
 /// What a record says, and who says it, as the first byte of its row. What a signal says is kept apart from what the person
 /// says: both may stand at one purpose.

@@ -12,12 +12,11 @@ use super::super::State;
 use super::super::hash::Sum;
 use super::super::registry::NamespaceId;
 use super::super::snapshot::batches;
-use super::links::{LINK_ROW_BYTES, Link};
-use super::named_by::NamedBy;
+use super::link_row::{LINK_ROW_BYTES, Link};
 use super::record::{
-    Key, Mark, REPEAT_BYTES, ROW_BYTES, Record, from_repeat_row, from_row, repeat_row, row,
+    Key, Mark, NamedBy, REPEAT_BYTES, ROW_BYTES, Record, from_repeat_row, from_row, repeat_row, row,
 };
-use super::regions::{REGION_ROW_BYTES, region_hash};
+use super::region_row::{REGION_ROW_BYTES, region_hash};
 use super::table::Table;
 use crate::{
     encoding::DecodeError,

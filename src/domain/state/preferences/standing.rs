@@ -2,7 +2,7 @@
 
 use super::super::State;
 use super::change::SubjectChange;
-use super::decide::Said;
+use super::gather::Said;
 use super::record::{Key, Mark, Record};
 use super::records::SubjectRecords;
 use crate::{

@@ -4,7 +4,7 @@ use std::iter;
 
 use super::super::State;
 use super::change::SubjectChange;
-use super::decide::Said;
+use super::gather::Said;
 use super::record::{Key, Record};
 use crate::{
     change::OverrideTerms,

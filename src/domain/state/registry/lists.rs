@@ -1,6 +1,5 @@
 //! The lists that were imported into a namespace: each has a place of its own among the namespaces, where its records lie.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use refrain_proto::persisted::{ImportedList, RuleSection};
@@ -8,7 +7,7 @@ use refrain_proto::persisted::{ImportedList, RuleSection};
 use super::super::State;
 use super::super::fold::inconsistent;
 use super::super::snapshot::rule_sections;
-use super::namespaces::{NamespaceId, Namespaces};
+use super::namespaces::{Ending, Listed, NamespaceId, Namespaces};
 use crate::{
     encoding::{DecodeError, Stored},
     event::{Event, FromList},
@@ -17,42 +16,6 @@ use crate::{
     names::{ListName, Namespace},
     refusal::Refusal,
 };
-
-/// A list, in the row of its place.
-#[derive(Debug, Clone)]
-pub struct Listed {
-    pub of: NamespaceId,
-    pub name: ListName,
-    /// How many imports of it there were.
-    pub imports: u32,
-    /// The numbers of those that were undone.
-    pub undone: BTreeSet<u32>,
-    /// The revision of the first event that names it.
-    since: Revision,
-    pub ending: Option<Ending>,
-}
-
-/// How far events have been read for what undone imports brought.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ending {
-    /// The event that undid the last of them.
-    pub undone_by: EventId,
-    pub to: Revision,
-    pub until: Revision,
-}
-
-impl Listed {
-    pub fn new(of: NamespaceId, name: ListName, since: Revision) -> Self {
-        Self {
-            of,
-            name,
-            imports: 0,
-            undone: BTreeSet::new(),
-            since,
-            ending: None,
-        }
-    }
-}
 
 impl Namespaces {
     /// The namespace to which a place belongs: itself, or that of a list.

@@ -7,6 +7,5 @@ mod purposes;
 mod removal;
 
 pub use floors::Floors;
-pub use lists::Listed;
-pub use namespaces::{LINKED_TYPES, NamespaceId, Namespaces, Planned};
+pub use namespaces::{LINKED_TYPES, Listed, NamespaceId, Namespaces, Planned};
 pub use purposes::dated;

@@ -2,7 +2,7 @@
 
 mod settings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hashbrown::HashMap;
@@ -13,14 +13,14 @@ use super::super::apply::Apply;
 use super::super::fold::inconsistent;
 use super::super::hash::{Row, Sum};
 use super::super::snapshot::batches;
-use super::lists::Listed;
 use crate::{
     change::{NamespaceSettings, Parent},
     command::AddNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    ids::{EventId, Revision},
     limits,
-    names::{IdentifierType, Namespace, PurposeName},
+    names::{IdentifierType, ListName, Namespace, PurposeName},
     outcome::Reply,
     refusal::Refusal,
     region::Region,
@@ -43,6 +43,42 @@ impl NamespaceId {
         place.map_or(Err(DecodeError::Damaged("a namespace's place")), |it| {
             Ok(Self(it))
         })
+    }
+}
+
+/// A list, in the row of its place.
+#[derive(Debug, Clone)]
+pub struct Listed {
+    pub of: NamespaceId,
+    pub name: ListName,
+    /// How many imports of it there were.
+    pub imports: u32,
+    /// The numbers of those that were undone.
+    pub undone: BTreeSet<u32>,
+    /// The revision of the first event that names it.
+    pub since: Revision,
+    pub ending: Option<Ending>,
+}
+
+/// How far events have been read for what undone imports brought.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ending {
+    /// The event that undid the last of them.
+    pub undone_by: EventId,
+    pub to: Revision,
+    pub until: Revision,
+}
+
+impl Listed {
+    pub fn new(of: NamespaceId, name: ListName, since: Revision) -> Self {
+        Self {
+            of,
+            name,
+            imports: 0,
+            undone: BTreeSet::new(),
+            since,
+            ending: None,
+        }
     }
 }
 

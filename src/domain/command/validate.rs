@@ -1,0 +1,222 @@
+//! Stateless validation of commands, which runs at the API and again when a command is applied.
+
+use super::{
+    Body, Create, Elsewhere, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, RecallLinks,
+    ReportSignal, SetPreference, Signal,
+};
+use crate::{
+    evidence::SealedEvidence,
+    limits,
+    names::PurposeName,
+    purpose::{Purpose, is_label},
+    refusal::Refusal,
+    validate::{check_purposes, check_tokens, fits},
+};
+
+impl Body {
+    /// All checks that need no state.
+    pub fn validate(&self) -> Result<(), Refusal> {
+        match self {
+            Self::Create(create) => create.validate(),
+            Self::SetPreference(set) => set.validate(),
+            Self::ReportSignal(report) => report.validate(),
+            Self::ImportChunk(chunk) => chunk.validate(),
+            Self::PutPurpose(put) => put.purpose.validate(),
+            Self::ConfigureNamespace(configure) => configure.settings().validate(),
+            Self::SetSchemaFloor(set) => set.floor.validate(),
+            Self::Propose(propose) if propose.reason.len() > limits::REASON_BYTES => {
+                Err(Refusal::ReasonRequired)
+            }
+            Self::Propose(propose) => propose.change.validate(),
+            Self::ConfigureAnomalies(configure) => configure.validate(),
+            Self::ReportUsage(report) => {
+                fits(report.services.len().max(report.lifted.len()) <= limits::USAGE_ENTRIES)
+            }
+            Self::ReportViolations(report) => report.validate(),
+            Self::EraseEvidence(erase) => check_tokens(&erase.tokens),
+            Self::ChangeGates(change) => change.validate(),
+            Self::ReadEvidence(read) => read.validate(),
+            Self::RewrapEvidence(rewrap) => rewrap.validate(),
+            Self::RotateWrappingKey(rotate) => rotate.validate(),
+            Self::LinkIdentifiers(link) => link.validate(),
+            Self::RecallLinks(recall) => recall.validate(),
+            Self::RenamePurpose(rename) if rename.name.is_root() => Err(Refusal::PurposeInvalid {
+                why: "`*` is the root of all that are not essential: choose another name",
+            }),
+            Self::RenamePurpose(_)
+            | Self::AddNamespace(_)
+            | Self::Approve(_)
+            | Self::Withdraw(_)
+            | Self::StampKey(_)
+            | Self::JournalKey(_)
+            | Self::RecordMembership(_)
+            | Self::RemovePurpose(_)
+            | Self::RemoveNamespace(_) => Ok(()),
+            Self::RaiseFeatureLevel(raise) => check_level(raise.level),
+            Self::EndUndone(end) => fits(end.tokens.len() <= limits::ENDED_AT_ONCE),
+            Self::DatePurposes(date) => fits(date.purposes.len() <= limits::PURPOSES_PER_REQUEST),
+        }
+    }
+}
+
+impl Create {
+    fn validate(&self) -> Result<(), Refusal> {
+        check_level(self.feature_level)?;
+        let counts = [
+            (
+                "purposes",
+                self.purposes.len(),
+                limits::PURPOSES_AT_CREATION,
+            ),
+            (
+                "namespaces",
+                self.namespaces.len(),
+                limits::NAMESPACES_AT_CREATION,
+            ),
+        ];
+        for (what, count, limit) in counts {
+            if count > limit {
+                return Err(Refusal::RegistryFull { what, limit });
+            }
+        }
+        // Their event must fit a leaf.
+        fits(self.purposes.iter().all(|it| it.also_denied_by.is_empty()))?;
+        self.purposes.iter().try_for_each(Purpose::validate)
+    }
+}
+
+impl SetPreference {
+    fn validate(&self) -> Result<(), Refusal> {
+        check_tokens(&self.tokens)?;
+        let purposes: Vec<PurposeName> = self.opt_out.iter().chain(&self.opt_in).cloned().collect();
+        check_purposes(&purposes)?;
+        let consents = !self.opt_in.is_empty() || self.signal == Signal::Unconfirmed;
+        let why = if !consents && (self.valid_for_days > 0 || !self.consent_text.is_empty()) {
+            "only an opt-in ends, or is bound to a text"
+        } else if self.valid_for_days > limits::CONSENT_DAYS {
+            "it would be valid for more than 100 years: give fewer days, or none"
+        } else if !is_label(&self.consent_text) {
+            "the version of its text is longer than 64 visible ASCII characters"
+        } else {
+            ""
+        };
+        if !why.is_empty() {
+            return Err(Refusal::ConsentInvalid { why });
+        }
+        check_elsewhere(&self.children)?;
+        if self.list.is_some() && (self.opt_in.is_empty() || !self.opt_out.is_empty()) {
+            return Err(Refusal::ConsentInvalid {
+                why: "a list is left by an opt-in alone: send opt-outs without it",
+            });
+        }
+        let signal = |why| Err(Refusal::SignalInvalid { why });
+        let evidence = |why| Err(Refusal::EvidenceInvalid { why });
+        let can_opt_in = matches!(self.signal, Signal::User | Signal::Operator | Signal::Probe);
+        match (self.signal, &self.evidence) {
+            (Signal::Import, _) => signal("only an import brings the signal `import`"),
+            (Signal::Link, _) => signal("`link` is set by the cluster alone"),
+            (Signal::Unconfirmed, _) if !self.opt_in.is_empty() => {
+                signal("what is unconfirmed opts nobody in")
+            }
+            (Signal::Unconfirmed, None) => Err(Refusal::EvidenceRequired),
+            (Signal::Unconfirmed, Some(sealed)) => check_sealed(sealed),
+            (Signal::Gpc, _) => {
+                signal("`gpc` is reported as a signal, and kept apart from the person's word")
+            }
+            (_, None) if self.opt_in.is_empty() => Ok(()),
+            (_, Some(_)) if self.opt_in.is_empty() => evidence("an opt-out takes none"),
+            _ if !can_opt_in => signal("only `user`, `operator` and `probe` can opt in"),
+            (_, None) => Err(Refusal::EvidenceRequired),
+            (_, Some(sealed)) => check_sealed(sealed),
+        }
+    }
+}
+
+fn check_sealed(sealed: &SealedEvidence) -> Result<(), Refusal> {
+    if (1..=limits::SEALED_EVIDENCE_BYTES).contains(&sealed.bytes.len()) {
+        return Ok(());
+    }
+    Err(Refusal::EvidenceInvalid {
+        why: "sealed, it has a length that no evidence has",
+    })
+}
+
+/// Checks what a node adds of the same persons in other namespaces.
+fn check_elsewhere(elsewhere: &Elsewhere) -> Result<(), Refusal> {
+    fits(elsewhere.len() <= limits::CHILDREN)?;
+    elsewhere
+        .iter()
+        .try_for_each(|(_, tokens)| check_tokens(tokens))
+}
+
+impl LinkIdentifiers {
+    fn validate(&self) -> Result<(), Refusal> {
+        check_tokens(&self.tokens)?;
+        if self.tokens.len() == 1 {
+            return Err(Refusal::LinkInvalid {
+                why: "it takes two or more",
+            });
+        }
+        Ok(())
+    }
+}
+
+impl RecallLinks {
+    fn validate(&self) -> Result<(), Refusal> {
+        let persons = self.persons.iter().flat_map(|(_, persons)| persons);
+        fits(persons.map(Vec::len).sum::<usize>() <= limits::RECALLED_IDENTIFIERS)
+    }
+}
+
+impl ReportSignal {
+    fn validate(&self) -> Result<(), Refusal> {
+        check_tokens(&self.tokens)?;
+        check_elsewhere(&self.children)?;
+        if self.signal == Signal::Gpc {
+            return Ok(());
+        }
+        Err(Refusal::SignalInvalid {
+            why: "only `gpc` is reported so; set other changes by a call of their own",
+        })
+    }
+}
+
+impl ImportChunk {
+    fn validate(&self) -> Result<(), Refusal> {
+        if self.rows.is_empty() {
+            return Err(Refusal::ImportRowsRequired);
+        }
+        let last = self.first_row.checked_add(self.rows.len() as u64);
+        if self.rows.len() > limits::IMPORT_CHUNK_ROWS || last.is_none() {
+            return Err(Refusal::ImportChunkTooLarge);
+        }
+        Ok(())
+    }
+}
+
+impl ImportRow {
+    /// The checks of one row that need no state. Not a part of the chunk's: a bad row does not stop the others.
+    pub fn validate(&self) -> Result<(), Refusal> {
+        match self {
+            Self::OptOut {
+                tokens,
+                purposes,
+                children,
+                ..
+            } => {
+                check_tokens(tokens)?;
+                check_elsewhere(children)?;
+                check_purposes(purposes)
+            }
+            Self::Refused => Ok(()),
+        }
+    }
+}
+
+fn check_level(level: u32) -> Result<(), Refusal> {
+    if (1..=FEATURE_LEVEL).contains(&level) {
+        Ok(())
+    } else {
+        Err(Refusal::FeatureLevelUnknown { level })
+    }
+}

@@ -1,0 +1,81 @@
+//! The packed form of a link between two identifiers, with its snapshot row and hash.
+
+use sha2::{Digest as _, Sha256};
+
+use super::super::hash::Row;
+use super::super::registry::NamespaceId;
+use super::record::Key;
+use crate::token::Token;
+
+/// Bytes of a link's row.
+pub const LINK_BYTES: usize = 39;
+
+/// About how many bytes of a snapshot a link takes.
+pub const LINK_ROW_BYTES: u64 = LINK_BYTES as u64;
+
+/// The next identifier of the same person, and the number of this one's type. 19 bytes without alignment, because there are many
+/// millions of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Link {
+    next: [u8; 16],
+    generation: [u8; 2],
+    pub kind: u8,
+}
+
+impl Link {
+    pub fn to(next: &Key, kind: u8) -> Self {
+        let token = next.token();
+        Self {
+            next: token.bytes,
+            generation: token.generation.to_be_bytes(),
+            kind,
+        }
+    }
+
+    pub fn next(&self, namespace: NamespaceId) -> Key {
+        let token = Token {
+            generation: u16::from_be_bytes(self.generation),
+            bytes: self.next,
+        };
+        Key::new(namespace, token)
+    }
+
+    /// Namespace (2), generation (2) and token (16), type (1), generation (2) and token (16) of the next; all big-endian.
+    pub fn row(&self, key: &Key) -> [u8; LINK_BYTES] {
+        let token = key.token();
+        let mut row = [0; LINK_BYTES];
+        row[..2].copy_from_slice(&key.namespace().0.to_be_bytes());
+        row[2..4].copy_from_slice(&token.generation.to_be_bytes());
+        row[4..20].copy_from_slice(&token.bytes);
+        row[20] = self.kind;
+        row[21..23].copy_from_slice(&self.generation);
+        row[23..].copy_from_slice(&self.next);
+        row
+    }
+
+    pub fn from_row(row: &[u8; LINK_BYTES]) -> (Key, Self) {
+        let two = |at: usize| [row[at], row[at + 1]];
+        let sixteen = |at: usize| {
+            let mut bytes = [0; 16];
+            bytes.copy_from_slice(&row[at..at + 16]);
+            bytes
+        };
+        let token = Token {
+            generation: u16::from_be_bytes(two(2)),
+            bytes: sixteen(4),
+        };
+        let link = Self {
+            next: sixteen(23),
+            generation: two(21),
+            kind: row[20],
+        };
+        let namespace = NamespaceId(u16::from_be_bytes(two(0)));
+        (Key::new(namespace, token), link)
+    }
+
+    pub fn hash(&self, key: &Key) -> [u8; 32] {
+        let mut hash = Sha256::new_with_prefix([Row::Link as u8]);
+        hash.update(self.row(key));
+        hash.finalize().into()
+    }
+}
