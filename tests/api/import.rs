@@ -295,6 +295,7 @@ async fn a_failure_after_some_rows_does_not_say_that_nothing_was_done() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run"]
 async fn a_hundred_thousand_hashed_rows_take_far_less_than_a_minute() {
     let node = Node::start().await;
     let id = request_id();

@@ -20,6 +20,7 @@ impl Drop for Demo {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn the_links_of_the_demo_open_the_console_and_a_persons_page() {
     let mut command = Command::new(REFRAIN);
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());

@@ -70,6 +70,7 @@ async fn an_acknowledged_opt_out_survives_five_killed_leaders() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn an_acknowledged_opt_out_survives_five_silent_leaders() {
     lose_leaders(true).await;
 }

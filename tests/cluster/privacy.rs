@@ -171,6 +171,7 @@ async fn verify_says_nothing_raw(node: &Node) {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run"]
 async fn nothing_raw_is_stored_or_logged() {
     let folder = tempfile::tempdir().unwrap();
     let key = token_key(folder.path());

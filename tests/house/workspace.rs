@@ -71,30 +71,58 @@ fn every_package_is_a_default_member() {
 
 /// A package that is built with other features is built again, with everything that depends on it.
 #[test]
-fn run_and_per_crate_tests_reuse_the_test_build() {
-    let all = tree(&[]);
+fn workspace_hack_enables_every_feature_of_the_test_build() {
+    // Build dependencies and macros have their own features, which this listing would confuse with the others.
+    let all = tree(&["--edges=normal,dev,no-proc-macro"]);
+    let shared = tree(&["--edges=normal,no-proc-macro", "--package=workspace-hack"]);
+    let run = tree(&["--edges=normal,no-proc-macro"]);
+    let differing = shared.union(&run).filter(|line| !all.contains(*line));
+    hold(differing.map(|line| {
+        let name = line.split_inclusive(' ').next().expect("a name");
+        let tested: Vec<_> = all.iter().filter(|line| line.starts_with(name)).collect();
+        format!("{line} differs from {tested:?}: add the missing features to tests/workspace-hack/Cargo.toml")
+    }));
+}
+
+/// Otherwise `cargo test -p NAME` builds its dependencies again.
+#[test]
+fn crate_tests_enable_workspace_hack_and_test_util() {
     let metadata = metadata();
-    let mut selections = vec![("--edges=no-dev".to_owned(), "")];
-    for package in list(&metadata, "packages") {
-        let name = package["name"].as_str().expect("a name");
-        // These two have no dependencies to share.
-        if !["refrain-house", "workspace-hack"].contains(&name) {
-            selections.push((format!("--package={name}"), name));
-        }
-    }
+    let packages = list(&metadata, "packages");
     let mut violations = Vec::new();
-    for (selection, selected) in &selections {
-        for line in tree(&[selection]).difference(&all) {
-            let name = line.split(' ').next().expect("a name");
-            if name != *selected {
-                let prefix = format!("{name} ");
-                let expected: Vec<_> = all
+    for package in packages {
+        let name = package["name"].as_str().expect("a name");
+        if ["refrain-house", "workspace-hack"].contains(&name) {
+            continue;
+        }
+        let direct = list(package, "dependencies");
+        if !direct
+            .iter()
+            .any(|dependency| dependency["name"] == "workspace-hack")
+        {
+            violations.push(format!("{name} needs workspace-hack as a dev-dependency"));
+        }
+        // The members that it depends on, directly or not.
+        let mut reached = vec![package];
+        let mut next = 0;
+        while let Some(from) = reached.get(next).copied() {
+            next += 1;
+            for dependency in list(from, "dependencies") {
+                let member = packages
                     .iter()
-                    .filter(|line| line.starts_with(&prefix))
-                    .collect();
+                    .find(|member| member["name"] == dependency["name"]);
+                reached.extend(member.filter(|member| !reached.contains(member)));
+            }
+        }
+        for member in &reached[1..] {
+            let enables = |dependency: &Value| {
+                dependency["name"] == member["name"]
+                    && list(dependency, "features").contains(&"test-util".into())
+            };
+            if member["features"].get("test-util").is_some() && !direct.iter().any(enables) {
                 violations.push(format!(
-                    "{selection} builds {line}, but `cargo test` builds {expected:?}; enable the missing features in \
-                     tests/workspace-hack/Cargo.toml, or `test-util` in the crate's dev-dependencies"
+                    "{name} needs {} with `test-util` as a dev-dependency",
+                    member["name"]
                 ));
             }
         }

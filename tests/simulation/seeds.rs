@@ -12,7 +12,7 @@ use crate::invariants::tally::Tally;
 use crate::run::{Summary, run};
 
 /// Seeds in an ordinary `cargo test`.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 2;
 /// A run of at least this many seeds must cover every kind of fault.
 const COVERING_SEEDS: u64 = 100;
 /// Seconds of faults that each has there, in simulated time.
@@ -166,6 +166,7 @@ fn run_all(
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn a_seed_repeats_bit_for_bit_in_another_process() {
     alone::must_repeat();
     for seed in [1, 2] {

@@ -1,4 +1,6 @@
-//! Internal sizes, intervals and timeouts that several crates share. Those of a single crate are in its own `limits.rs`.
+//! Internal sizes, intervals and timeouts that several crates share.
+//!
+//! Those of a single crate are in its own `limits.rs`.
 
 use std::time::Duration;
 

@@ -44,6 +44,7 @@ async fn writes_go_on_when_the_leaders_disk_is_nearly_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn where_every_disk_is_nearly_full_changes_are_refused_and_checks_answered() {
     let nodes = cluster(3).await;
     nodes[0].write(1).await.unwrap();

@@ -98,6 +98,7 @@ fn rows(chunk: u64) -> Vec<ImportRow> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn a_follower_that_is_megabytes_behind_catches_up_over_a_slow_link() {
     // What one message carries does not fit between two heartbeats.
     let connector = slow(2 << 20);

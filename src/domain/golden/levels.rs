@@ -5,6 +5,9 @@ use sha2::{Digest as _, Sha256};
 use super::hold;
 use crate::{fixtures::*, *};
 
+/// The length of the script.
+const COMMANDS: u64 = 4_000;
+
 /// Numbers that depend on no library (splitmix64).
 struct Numbers(u64);
 
@@ -148,13 +151,13 @@ fn in_lists(state: &State, numbers: &mut Numbers, body: Body, imported: &mut Req
 }
 
 /// A hash over every reply and event, the snapshot and the state's own hash.
-fn played(level: u32) -> [u8; 32] {
+fn played(level: u32, commands: u64) -> [u8; 32] {
     let mut numbers = Numbers(7);
     let mut state = State::default();
     let mut hash = Sha256::new();
     let (mut now, mut proposed) = (START, None);
     let mut imported = request_id(START, 0);
-    for number in 0..4_000_u64 {
+    for number in 0..commands {
         now += match numbers.below(400) {
             0 => DAY,
             _ => numbers.below(4_000),
@@ -191,42 +194,57 @@ fn played(level: u32) -> [u8; 32] {
     hash.finalize().into()
 }
 
+/// A quick version of the tests below, with one line in the golden file per level.
 #[test]
+fn first_commands_give_same_bytes_at_every_level() {
+    let hashes = (1..=FEATURE_LEVEL).flat_map(|level| played(level, 250));
+    hold("levels-first-commands", &hashes.collect::<Vec<u8>>());
+}
+
+#[test]
+#[ignore = "slow: .ci/run"]
 fn level_1() {
-    hold("level-1", &played(1));
+    hold("level-1", &played(1, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_2() {
-    hold("level-2", &played(2));
+    hold("level-2", &played(2, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_3() {
-    hold("level-3", &played(3));
+    hold("level-3", &played(3, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_4() {
-    hold("level-4", &played(4));
+    hold("level-4", &played(4, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_5() {
-    hold("level-5", &played(5));
+    hold("level-5", &played(5, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_6() {
-    hold("level-6", &played(6));
+    hold("level-6", &played(6, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_7() {
-    hold("level-7", &played(7));
+    hold("level-7", &played(7, COMMANDS));
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn level_8() {
-    hold("level-8", &played(8));
+    hold("level-8", &played(8, COMMANDS));
 }

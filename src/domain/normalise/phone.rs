@@ -335,6 +335,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn no_number_of_any_country_is_taken_for_another() {
         let plans = &*PHONE_NUMBER_UTIL;
         let kinds = [PhoneNumberType::FixedLine, PhoneNumberType::Mobile];

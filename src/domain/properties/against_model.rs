@@ -98,6 +98,8 @@ fn same_preferences(
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn answers_and_decides_like_the_model(script in scripts(), level in 1..=2_u32) {
         let mut player = Player::at_level(level);

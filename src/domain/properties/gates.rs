@@ -75,6 +75,8 @@ fn agrees(excerpt: &Excerpt, state: &State, to: &Subscription) {
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn a_gate_agrees_with_a_node(script in scripts(), purpose in 0..PURPOSES.len() + 4, every in 1..8_u64, exact_up_to in 0..60_u64) {
         let (mut player, mut trail) = (Player::new(), Trail::default());

@@ -14,3 +14,11 @@ mod rule_values;
 mod same_everywhere;
 mod script;
 mod values;
+
+/// Returns a configuration with `full` cases if `TEST_ALL_CASES` is set, as it is in CI, and with the first 1/32 of them otherwise.
+///
+/// `PROPTEST_CASES` overrides both.
+pub fn cases(full: u32) -> proptest::test_runner::Config {
+    let all = std::env::var_os("TEST_ALL_CASES").is_some();
+    proptest::test_runner::Config::with_cases(if all { full } else { full.div_ceil(32) })
+}

@@ -59,6 +59,8 @@ fn allows(state: &State, namespace: &Namespace, token: Token, purpose: &str) -> 
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn an_opt_out_is_never_lost(script in scripts()) {
         let mut player = Player::new();

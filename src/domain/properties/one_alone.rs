@@ -377,7 +377,7 @@ fn others(driven: &mut Driven) -> Vec<Body> {
 
 proptest! {
     // Each step asks some hundred questions twice.
-    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 16))]
+    #![proptest_config(super::cases(16))]
 
     #[test]
     fn no_command_of_one_principal_opens_what_was_denied(script in scripts()) {

@@ -234,6 +234,8 @@ fn play(script: &[Step], level: u32, whole: bool) -> Result<(), TestCaseError> {
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn nothing_that_a_person_refused_is_allowed(script in scripts(), level in 2..=FEATURE_LEVEL) {
         play(&script, level, level > 2)?;

@@ -58,6 +58,8 @@ fn adapted(command: &Command, ours: &State, theirs: &State) -> Command {
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn renaming_changes_no_answer(
         script in scripts(),

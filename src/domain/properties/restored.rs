@@ -7,6 +7,8 @@ use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
 use crate::{fixtures::*, *};
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn what_was_refused_stays_refused(script in scripts(), back in 0..60_usize) {
         let mut player = Player::new();

@@ -17,6 +17,8 @@ fn restored(state: &State) -> State {
 }
 
 proptest! {
+    #![proptest_config(super::cases(256))]
+
     #[test]
     fn nodes_agree(script in scripts(), joins in 0..60_usize) {
         let mut player = Player::new();

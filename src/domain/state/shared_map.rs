@@ -131,6 +131,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     proptest! {
+        #![proptest_config(crate::properties::cases(256))]
+
         #[test]
         fn behaves_like_a_sorted_map(
             steps in proptest::collection::vec((0u16..2_000, 0u8..8), 0..3_000),

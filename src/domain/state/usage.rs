@@ -230,6 +230,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn made_up_names_push_out_one_another_and_who_is_gone() {
         let mut usage = Usage::default();
         let often = |number, name| {

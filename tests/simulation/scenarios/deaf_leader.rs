@@ -16,6 +16,7 @@ const LONG: Duration = Duration::from_secs(20);
 const SEEDS: std::ops::Range<u64> = 800..812;
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn the_others_elect_a_leader_that_hears_them() {
     for seed in SEEDS {
         tell(seed, 3, None, |_| async {

@@ -14,6 +14,7 @@ use crate::world::channel;
 const ITEMS: usize = 66_000;
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn more_than_65_535_items_get_through_log_snapshot_and_watch() {
     let told = tell(151, 2, Some((1 << 20, 0)), |_| async move {
         form(1).await;

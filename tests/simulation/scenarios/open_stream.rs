@@ -27,6 +27,7 @@ fn question(number: usize) -> CheckStreamRequest {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn an_open_stream_does_not_outlive_the_leadership() {
     tell(71, 3, None, |_| async move {
         form(3).await;

@@ -211,6 +211,7 @@ async fn story(hands: Hands) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn an_override_ends_at_its_time_with_what_it_let_through() {
     tell_configured(4_711, 3, None, configure, story);
 }

@@ -140,6 +140,7 @@ fn namespaces_are_apart() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn the_registry_is_bounded() {
     let mut driven = Driven::new();
     for n in 0..limits::PURPOSES - default_purposes().len() {

@@ -65,6 +65,7 @@ fn a_snapshot_is_not_changed_by_what_comes_after() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn chunks_are_small_enough() {
     let mut driven = Driven::new();
     for n in 0..30_000_u32 {
