@@ -32,7 +32,7 @@ ignored() {
 full_upgrade() {
     local commit release
     release=$(git tag --merged HEAD --no-contains HEAD --list 'v[0-9]*' --sort=-version:refname | grep -v -m 1 -- -) || true
-    need strace
+    require strace
     for commit in "${baselines[@]}" ${release:+"$release"}; do
         step "build $commit" use_previous "$commit"
         step "upgrade from $commit" ignored processes \
@@ -44,7 +44,7 @@ full_upgrade() {
 }
 
 full_image() {
-    need docker
+    require docker
     # Built first, because a compiler running beside the containers would disturb their elections.
     step "static binary" deploy/build-image.sh --dev --no-image
     export TEST_STATIC_BIN=$target/static/debug/refrain
@@ -52,12 +52,13 @@ full_image() {
 }
 
 full_alerts() {
-    need prometheus disk
+    require prometheus
+    need disk
     ignored faults alerts::each_fault_raises_its_alert_and_no_other alerts::the_rules_hold_against_made_up_series
 }
 
 full_valgrind() {
-    need valgrind
+    require valgrind
     ignored processes work::a_check_takes_no_more_instructions_than_it_did
 }
 
@@ -78,7 +79,7 @@ full_seeds() {
 mutations() { basename --suffix .patch tests/mutations/*.patch | grep "$@"; }
 
 full_mutations-core() {
-    need strace
+    require strace
     step "build ${baselines[0]}" use_previous "${baselines[0]}"
     TEST_REQUIRE+=,previous
     mutations -v ^gate- | xargs tests/mutations/run

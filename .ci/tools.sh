@@ -18,6 +18,12 @@ need() {
     done
 }
 
+# Like `need`, for a tool without which a section would test nothing.
+require() {
+    need "$1"
+    [[ ,$TEST_REQUIRE, == *",$1,"* ]] || { echo "this section requires $1" && return 1; }
+}
+
 # Installs the Debian packages that are missing. Does nothing without root or apt.
 apt_install() {
     local package missing=()

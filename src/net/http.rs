@@ -5,7 +5,7 @@
 
 use std::{env, error::Error, io, panic, thread};
 
-use reqwest::{Client, ClientBuilder, NoProxy, Proxy, Response, redirect, retry};
+use reqwest::{Client, ClientBuilder, Proxy, Response, redirect, retry};
 use rustls::{RootCertStore, pki_types::CertificateDer};
 use webpki_root_certs::TLS_SERVER_ROOT_CERTS;
 
@@ -62,11 +62,28 @@ pub fn with_env_proxy(builder: ClientBuilder) -> ClientBuilder {
         .flat_map(|name| [env::var(name), env::var(name.to_lowercase())])
         .flatten()
         .filter(|url| !url.starts_with("socks"))
-        .find_map(|url| Proxy::all(url).ok());
-    match proxy {
-        Some(proxy) => builder.proxy(proxy.no_proxy(NoProxy::from_env())),
-        None => builder,
-    }
+        .find(|url| Proxy::all(url).is_ok());
+    let Some(proxy) = proxy else { return builder };
+    let no_proxy = env::var("NO_PROXY").or_else(|_| env::var("no_proxy"));
+    let no_proxy = no_proxy.unwrap_or_default().to_ascii_lowercase();
+    builder.proxy(Proxy::custom(move |url| {
+        (!is_excluded(&no_proxy, url.host_str()?)).then(|| proxy.clone())
+    }))
+}
+
+/// Matches a host against a `NO_PROXY` list of names, suffixes (`.example`, `*.example`) and prefixes (`10.`, `10.*`).
+///
+/// reqwest's own matcher ignores the wildcard forms.
+fn is_excluded(no_proxy: &str, host: &str) -> bool {
+    no_proxy.split(',').map(str::trim).any(|entry| {
+        if entry.starts_with(['*', '.']) {
+            host.ends_with(entry.trim_start_matches('*'))
+        } else if entry.ends_with(['*', '.']) {
+            host.starts_with(entry.trim_end_matches('*'))
+        } else {
+            host == entry
+        }
+    })
 }
 
 /// Reads a response body of at most `max` bytes.
@@ -137,6 +154,24 @@ mod tests {
         assert_eq!(select(b"not PEM"), Err(Unusable::NoCertificate));
         let bundled = roots(b"", || Err(Unusable::NoRoots)).unwrap();
         assert_eq!(bundled.len(), TLS_SERVER_ROOT_CERTS.len());
+    }
+
+    #[test]
+    fn no_proxy_matches_names_suffixes_and_prefixes() {
+        for (list, host, excluded) in [
+            ("", "sso.corp.example", false),
+            ("*", "192.0.2.1", true),
+            ("other, sso.corp.example", "sso.corp.example", true),
+            ("corp.example", "sso.corp.example", false),
+            (".corp.example", "sso.corp.example", true),
+            ("*.corp.example", "sso.corp.example", true),
+            ("*.corp.example", "notcorp.example", false),
+            ("192.0.*", "192.0.2.1", true),
+            ("192.0.", "192.0.2.1", true),
+            ("192.0.", "198.51.100.1", false),
+        ] {
+            assert_eq!(is_excluded(list, host), excluded, "{list}: {host}");
+        }
     }
 
     #[tokio::test]
