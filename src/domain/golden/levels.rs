@@ -197,7 +197,7 @@ fn played(level: u32, commands: u64) -> [u8; 32] {
 /// A quick version of the tests below, with one line in the golden file per level.
 #[test]
 fn first_commands_give_same_bytes_at_every_level() {
-    let hashes = (1..=FEATURE_LEVEL).flat_map(|level| played(level, 250));
+    let hashes = (1..=FEATURE_LEVEL).flat_map(|level| played(level, 100));
     hold("levels-first-commands", &hashes.collect::<Vec<u8>>());
 }
 

@@ -377,9 +377,10 @@ fn others(driven: &mut Driven) -> Vec<Body> {
 
 proptest! {
     // Each step asks some hundred questions twice.
-    #![proptest_config(super::cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(ProptestConfig::default().cases / 16))]
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn no_command_of_one_principal_opens_what_was_denied(script in scripts()) {
         let mut player = Player::new();
         for step in &script {

@@ -265,6 +265,7 @@ mod tests {
 
     /// `OPT_OUTS` says with how many.
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn a_filter_takes_256_mib_for_100_million_and_rarely_errs() {
         let count: u32 = std::env::var("OPT_OUTS").map_or(1_000_000, |it| it.parse().unwrap());
         let mut excerpt = Excerpt::new(Subscription::parse(None).unwrap(), count.into(), 0);
