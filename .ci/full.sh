@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(upgrade image alerts valgrind faults seeds mutations-core mutations-gates install features)
+sections=(upgrade image alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
 baselines=(50119b6 d311e2d)
@@ -75,17 +75,36 @@ full_seeds() {
     SEEDS=${SEEDS:-200} cargo test --locked --test simulation -- --exact seeds::many_seeds_hold_every_invariant --nocapture
 }
 
-# Prints the names of the mutations that `grep` selects with these arguments.
-mutations() { basename --suffix .patch tests/mutations/*.patch | grep "$@"; }
+# Runs one group of mutations. Every patch is in exactly one group, by its name or by the slowest test that detects it.
+mutations() {
+    local patch group names=()
+    for patch in tests/mutations/*.patch; do
+        if [[ $patch == */gate-* ]]; then
+            group=gates
+        elif grep '^Noticed by' "$patch" | grep -qv -- '--test simulation'; then
+            group=processes
+        elif grep -q '^Noticed by.* seeds::' "$patch"; then
+            group=seeds
+        else
+            group=scenarios
+        fi
+        [[ $group != "$1" ]] || names+=("$(basename "$patch" .patch)")
+    done
+    tests/mutations/run "${names[@]}"
+}
 
-full_mutations-core() {
+full_mutations-gates() { mutations gates; }
+
+full_mutations-scenarios() { mutations scenarios; }
+
+full_mutations-seeds() { mutations seeds; }
+
+full_mutations-processes() {
     require strace
     step "build ${baselines[0]}" use_previous "${baselines[0]}"
     TEST_REQUIRE+=,previous
-    mutations -v ^gate- | xargs tests/mutations/run
+    mutations processes
 }
-
-full_mutations-gates() { mutations ^gate- | xargs tests/mutations/run; }
 
 # Users install from outside the checkout, where `.cargo/config.toml` does not apply. `--git` installs the last commit.
 full_install() {
