@@ -10,7 +10,6 @@ use tokio::sync::Mutex;
 use crate::support::{Cluster, PATIENCE, channel, eventually, not_denied, opt_out};
 
 const WRITERS: usize = 64;
-const KILLS: usize = 5;
 
 struct Acknowledged {
     /// When the acknowledged attempt began.
@@ -65,18 +64,24 @@ async fn write(addresses: Vec<String>, first: usize, written: Arc<Written>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acknowledged_opt_out_survives_killed_leader() {
+    lose_leaders(1, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn an_acknowledged_opt_out_survives_five_killed_leaders() {
-    lose_leaders(false).await;
+    lose_leaders(5, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow: .ci/run"]
 async fn an_acknowledged_opt_out_survives_five_silent_leaders() {
-    lose_leaders(true).await;
+    lose_leaders(5, true).await;
 }
 
 /// `silent`: a leader stands still with its port open, and is killed only when writes go on.
-async fn lose_leaders(silent: bool) {
+async fn lose_leaders(count: usize, silent: bool) {
     let mut cluster = Cluster::start(3, &[]).await;
     let written = Arc::new(Written::default());
     let addresses: Vec<String> = cluster
@@ -89,7 +94,7 @@ async fn lose_leaders(silent: bool) {
         .collect();
 
     let mut kills = Vec::new();
-    for _ in 0..KILLS {
+    for _ in 0..count {
         let before = written.acknowledged.lock().await.len();
         eventually("writes go on before the kill", || async {
             (written.acknowledged.lock().await.len() > before + 200).then_some(())

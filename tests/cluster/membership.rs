@@ -48,6 +48,7 @@ fn told(cluster: &Cluster, through: usize, left: &[usize]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn three_become_five_become_three() {
     let mut cluster = Cluster::start(3, &[]).await;
     let mut subjects = Vec::new();

@@ -195,6 +195,7 @@ fn no_bit_of_its_message_can_be_another() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn no_bit_of_its_document_can_be_another() {
     let (_, receipts) = story();
     let document = to_json(&receipts[receipts.len() - 2]).unwrap();

@@ -75,6 +75,7 @@ async fn every_data_folder_that_was_kept_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn the_rules_of_today_allow_nobody_whom_those_of_then_denied() {
     for kept in std::fs::read_dir(kept::root()).unwrap() {
         let kept = kept.unwrap().path();

@@ -61,11 +61,13 @@ fn leader_among_too_few(seed: u64, nodes: usize, with: usize) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn two_of_five_commit_nothing() {
     leader_among_too_few(131, 5, 1);
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn half_of_four_commit_nothing() {
     leader_among_too_few(132, 4, 1);
 }

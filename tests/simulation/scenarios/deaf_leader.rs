@@ -58,6 +58,7 @@ fn where_nobody_else_can_win_the_cluster_goes_on_once_it_hears_again() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn a_leader_that_is_answered_leads_on() {
     tell(85, 3, None, |hands| async move {
         form(3).await;

@@ -11,6 +11,7 @@ use super::stage::{check, decides, opt_out, tell};
 use crate::operator::form;
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn what_was_acknowledged_is_there_at_the_first_answer() {
     tell(11, 3, None, |hands| async move {
         form(3).await;
