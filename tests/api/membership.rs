@@ -101,7 +101,10 @@ async fn each_change_of_members_is_one_event_by_its_principal() {
         "NODE_UNKNOWN",
     );
 
-    let events = exported(&first).await;
+    // A node registers a journal key in the background if it happens to look while it has a peer.
+    let is_key = |event: &Event| event.kind() == EventKind::JournalKey;
+    let mut events = exported(&first).await;
+    events.retain(|event| !is_key(event));
     let (other, address) = at(&second);
     let acts = events[1..].iter().map(|event| {
         assert_eq!(event.kind(), EventKind::Membership);
@@ -124,7 +127,12 @@ async fn each_change_of_members_is_one_event_by_its_principal() {
     let feed = first.watches().watch(by("olga", follow)).await;
     let mut feed = feed.expect("feed").into_inner();
     for event in &events[1..] {
-        let next = feed.message().await.expect("feed").expect("item").item;
+        let next = loop {
+            match feed.message().await.expect("feed").expect("item").item {
+                Some(Item::Event(event)) if is_key(&event) => {}
+                item => break item,
+            }
+        };
         assert_eq!(next, Some(Item::Event(event.clone())));
     }
 }
