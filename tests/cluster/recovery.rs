@@ -28,6 +28,7 @@ async fn everything_is_there_after_all_nodes_were_killed_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn a_follower_that_was_away_too_long_catches_up_by_snapshot() {
     // Small, so that a few hundred writes make several snapshots and purge the log.
     let mut cluster = Cluster::start(3, &["--snapshot-log-bytes", "65536"]).await;

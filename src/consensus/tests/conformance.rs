@@ -49,6 +49,7 @@ fn open(folder: &Path) -> (LogStore, Machine) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn the_store_conforms() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

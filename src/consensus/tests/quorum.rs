@@ -14,6 +14,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
 async fn a_leader_that_is_left_alone_removes_nobody_and_says_why() {
     let mut nodes = cluster(3).await;
     nodes[0].write(1).await.unwrap();

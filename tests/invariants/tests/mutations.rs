@@ -13,6 +13,7 @@ proptest! {
     #![proptest_config(cases(150))]
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn a_lie_is_caught(script in script(150), pick in any::<usize>()) {
         let history = run(&script);
         for lie in &LIES {

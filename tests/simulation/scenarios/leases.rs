@@ -132,6 +132,7 @@ fn a_deposed_leader_grants_no_lease() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn a_first_lease_has_what_was_acknowledged_during_its_round() {
     with_a_gate(1_000, |hands, gate| async move {
         let acknowledged = std::cell::RefCell::new(Vec::new());

@@ -48,6 +48,7 @@ async fn follow_to(node: usize, next: &mut Revision, last: Revision) {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn a_starved_watch_misses_nothing_and_never_goes_back() {
     tell(161, 3, Some((4_096, 0)), |hands| async move {
         form(3).await;

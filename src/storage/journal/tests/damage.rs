@@ -111,6 +111,7 @@ fn damage_to_an_upper_tile_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn damage_beyond_the_edge_is_repaired_by_replay() {
     let size = 3 * WIDTH + 100;
     let (pristine, edge) = prepared(WIDTH + 3, size);

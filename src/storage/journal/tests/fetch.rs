@@ -93,6 +93,7 @@ fn what_has_been_fetched_is_durable_with_the_last_bundle() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run"]
 fn upper_tiles_are_written_when_the_last_bundle_below_them_comes() {
     let bundles = 257;
     let (leader_disk, leader) = straight(bundles * WIDTH);
@@ -235,6 +236,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn fetching_can_be_cut_off_anywhere(steps in prop::collection::vec(step(), 1..20)) {
         let (_, leader) = straight(0);
         let disk = MemoryFiles::new();

@@ -49,6 +49,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
+    #[ignore = "slow: .ci/run"]
     fn crashes_lose_nothing(steps in prop::collection::vec(step(), 1..14)) {
         let disk = MemoryFiles::new();
         let mut journal = open(&disk, &JournalEdge::default()).unwrap();
