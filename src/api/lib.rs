@@ -3,7 +3,7 @@
 //! A call passes through these in turn:
 //!
 //! 1. [`middleware`]: who calls, whether that caller may make this kind of call, and whether there is room for it;
-//! 2. [`grpc`] or [`rest`]: reads the message, and hands it to the method of [`Api`] that has the call's name;
+//! 2. `grpc` or `rest`: reads the message, and hands it to the method of [`Api`] that has the call's name;
 //! 3. [`calls`]: these methods. They convert the message ([`convert`]), read or write through `authority`, and convert the
 //!    result. `Check` is in `calls/check.rs`;
 //! 4. [`status`]: what a [`Failure`] looks like to the caller.

@@ -2,7 +2,7 @@
 //!
 //! | part | does |
 //! | --- | --- |
-//! | [`core`] | What every part of a node shares. |
+//! | `core` | What every part of a node shares. |
 //! | `writes`, `reads` | The way of a change into the log, and of a read to a state that is new enough. |
 //! | `gates` | Leases, and the wait of a change for those who hold them. |
 //! | `evidence`, `reported` | Asking for what only one node has: evidence that it sealed, reports that it judged. |

@@ -5,7 +5,7 @@ use std::fmt;
 use super::ids::Revision;
 use crate::limits;
 
-/// Where a member listens for the others, as it is kept: visible ASCII, at most [`limits::MEMBER_ADDRESS_BYTES`].
+/// Where a member listens for the others, as it is kept: visible ASCII, at most `limits::MEMBER_ADDRESS_BYTES`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerAddress(String);
 

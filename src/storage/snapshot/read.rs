@@ -87,7 +87,7 @@ impl SnapshotPieces {
         self.length
     }
 
-    /// The next piece, of [`MAX_PIECE`] bytes or, the last one, fewer; `None` at the end.
+    /// The next piece, of `MAX_PIECE` bytes or, the last one, fewer; `None` at the end.
     pub fn next_piece(&mut self) -> io::Result<Option<Bytes>> {
         let mut piece = Vec::with_capacity(MAX_PIECE);
         let limit = MAX_PIECE as u64;
