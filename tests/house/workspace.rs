@@ -116,12 +116,11 @@ fn crate_tests_enable_workspace_hack_and_test_util() {
         }
         for member in &reached[1..] {
             let enables = |dependency: &Value| {
-                dependency["name"] == member["name"]
-                    && list(dependency, "features").contains(&"test-util".into())
+                dependency["name"] == member["name"] && dependency["uses_default_features"] == true
             };
             if member["features"].get("test-util").is_some() && !direct.iter().any(enables) {
                 violations.push(format!(
-                    "{name} needs {} with `test-util` as a dev-dependency",
+                    "{name} needs {} as a dev-dependency with `default-features = true`",
                     member["name"]
                 ));
             }
