@@ -20,11 +20,14 @@ use_previous() {
     cp "$cache/build/debug/refrain" "$TEST_PREVIOUS_BIN"
 }
 
+# Further flags for the build in `ignored`.
+cargo_flags=()
+
 # Runs tests that are marked `#[ignore]` because they belong to this tier. Fails if a name matches no test.
 ignored() {
     local binary=$1
     shift
-    cargo test --locked --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
+    cargo test --locked "${cargo_flags[@]}" --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
 }
 
@@ -59,6 +62,8 @@ full_alerts() {
 
 full_valgrind() {
     require valgrind
+    # The expected count is for optimized dependencies, so that it mostly measures this workspace's own code.
+    cargo_flags=(--config 'profile.dev.package."*".opt-level=1' --target-dir "$target/valgrind")
     ignored processes work::a_check_takes_no_more_instructions_than_it_did
 }
 

@@ -9,7 +9,7 @@ use crate::support::{Home, Node, check, token_key};
 
 const CHECKS: u64 = 300;
 
-/// From the message to the answer, without HTTP/2, as `cargo test` builds it. If a check needs less for good, or more for a reason, change it.
+/// From the message to the answer, without HTTP/2, as `.ci/run full valgrind` builds it. If a check needs less for good, or more for a reason, change it.
 const INSTRUCTIONS: u64 = 152_000;
 /// By how much another compiler, or a dependency, may differ, in percent.
 const MARGIN: u64 = 15;
