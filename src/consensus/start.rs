@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::{Arc, Mutex};
 
+use futures::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver as _;
 use refrain_storage::{
@@ -56,7 +57,12 @@ fn refuse(place: &str) -> impl FnOnce(io::Error) -> Refused {
 
 impl Consensus {
     /// Returns before the node has a leader: [`Core::health`] tells when it serves.
-    pub async fn start(parts: Parts) -> Result<Self, StartError> {
+    pub fn start(parts: Parts) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed, or the calling crate would compile openraft's core and all background tasks again.
+        Box::pin(Self::open(parts))
+    }
+
+    async fn open(parts: Parts) -> Result<Self, StartError> {
         let (log, files, entropy) = (
             parts.log.clone(),
             parts.files.clone(),

@@ -25,7 +25,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use futures::stream::BoxStream;
+use futures::{future::BoxFuture, stream::BoxStream};
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     task::JoinHandle,
@@ -99,7 +99,12 @@ impl Drop for Running {
 }
 
 /// Starts a node. When this returns, it listens; its health says whether it serves.
-pub async fn start(config: Config, injected: Injected) -> anyhow::Result<Running> {
+pub fn start(config: Config, injected: Injected) -> BoxFuture<'static, anyhow::Result<Running>> {
+    // Boxed, because every crate that awaits an `async fn` compiles its body again.
+    Box::pin(start_node(config, injected))
+}
+
+async fn start_node(config: Config, injected: Injected) -> anyhow::Result<Running> {
     let pages = config.pages.as_deref().map(Pages::read).transpose()?;
     let proxies = config.proxies.as_deref().map(proxies::read).transpose()?;
     let keys = Keys::get(&config, &*injected.entropy, injected.disk.new)?;

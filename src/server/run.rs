@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use futures::future::LocalBoxFuture;
 use refrain_base::clock::{SystemClock, SystemEntropy};
 use refrain_config::{Config, ServeArgs};
 use refrain_domain::NodeId;
@@ -26,7 +27,12 @@ const OPEN_FILES: u64 = 2 * limits::CONNECTIONS as u64 + 1_024;
 /// Runs a node until SIGTERM or SIGINT, and then stops it gracefully; a second signal stops it at once. `config` was read by `args`,
 /// and is again when its file changes, and on SIGHUP. If a terminal was there at the start, SIGHUP says that it was closed, and
 /// stops the node too. If a [`ConfigError`](refrain_config::ConfigError) is within the error, the exit status is 64.
-pub async fn run(config: Config, args: ServeArgs) -> anyhow::Result<()> {
+pub fn run(config: Config, args: ServeArgs) -> LocalBoxFuture<'static, anyhow::Result<()>> {
+    // Boxed for the same reason as `start`.
+    Box::pin(run_until_signal(config, args))
+}
+
+async fn run_until_signal(config: Config, args: ServeArgs) -> anyhow::Result<()> {
     // Before anything else, so that no signal ends the process half-way through the start.
     let (mut stop, reload) = Stop::new().context("cannot listen for signals")?;
     raise_file_limit();

@@ -18,7 +18,7 @@ use axum::{
     response::IntoResponse,
     routing::{get, post},
 };
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use refrain_client::{Client, gate::Gate};
 use refrain_config::proxies::Rules;
 use refrain_net::{Connection, Door};
@@ -68,11 +68,13 @@ impl Sidecar {
     }
 
     /// Serves until `stop` resolves and all calls in flight are answered.
-    pub async fn serve(
+    ///
+    /// The types are boxed so that the server is compiled in this crate, as one codegen unit, instead of in the CLI.
+    pub fn serve(
         self,
-        incoming: impl Stream<Item = io::Result<Connection>> + Send + 'static,
-        stop: impl Future<Output = ()>,
-    ) {
+        incoming: BoxStream<'static, io::Result<Connection>>,
+        stop: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
         let sidecar = Arc::new(self);
         let mut decisions = DecisionServiceServer::new(checks::Decisions(Arc::clone(&sidecar)))
             .max_decoding_message_size(limits::MESSAGE_BYTES);
@@ -101,7 +103,7 @@ impl Sidecar {
             }
         });
         let incoming = Door::for_clients(None, true).let_in(incoming);
-        connections::serve(incoming.map(|it| (it, Through::Clients)), service, stop).await;
+        connections::serve(incoming.map(|it| (it, Through::Clients)), service, stop).boxed()
     }
 }
 

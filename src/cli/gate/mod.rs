@@ -3,7 +3,7 @@
 pub mod listed;
 mod socket;
 
-use std::{convert::Infallible, net::SocketAddr, path::PathBuf, pin::pin, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::Args;
 use futures::{FutureExt as _, stream};
@@ -131,7 +131,8 @@ impl GateArgs {
             format_args!("the gate answers at {}", endpoints.join(" and ")),
             json!({ "endpoints": endpoints }),
         )?;
-        let mut served = pin!(sidecar.serve(stream::select_all(incoming), stopped.clone()));
+        let incoming = Box::pin(stream::select_all(incoming));
+        let mut served = sidecar.serve(incoming, Box::pin(stopped.clone()));
         tokio::select! {
             () = &mut served => {}
             () = stopped => timeout(DRAIN, served).await.unwrap_or_default(),
