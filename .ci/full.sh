@@ -16,18 +16,18 @@ use_previous() {
     local tree=$scratch/$1
     mkdir -p "$tree" "$cache"
     git archive "$1" | tar --extract --touch --directory "$tree"
-    (cd "$tree" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir "$cache/build")
+    # The current debug profile replaces the old one, which optimized every dependency and took twice as long to build.
+    awk '/^\[/ { dev = /^\[profile\.dev/ } dev' Cargo.toml >"$scratch/profile.toml"
+    (cd "$tree" && CARGO_INCREMENTAL=0 cargo build --locked --target-dir "$cache/build" \
+        --config "$scratch/profile.toml" --config 'profile.dev.package."*".opt-level=0')
     cp "$cache/build/debug/refrain" "$TEST_PREVIOUS_BIN"
 }
-
-# Further flags for the build in `ignored`.
-cargo_flags=()
 
 # Runs tests that are marked `#[ignore]` because they belong to this tier. Fails if a name matches no test.
 ignored() {
     local binary=$1
     shift
-    cargo test --locked "${cargo_flags[@]}" --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
+    cargo test --locked --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
 }
 
@@ -62,8 +62,6 @@ full_alerts() {
 
 full_valgrind() {
     require valgrind
-    # The expected count is for optimized dependencies, so that it mostly measures this workspace's own code.
-    cargo_flags=(--config 'profile.dev.package."*".opt-level=1' --target-dir "$target/valgrind")
     ignored processes work::a_check_takes_no_more_instructions_than_it_did
 }
 
