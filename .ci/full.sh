@@ -23,11 +23,11 @@ use_previous() {
     cp "$cache/build/debug/refrain" "$TEST_PREVIOUS_BIN"
 }
 
-# Runs tests that are marked `#[ignore]` because they belong to this tier. Fails if a name matches no test.
+# Runs tests of this tier one at a time, because each loads a cluster of its own. Fails if a name matches no test.
 ignored() {
     local binary=$1
     shift
-    cargo test --locked --test "$binary" -- --ignored --exact "$@" | tee "$scratch/tests.txt"
+    cargo test --locked --test "$binary" -- --ignored --test-threads 1 --exact "$@" | tee "$scratch/tests.txt"
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
 }
 
@@ -109,14 +109,15 @@ full_mutations-processes() {
     mutations processes
 }
 
-# Users install from outside the checkout, where `.cargo/config.toml` does not apply. `--git` installs the last commit.
+# `--git` installs the last commit and ignores `.cargo/config.toml`, so it shares no dependency with `--path`. A debug build
+# checks it in half the time.
 full_install() {
     local source=$PWD
     export CARGO_TARGET_DIR=$target/install
     cd "$scratch"
     step "cargo install --path" cargo install --locked --path "$source" --root path
     path/bin/refrain --version
-    step "cargo install --git" cargo install --locked --git "file://$source" --root git
+    step "cargo install --git" cargo install --debug --locked --git "file://$source" --root git
     git/bin/refrain --version
 }
 
