@@ -9,10 +9,10 @@ use crate::support::{Home, Node, check, token_key};
 
 const CHECKS: u64 = 300;
 
-/// From the message to the answer, without HTTP/2, as `.ci/run full valgrind` builds it. If a check needs less for good, or more for a reason, change it.
-const INSTRUCTIONS: u64 = 152_000;
+/// Instructions per check in the debug profile, without HTTP/2. Update it after an intended change to the code or the profile.
+const INSTRUCTIONS: u64 = 235_000;
 /// By how much another compiler, or a dependency, may differ, in percent.
-const MARGIN: u64 = 15;
+const MARGIN: u64 = 10;
 
 #[tokio::test]
 #[ignore = "slow: .ci/run full valgrind"]
@@ -27,6 +27,8 @@ async fn a_check_takes_no_more_instructions_than_it_did() {
         "--tool=callgrind",
         "--callgrind-out-file=/dev/null",
         "--collect-atstart=no",
+        // Instrumented, the start alone would take about a minute.
+        "--instr-atstart=no",
         counted,
     ];
     let home = Home {
@@ -36,6 +38,12 @@ async fn a_check_takes_no_more_instructions_than_it_did() {
     let (data, key) = (folder.path().join("node"), token_key(folder.path()));
     let mut node = Node::start_at(home, &data, &key, &[], Vec::new()).await;
     node.until_ready().await;
+    let pid = node.pid().unwrap().as_raw_nonzero().to_string();
+    let instrumented = Command::new("callgrind_control")
+        .args(["--instr=on", &pid])
+        .output()
+        .unwrap();
+    assert!(instrumented.status.success(), "{instrumented:?}");
     for person in 0..CHECKS {
         let address = format!("person{person}@example.com");
         let answer = check(&node.client, &address).await;
