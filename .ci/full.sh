@@ -16,7 +16,7 @@ use_previous() {
     local tree=$scratch/$1
     mkdir -p "$tree" "$cache"
     git archive "$1" | tar --extract --touch --directory "$tree"
-    # The current debug profile replaces the old one, which optimized every dependency and took twice as long to build.
+    # The current debug profile replaces the old one, which optimizes every dependency and is slow to build.
     awk '/^\[/ { dev = /^\[profile\.dev/ } dev' Cargo.toml >"$scratch/profile.toml"
     (cd "$tree" && CARGO_INCREMENTAL=0 cargo build --locked --target-dir "$cache/build" \
         --config "$scratch/profile.toml" --config 'profile.dev.package."*".opt-level=0')
@@ -110,7 +110,7 @@ full_mutations-processes() {
 }
 
 # `--git` installs the last commit and ignores `.cargo/config.toml`, so it shares no dependency with `--path`. A debug build
-# checks it in half the time.
+# keeps the section within its time limit.
 full_install() {
     local source=$PWD
     export CARGO_TARGET_DIR=$target/install

@@ -103,7 +103,8 @@ impl Sidecar {
             }
         });
         let incoming = Door::for_clients(None, true).let_in(incoming);
-        connections::serve(incoming.map(|it| (it, Through::Clients)), service, stop).boxed()
+        let incoming = incoming.map(|connection| (connection, Through::Clients));
+        connections::serve(incoming, service, stop).boxed()
     }
 }
 
