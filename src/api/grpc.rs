@@ -6,8 +6,10 @@ use std::{
 };
 
 use axum::http;
+use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::Either, stream::BoxStream};
 use refrain_net::Remote;
+use refrain_proto::RawCodec;
 use refrain_proto::v1::{
     self,
     audit_service_server::{AuditService, AuditServiceServer},
@@ -26,7 +28,7 @@ use refrain_proto::v1::{
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
-    server::NamedService,
+    server::{Grpc, NamedService},
     service::{Routes, RoutesBuilder},
 };
 use tower::Service;
@@ -79,14 +81,16 @@ macro_rules! serve {
 /// most of the traffic.
 #[derive(Clone)]
 pub struct Dispatcher {
+    api: Api,
     decisions: DecisionServiceServer<Api>,
     routes: Routes,
 }
 
 impl Dispatcher {
     pub fn new(api: Api, routes: Routes) -> Self {
-        let decisions = DecisionServiceServer::new(api);
+        let decisions = DecisionServiceServer::new(api.clone());
         Self {
+            api,
             decisions: decisions.max_decoding_message_size(limits::MAX_MESSAGE_BYTES),
             routes,
         }
@@ -107,12 +111,30 @@ impl Service<http::Request<Body>> for Dispatcher {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let mut path = request.uri().path().split('/').skip(1);
-        if path.next() == Some(DecisionServiceServer::<Api>::NAME) {
-            Either::Left(self.decisions.call(request))
-        } else {
+        if path.next() != Some(DecisionServiceServer::<Api>::NAME) {
             Either::Right(self.routes.call(request))
+        } else if path.eq(["BatchCheck"]) {
+            Either::Left(Box::pin(batch_check(self.api.clone(), request)))
+        } else {
+            Either::Left(self.decisions.call(request))
         }
     }
+}
+
+/// Serves `BatchCheck` without the generated messages, which allocate for every field.
+async fn batch_check(
+    api: Api,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    let api = &api;
+    let handler = tower::service_fn(move |request: Request<Bytes>| async move {
+        let (call, request) = api.open(request)?;
+        Ok(Response::new(
+            api.batch_check_encoded(call, &request).await?,
+        ))
+    });
+    let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
+    Ok(grpc.unary(handler, request).await)
 }
 
 serve! {

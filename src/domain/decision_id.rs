@@ -8,7 +8,9 @@ use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 
 use super::derived_key::{DerivedKey, MAC_BYTES};
-use crate::{Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, TokenRole, limits};
+use crate::{
+    Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, Token, TokenRole, limits,
+};
 
 /// The format version, stored in the first byte of an ID.
 const FORMAT_VERSION: u8 = 1;
@@ -36,20 +38,6 @@ pub struct DecisionScope<'a> {
     pub service: &'a str,
 }
 
-impl DecisionScope<'_> {
-    /// Splits the scope into one scope per identifier.
-    fn per_identifier(&self) -> impl Iterator<Item = DecisionScope<'_>> {
-        let named = self
-            .tokens
-            .iter()
-            .filter(|token| token.role == TokenRole::Primary);
-        named.map(|token| DecisionScope {
-            tokens: slice::from_ref(token),
-            ..*self
-        })
-    }
-}
-
 /// The result of a check, as encoded in a decision ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecisionResult {
@@ -70,23 +58,33 @@ impl DecisionKey {
     /// If the scope has several identifiers, the ID is followed by a dot and one MAC tag per
     /// identifier. The tags make the ID valid for any subset of those identifiers.
     pub fn issue(&self, scope: &DecisionScope<'_>, result: &DecisionResult) -> String {
-        let payload = encode(result);
-        let mut id = [0; PAYLOAD_BYTES + MAC_BYTES];
-        id[..PAYLOAD_BYTES].copy_from_slice(&payload);
-        id[PAYLOAD_BYTES..]
-            .copy_from_slice(&self.mac(&payload, scope).finalize().into_bytes()[..MAC_BYTES]);
-        let mut id = URL_SAFE_NO_PAD.encode(id);
-        if (2..=limits::MAX_IDENTIFIERS).contains(&scope.per_identifier().count()) {
-            let tags = scope
-                .per_identifier()
-                .map(|single| self.mac(&payload, &single).finalize());
-            let tags: Vec<u8> = tags
-                .flat_map(|tag| tag.into_bytes().into_iter().take(TAG_BYTES))
-                .collect();
-            id.push('.');
-            URL_SAFE_NO_PAD.encode_string(tags, &mut id);
-        }
+        let mut id = String::new();
+        self.issuer(scope, result).write(scope.tokens, &mut id);
         id
+    }
+
+    /// Returns an issuer of IDs for decisions that differ only in their tokens.
+    pub fn issuer(&self, scope: &DecisionScope<'_>, result: &DecisionResult) -> DecisionIssuer {
+        self.issuer_for(encode(result), scope)
+    }
+
+    /// Starts the MAC with the encoded decision and the scope's names, which are length-prefixed.
+    fn issuer_for(
+        &self,
+        payload: [u8; PAYLOAD_BYTES],
+        scope: &DecisionScope<'_>,
+    ) -> DecisionIssuer {
+        let mut prefix = self.0.mac();
+        prefix.update(&payload);
+        for text in [
+            scope.namespace.as_str(),
+            scope.purpose.as_str(),
+            scope.service,
+        ] {
+            prefix.update(&(text.len() as u64).to_be_bytes());
+            prefix.update(text.as_bytes());
+        }
+        DecisionIssuer { payload, prefix }
     }
 
     /// Verifies and decodes a decision ID, or returns `None` if the ID is invalid. An ID is valid
@@ -103,58 +101,78 @@ impl DecisionKey {
         if mac.len() != MAC_BYTES {
             return None;
         }
-        if self.mac(payload, scope).verify_truncated_left(mac).is_err() {
-            self.verify_tags(tags, payload, scope)?;
+        let issuer = self.issuer_for(*payload, scope);
+        if issuer.mac(scope.tokens).verify_truncated_left(mac).is_err() {
+            issuer.verify_tags(tags, scope.tokens)?;
         }
         decode(payload)
     }
+}
 
-    /// Returns `Some` if `tags` contains a valid tag for every identifier in `scope`.
-    fn verify_tags(
-        &self,
-        tags: &str,
-        payload: &[u8; PAYLOAD_BYTES],
-        scope: &DecisionScope<'_>,
-    ) -> Option<()> {
-        if tags.len() > limits::MAX_DECISION_ID_BYTES || scope.per_identifier().next().is_none() {
+/// Issues IDs for one result, namespace, purpose and service.
+pub struct DecisionIssuer {
+    payload: [u8; PAYLOAD_BYTES],
+    /// The MAC state after everything except the tokens.
+    prefix: Hmac<Sha256>,
+}
+
+impl DecisionIssuer {
+    /// Replaces `id` with the ID for a subject. See [`DecisionKey::issue`] for the format.
+    pub fn write(&self, tokens: &[SubjectToken], id: &mut String) {
+        let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
+        bytes[..PAYLOAD_BYTES].copy_from_slice(&self.payload);
+        bytes[PAYLOAD_BYTES..]
+            .copy_from_slice(&self.mac(tokens).finalize().into_bytes()[..MAC_BYTES]);
+        id.clear();
+        let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
+        // The buffer has the exact length of the encoding, which is ASCII.
+        let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
+        id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
+        if (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count()) {
+            let tags = primary(tokens).map(|single| self.mac(slice::from_ref(single)).finalize());
+            let tags: Vec<u8> = tags
+                .flat_map(|tag| tag.into_bytes().into_iter().take(TAG_BYTES))
+                .collect();
+            id.push('.');
+            URL_SAFE_NO_PAD.encode_string(tags, id);
+        }
+    }
+
+    /// Returns `Some` if `tags` contains a valid tag for every identifier in `tokens`.
+    fn verify_tags(&self, tags: &str, tokens: &[SubjectToken]) -> Option<()> {
+        if tags.len() > limits::MAX_DECISION_ID_BYTES || primary(tokens).next().is_none() {
             return None;
         }
         let tags = URL_SAFE_NO_PAD.decode(tags).ok()?;
-        let is_tagged = |single: DecisionScope<'_>| {
-            let mac = self.mac(payload, &single);
+        let is_tagged = |single: &SubjectToken| {
+            let mac = self.mac(slice::from_ref(single));
             let mut tags = tags.chunks_exact(TAG_BYTES);
             tags.any(|tag| mac.clone().verify_truncated_left(tag).is_ok())
         };
-        scope.per_identifier().all(is_tagged).then_some(())
+        primary(tokens).all(is_tagged).then_some(())
     }
 
-    /// Computes the MAC over the encoded decision and the scope. Variable-length fields are
-    /// length-prefixed.
-    fn mac(&self, payload: &[u8; PAYLOAD_BYTES], scope: &DecisionScope<'_>) -> Hmac<Sha256> {
-        let named = scope
-            .tokens
-            .iter()
-            .filter(|token| token.role == TokenRole::Primary);
-        let mut tokens: Vec<_> = named
-            .map(|subject| (subject.token.generation, subject.token.bytes))
-            .collect();
-        tokens.sort_unstable();
-        let mut mac = self.0.mac();
-        mac.update(payload);
-        for text in [
-            scope.namespace.as_str(),
-            scope.purpose.as_str(),
-            scope.service,
-        ] {
-            mac.update(&(text.len() as u64).to_be_bytes());
-            mac.update(text.as_bytes());
-        }
-        for (generation, bytes) in tokens {
-            mac.update(&generation.to_be_bytes());
-            mac.update(&bytes);
+    /// Continues the MAC with the primary tokens in ascending order.
+    fn mac(&self, tokens: &[SubjectToken]) -> Hmac<Sha256> {
+        let mut mac = self.prefix.clone();
+        let update = |token: Token| mac.update(&token.to_bytes());
+        let tokens = primary(tokens).map(|subject| subject.token);
+        if tokens.clone().is_sorted() {
+            tokens.for_each(update);
+        } else {
+            let mut sorted: Vec<Token> = tokens.collect();
+            sorted.sort_unstable();
+            sorted.into_iter().for_each(update);
         }
         mac
     }
+}
+
+/// Returns the primary token of each identifier.
+fn primary(tokens: &[SubjectToken]) -> impl Iterator<Item = &SubjectToken> + Clone {
+    tokens
+        .iter()
+        .filter(|token| token.role == TokenRole::Primary)
 }
 
 fn encode(result: &DecisionResult) -> [u8; PAYLOAD_BYTES] {
@@ -194,7 +212,7 @@ fn decode(payload: &[u8; PAYLOAD_BYTES]) -> Option<DecisionResult> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{IdentifierType, Token};
+    use crate::IdentifierType;
 
     fn token(byte: u8) -> SubjectToken {
         SubjectToken::new(

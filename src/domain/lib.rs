@@ -56,7 +56,7 @@ pub use command::{
     ReportSignal, SetPreference, SetSchemaFloor, Signal, TokensByNamespace,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
-pub use encoding::DecodeError;
+pub use encoding::{DecodeError, wire};
 pub use erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 pub use escape::escaped;
 pub use event::{Detail, Event, EventKind};
@@ -83,11 +83,11 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, DecisionQuery, JournalKey, PartialReplica, Preferences, Reason, RestoreError,
-    Rewind, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
+    ChangeLog, CheckPlan, DecisionQuery, JournalKey, PartialReplica, Preferences, Reason,
+    RestoreError, Rewind, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};
-pub use tokenizer::{Tokenizer, dedup_tokens, require_known_key};
+pub use tokenizer::{FormRef, IdentifierRef, Tokenizer, dedup_tokens, require_known_key};
 pub use usage::{OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage};
 pub use validate::{check_purposes, check_tokens};

@@ -229,8 +229,8 @@ impl ServiceName {
         }
     }
 
-    pub fn none() -> Self {
-        Self("".into())
+    pub const fn none() -> Self {
+        Self(SmolStr::new_static(""))
     }
 
     pub fn is_none(&self) -> bool {

@@ -1,30 +1,42 @@
 //! Conversion of a verdict to a `Check` response.
 
 use refrain_proto::v1;
+use uuid::fmt::Hyphenated;
 
 use super::command::Decision;
+use super::ids::EventId;
+use super::names::PurposeName;
 use super::state::{Reason, Verdict};
 
 impl Verdict {
     /// Builds the `Check` response for this verdict, leaving `stamp` empty.
     pub fn to_response(&self, decision_id: String) -> v1::CheckResponse {
-        v1::CheckResponse {
-            decision: decision(self.decision).into(),
-            reason: reason(self.reason).into(),
-            event_id: text(self.event_id),
-            revision: self.revision,
+        let mut response = v1::CheckResponse {
             decision_id,
-            evaluated_at: Some(self.evaluated_at.timestamp()),
-            stamp: String::new(),
-            override_id: text(self.override_id),
-            refused_part: text(self.refused_part.as_ref()),
-            no_override_for: String::new(),
-        }
+            ..v1::CheckResponse::default()
+        };
+        self.fill_response(&mut response);
+        response
+    }
+
+    /// Overwrites the fields of `response` that come from the verdict, reusing their memory.
+    pub fn fill_response(&self, response: &mut v1::CheckResponse) {
+        response.decision = decision(self.decision).into();
+        response.reason = reason(self.reason).into();
+        response.revision = self.revision;
+        response.evaluated_at = Some(self.evaluated_at.timestamp());
+        set_id(&mut response.event_id, self.event_id);
+        set_id(&mut response.override_id, self.override_id);
+        let refused_part = self.refused_part.as_ref().map_or("", PurposeName::as_str);
+        refused_part.clone_into(&mut response.refused_part);
     }
 }
 
-fn text(value: Option<impl ToString>) -> String {
-    value.map_or_else(String::new, |value| value.to_string())
+fn set_id(field: &mut String, id: Option<EventId>) {
+    field.clear();
+    if let Some(id) = id {
+        field.push_str(id.0.hyphenated().encode_lower(&mut [0; Hyphenated::LENGTH]));
+    }
 }
 
 pub fn decision(decision: Decision) -> v1::Decision {

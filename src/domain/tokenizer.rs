@@ -4,12 +4,46 @@
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::names::{IdentifierType, Namespace};
-use super::normalize::spellings;
+use super::normalize::{is_canonical_address, spellings};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Token, TokenKey, TokenRole, value_sha256};
 use super::validate::check_tokens;
 use crate::limits;
+
+/// An [`Identifier`] that borrows its contents from a request.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct IdentifierRef<'a> {
+    pub r#type: &'a str,
+    pub form: Option<FormRef<'a>>,
+}
+
+/// The borrowed counterpart of [`Form`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum FormRef<'a> {
+    Value(&'a str),
+    Sha256(&'a [u8]),
+    Token(&'a str),
+}
+
+impl<'a> From<&'a Identifier> for IdentifierRef<'a> {
+    fn from(identifier: &'a Identifier) -> Self {
+        Self {
+            r#type: &identifier.r#type,
+            form: identifier.form.as_ref().map(|form| match form {
+                Form::Value(raw) => FormRef::Value(raw),
+                Form::Sha256(hash) => FormRef::Sha256(hash),
+                Form::Token(text) => FormRef::Token(text),
+            }),
+        }
+    }
+}
+
+impl<'a> From<&'a Self> for IdentifierRef<'a> {
+    fn from(identifier: &'a Self) -> Self {
+        *identifier
+    }
+}
 
 /// Converts identifiers to subject tokens for one namespace.
 pub struct Tokenizer<'a> {
@@ -24,13 +58,16 @@ pub struct Tokenizer<'a> {
 impl Tokenizer<'_> {
     /// Returns the tokens for 1 to 16 distinct identifiers. Each identifier's primary token is
     /// followed by its alternate and suffix tokens.
-    pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
+    pub fn tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
         if identifiers.len() > limits::MAX_IDENTIFIERS {
             return Err(Rejection::TooManyIdentifiers);
         }
         let mut tokens = Vec::with_capacity(identifiers.len());
         for identifier in identifiers {
-            self.add(identifier, &mut tokens)?;
+            self.add(identifier.into(), &mut tokens)?;
         }
         if tokens.len() > 1 {
             tokens = dedup_tokens(tokens);
@@ -41,10 +78,10 @@ impl Tokenizer<'_> {
 
     fn add(
         &self,
-        identifier: &Identifier,
+        identifier: IdentifierRef<'_>,
         tokens: &mut Vec<SubjectToken>,
     ) -> Result<(), Rejection> {
-        let identifier_type = IdentifierType::parse(&identifier.r#type)?;
+        let identifier_type = IdentifierType::parse(identifier.r#type)?;
         let token = |role, hash: [u8; 32]| {
             let token_in = |namespace| self.key.token(namespace, &identifier_type, &hash);
             SubjectToken {
@@ -59,8 +96,13 @@ impl Tokenizer<'_> {
             }
         };
         let invalid = |why| Rejection::IdentifierInvalid { why };
-        match &identifier.form {
-            Some(Form::Value(raw)) => {
+        match identifier.form {
+            Some(FormRef::Value(raw))
+                if identifier.r#type == "email" && is_canonical_address(raw) =>
+            {
+                tokens.push(token(TokenRole::Primary, value_sha256(raw)));
+            }
+            Some(FormRef::Value(raw)) => {
                 let spellings = spellings(&identifier_type, raw, self.country)?;
                 tokens.push(token(TokenRole::Primary, value_sha256(&spellings.value)));
                 tokens.extend(
@@ -76,13 +118,13 @@ impl Tokenizer<'_> {
                         .map(|suffix| token(TokenRole::PhoneSuffix, value_sha256(suffix))),
                 );
             }
-            Some(Form::Sha256(hash)) => {
-                let hash = hash[..]
+            Some(FormRef::Sha256(hash)) => {
+                let hash = hash
                     .try_into()
                     .map_err(|_| invalid("`sha256` must be exactly 32 bytes"))?;
                 tokens.push(token(TokenRole::Primary, hash));
             }
-            Some(Form::Token(text)) => {
+            Some(FormRef::Token(text)) => {
                 let parsed = SubjectToken::parse(&identifier_type, text)?;
                 require_known_key(parsed[0].token)?;
                 tokens.extend(parsed);
@@ -128,4 +170,31 @@ pub fn dedup_tokens(mut tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
         });
     }
     tokens
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn address_is_hashed_in_its_normalized_form(
+            raw in "[a-cB0-1._+ -]{0,4}@[a-cB0-1._-]{0,3}(xn--)?[a-cB0.]{0,3}",
+        ) {
+            let (key, namespace) = (TokenKey::new([7; 32]), Namespace::default_namespace());
+            let tokenizer =
+                Tokenizer { key: &key, namespace: &namespace, parent: None, country: None };
+            let identifier = IdentifierRef { r#type: "email", form: Some(FormRef::Value(&raw)) };
+            let tokens = tokenizer.tokens(&[identifier]);
+            let tokens = tokens.map(|tokens| tokens.iter().map(|subject| subject.token).collect());
+            let email = IdentifierType::parse("email").unwrap();
+            let expected = spellings(&email, &raw, None).map(|spellings| {
+                let all = [&spellings.value].into_iter().chain(&spellings.alternates);
+                all.map(|text| key.token(&namespace, &email, &value_sha256(text))).collect::<Vec<_>>()
+            });
+            prop_assert_eq!(tokens, expected);
+        }
+    }
 }

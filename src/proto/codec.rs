@@ -1,10 +1,10 @@
-//! A gRPC codec that rejects requests with too many repeated items before allocating memory for
-//! them.
+//! gRPC codecs that reject requests with too many repeated items before allocating memory for them.
 
+use bytes::{Buf as _, BufMut as _, Bytes};
 use prost::{Message, Name};
 use tonic::{
     Status,
-    codec::{BufferSettings, DecodeBuf, Decoder},
+    codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
@@ -49,13 +49,64 @@ impl<U: Message + Name + Default> Decoder for Counting<U> {
 
     fn decode(&mut self, bytes: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // The buffer is contiguous, so `chunk` returns the whole message.
-        if exceeds_item_limits::<U>(bytes::Buf::chunk(bytes)) {
-            return Err(Status::out_of_range("too many items in a message"));
-        }
+        check_item_limits::<U>(bytes.chunk())?;
         self.0.decode(bytes)
     }
 
     fn buffer_settings(&self) -> BufferSettings {
         self.0.buffer_settings()
+    }
+}
+
+fn check_item_limits<U: Name>(encoded: &[u8]) -> Result<(), Status> {
+    if exceeds_item_limits::<U>(encoded) {
+        return Err(Status::out_of_range("too many items in a message"));
+    }
+    Ok(())
+}
+
+/// A gRPC codec that leaves encoding and decoding to the handler.
+#[derive(Debug, Clone, Copy)]
+pub struct RawCodec;
+
+impl RawCodec {
+    /// Decodes a request with the same limits and errors as [`Codec`].
+    pub fn decode_request<U: Name + Default>(encoded: &[u8]) -> Result<U, Status> {
+        check_item_limits::<U>(encoded)?;
+        U::decode(encoded).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl tonic::codec::Codec for RawCodec {
+    type Encode = Vec<u8>;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for RawCodec {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for RawCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

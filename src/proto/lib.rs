@@ -10,7 +10,10 @@ pub mod descriptors;
 mod items;
 
 #[cfg(feature = "server")]
-pub use self::{codec::Codec, items::exceeds_item_limits};
+pub use self::{
+    codec::{Codec, RawCodec},
+    items::exceeds_item_limits,
+};
 /// The gRPC codec for the public API.
 #[cfg(not(feature = "server"))]
 pub use tonic_prost::ProstCodec as Codec;

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _};
 use refrain_authority::Unavailable;
-use refrain_proto::v1::{CheckStreamRequest, CheckStreamResponse, check_stream_response};
+use refrain_proto::v1::{
+    CheckResponse, CheckStreamRequest, CheckStreamResponse, ItemError, check_stream_response,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::Instant,
@@ -96,10 +98,9 @@ async fn receive(
             correlation_id: request.correlation_id,
             // Parse the check before queuing it, so that the queue contains only hashed subject
             // tokens and never raw identifiers.
-            check: match request.check {
-                Some(check) => api.parse_authorized_check(&call, check),
-                None => Err(Input::CheckRequired.into()),
-            },
+            check: (api.parse_authorized_checks(&call, Vec::from_iter(request.check)))
+                .pop()
+                .unwrap_or_else(|| Err(Input::CheckRequired.into())),
             arrived_at: arrival.as_ref().map_or_else(Instant::now, ArrivalTime::get),
             permit,
         };
@@ -142,12 +143,16 @@ async fn evaluate_batch(
             }
         }
     }
-    let results = api.check_results(checks, verdicts, deadline).await;
-    let results = results.into_iter().map(|response| match response {
-        Ok(response) => check_stream_response::Result::Ok(response),
-        Err(error) => check_stream_response::Result::Error(error),
-    });
+    let mut results = Vec::with_capacity(checks.len());
+    let emit = |result: Result<&CheckResponse, ItemError>| {
+        results.push(match result {
+            Ok(response) => check_stream_response::Result::Ok(response.clone()),
+            Err(error) => check_stream_response::Result::Error(error),
+        });
+    };
+    api.emit_results(&checks, verdicts, deadline, emit).await;
     results
+        .into_iter()
         .zip(echoes)
         .map(|(result, (correlation_id, permit))| {
             let result = Some(result);

@@ -1,5 +1,7 @@
 //! `StampService`: issues and verifies stamps (signed decisions), and lists their public keys.
 
+use std::sync::Arc;
+
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
     Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, SubjectToken,
@@ -8,10 +10,10 @@ use refrain_domain::{
 use refrain_proto::v1::{self, ListStampKeysResponse, VerifyStampRequest, VerifyStampResponse};
 use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
 
-use super::check::Check;
+use super::check::{Check, CheckParams};
 use crate::{
     Api, Call,
-    convert::{self, Subject, responses},
+    convert::{self, responses},
     middleware::deadline::Deadline,
     status::{Failure, Input},
 };
@@ -49,8 +51,8 @@ impl Api {
         };
         let claimed = Claims::unverified(&request.stamp)?;
         let tokens = tokens(&claimed)?;
-        let check = Check {
-            subject: Subject { namespace, tokens },
+        let params = Arc::new(CheckParams {
+            namespace,
             purpose,
             speaks_for_service: call.caller.can_act_as(&service),
             service,
@@ -60,7 +62,8 @@ impl Api {
             min_revision: claimed.revision,
             want_stamp: false,
             region: convert::region(&request.region)?,
-        };
+        });
+        let check = Check { params, tokens };
         // The stamp's claims have not been verified yet. Do not return the result of the check, or
         // any error from it, until the signature has been verified.
         let read = self.read(&call, check.need(), |state, at| {
@@ -68,10 +71,10 @@ impl Api {
         });
         let (keys, verdict) = read.await?;
         let claims = key_set(&keys).verify(&request.stamp, seconds(keys.at))?;
-        if claims.namespace != check.subject.namespace.as_str() {
+        if claims.namespace != check.params.namespace.as_str() {
             return Err(Input::StampNamespaceDiffers.into());
         }
-        let names = self.authority().registry().aliases(&check.purpose);
+        let names = self.authority().registry().aliases(&check.params.purpose);
         if !names
             .iter()
             .any(|name| claims.purposes.contains(&name.to_string()))
@@ -111,28 +114,32 @@ impl Api {
         if verdict.override_id.is_some() {
             return String::new();
         }
-        let tokens = check.subject.tokens.iter();
+        let tokens = check.tokens.iter();
         let tokens: Vec<String> = tokens.map(SubjectToken::format).collect();
         let issued_at = seconds(verdict.evaluated_at);
         let claims = Claims {
             cluster_id: hex::encode(signer.cluster_id),
             subject: tokens.first().cloned().unwrap_or_default(),
             tokens,
-            namespace: check.subject.namespace.to_string(),
-            purposes: (self.authority().registry().aliases(&check.purpose).iter())
-                .map(PurposeName::to_string)
-                .collect(),
+            namespace: check.params.namespace.to_string(),
+            purposes: (self
+                .authority()
+                .registry()
+                .aliases(&check.params.purpose)
+                .iter())
+            .map(PurposeName::to_string)
+            .collect(),
             decision: match verdict.decision {
                 Decision::Allow => Stamped::Allow,
                 Decision::Deny => Stamped::Deny,
             },
             revision: verdict.revision,
-            service: check.service.to_string(),
+            service: check.params.service.to_string(),
             issued_at,
             expires_at: issued_at
                 .saturating_add(self.parts().stamp_ttl.as_secs())
                 .min(verdict.holds_until.map_or(u64::MAX, seconds)),
-            decision_id: with_roles(decision_id, &check.subject.tokens),
+            decision_id: with_roles(decision_id, &check.tokens),
         };
         // Signing should never fail, because no decision exceeds the size limit of a stamp. If
         // signing does fail, return an empty stamp, which consumers treat as a denial.

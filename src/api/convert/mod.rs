@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, IdentifierType, ListName, Millis, Namespace, NamespaceSettings, OpaqueKey,
-    Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES, SchemaFloor,
-    SealedEvidence, ServiceName, Signal, SubjectToken, Token, TokenRole, Tokenizer,
-    TokensByNamespace, check_purposes, check_tokens, dedup_tokens, require_known_key,
+    EventId, Evidence, IdentifierRef, IdentifierType, ListName, Millis, Namespace,
+    NamespaceSettings, OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId,
+    SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token,
+    TokenRole, Tokenizer, TokensByNamespace, check_purposes, check_tokens, dedup_tokens,
+    require_known_key,
 };
 use refrain_proto::v1::{self, identifier::Form};
 use tokio::time::Instant;
@@ -265,6 +266,15 @@ fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<Subj
     named.collect()
 }
 
+/// Overwrites the raw values of identifiers before their memory is freed.
+pub fn zeroize_identifiers(identifiers: Vec<v1::Identifier>) {
+    for identifier in identifiers {
+        if let Some(Form::Value(mut raw)) = identifier.form {
+            raw.zeroize();
+        }
+    }
+}
+
 impl Api {
     /// Parses a request ID, or generates one if `text` is empty.
     pub fn request_id(&self, text: &str) -> Result<RequestId, Rejection> {
@@ -341,11 +351,7 @@ impl Api {
     ) -> Result<Vec<SubjectToken>, Rejection> {
         let parent = self.authority().parent(namespace);
         let tokens = self.tokenize(namespace, parent.as_ref(), &identifiers);
-        for identifier in identifiers {
-            if let Some(Form::Value(mut raw)) = identifier.form {
-                raw.zeroize();
-            }
-        }
+        zeroize_identifiers(identifiers);
         tokens
     }
 
@@ -438,15 +444,18 @@ impl Api {
             .collect()
     }
 
-    fn tokenize(
+    pub(crate) fn tokenize<'i, I>(
         &self,
         namespace: &Namespace,
         parent: Option<&(u16, Namespace)>,
-        identifiers: &[v1::Identifier],
-    ) -> Result<Vec<SubjectToken>, Rejection> {
+        identifiers: &'i [I],
+    ) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
         let has_phone = identifiers
             .iter()
-            .any(|identifier| identifier.r#type == "phone");
+            .any(|identifier| identifier.into().r#type == "phone");
         let country = has_phone
             .then(|| self.authority().phone_country(namespace))
             .flatten();

@@ -48,6 +48,17 @@ impl Usage {
     /// Counts one check or write by a service. `below_floor` indicates that the service's schema
     /// version was below the required minimum.
     pub fn count_call(&self, service: &ServiceName, schema_version: u32, below_floor: bool) {
+        self.count_calls(service, schema_version, below_floor, 1);
+    }
+
+    /// Like [`Self::count_call`], but for `count` equal calls.
+    pub fn count_calls(
+        &self,
+        service: &ServiceName,
+        schema_version: u32,
+        below_floor: bool,
+        count: u64,
+    ) {
         let mut counters = self.counters();
         let mut key = (service.clone(), schema_version);
         if counters.services.len() >= MAX_USAGE_ENTRIES - 1 && !counters.services.contains_key(&key)
@@ -55,8 +66,8 @@ impl Usage {
             key = (ServiceName::none(), 0);
         }
         let (calls, below) = counters.services.entry(key).or_default();
-        *calls += 1;
-        *below += u64::from(below_floor);
+        *calls += count;
+        *below += u64::from(below_floor) * count;
     }
 
     /// Counts one decision that an override turned into an ALLOW.

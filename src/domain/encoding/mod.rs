@@ -5,6 +5,7 @@ mod command;
 mod fields;
 mod reply;
 mod values;
+pub mod wire;
 
 use prost::Message;
 

@@ -59,7 +59,7 @@ pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    DecisionQuery, LinkBackfill, Preferences, Reason, StoredPreference, Verdict,
+    CheckPlan, DecisionQuery, LinkBackfill, Preferences, Reason, StoredPreference, Verdict,
     linkable_identifiers,
 };
 pub use rewind::Rewind;

@@ -139,10 +139,10 @@ impl Meters {
             .observe(took.as_secs_f64());
     }
 
-    pub fn record_decision(&self, decision: &'static str, reason: &'static str) {
+    pub fn record_decisions(&self, decision: &'static str, reason: &'static str, count: u64) {
         self.decisions
             .get_or_create(&DecisionLabels { decision, reason })
-            .inc();
+            .inc_by(count);
     }
 
     /// Counts a request to another node, and its response.

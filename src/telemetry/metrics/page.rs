@@ -100,7 +100,7 @@ mod tests {
             code: "OK".to_owned(),
         };
         meters.record_call(&call, Duration::from_millis(2));
-        meters.record_decision("DENY", "OPTED_OUT");
+        meters.record_decisions("DENY", "OPTED_OUT", 1);
         timer.observe(Duration::from_millis(3));
         let mut page = MetricsPage::with_meters(&meters);
         page.gauge("ready", "Whether the node serves", 1.0);

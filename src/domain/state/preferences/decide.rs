@@ -86,6 +86,32 @@ pub struct DecisionQuery<'a> {
     pub region: Option<Region>,
 }
 
+/// A validated query that can be repeated for other subjects.
+pub struct CheckPlan<'a> {
+    state: &'a State,
+    query: DecisionQuery<'a>,
+    namespace: NamespaceId,
+    id: PurposeId,
+    purpose: &'a Purpose,
+}
+
+impl CheckPlan<'_> {
+    /// Returns the result of [`State::decide`] for the same query with different tokens.
+    pub fn decide(&self, tokens: &[SubjectToken]) -> Result<Verdict, Rejection> {
+        check_tokens(tokens)?;
+        self.state.check_parent_tokens(self.namespace, tokens)?;
+        Ok(self.verdict(tokens))
+    }
+
+    fn verdict(&self, tokens: &[SubjectToken]) -> Verdict {
+        let query = DecisionQuery {
+            tokens,
+            ..self.query
+        };
+        (self.state).verdict(&query, self.namespace, self.id, self.purpose, true)
+    }
+}
+
 impl State {
     /// Decides whether the subject's data may be used for a purpose. If the tokens disagree, the
     /// least permissive result wins.
@@ -95,6 +121,11 @@ impl State {
     /// `DUPLICATE_IDENTIFIER`, `CLUSTER_NOT_INITIALISED`, `NAMESPACE_UNKNOWN`, `SCHEMA_UNKNOWN`,
     /// `SCHEMA_TOO_OLD`, `REVISION_AHEAD`, `PURPOSE_UNKNOWN`, and `PURPOSE_INVALID` for `*`.
     pub fn decide(&self, query: &DecisionQuery<'_>) -> Result<Verdict, Rejection> {
+        Ok(self.plan_check(query)?.verdict(query.tokens))
+    }
+
+    /// Validates a query and resolves its names. Fails like [`Self::decide`].
+    pub fn plan_check<'a>(&'a self, query: &DecisionQuery<'a>) -> Result<CheckPlan<'a>, Rejection> {
         let namespace = self.validate_query(
             query.namespace,
             query.tokens,
@@ -110,7 +141,13 @@ impl State {
         self.check_parent_tokens(namespace, query.tokens)?;
         let (id, purpose) = self.purpose(query.purpose)?;
         (self.floors).check(&self.registry, id, query.schema_version)?;
-        Ok(self.verdict(query, namespace, id, purpose, true))
+        Ok(CheckPlan {
+            state: self,
+            query: *query,
+            namespace,
+            id,
+            purpose,
+        })
     }
 
     /// Validates the tokens against the namespace hierarchy. Opt-outs in a parent namespace also

@@ -28,7 +28,7 @@ mod stale_opt_ins;
 mod table;
 
 pub use change::SubjectChange;
-pub use decide::{DecisionQuery, Reason, Verdict};
+pub use decide::{CheckPlan, DecisionQuery, Reason, Verdict};
 pub use links::linkable_identifiers;
 pub use lists::ListRow;
 pub use person::LinkBackfill;

@@ -135,10 +135,7 @@ async fn check_batch(
         return Err(Unavailable::Deadline.into());
     }
     call.throttle_items(requests.len()).await?;
-    let checks = requests
-        .into_iter()
-        .map(|request| web.parse_authorized_check(call, request));
-    let checks: Vec<_> = checks.collect();
+    let checks = web.parse_authorized_checks(call, requests);
     let (verdicts, _) = web
         .decide_all(call, &checks, call.deadline().long_call_step())
         .await?;

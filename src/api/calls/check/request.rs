@@ -1,0 +1,181 @@
+//! Check requests that borrow their fields from a decoded or an encoded message.
+
+use std::ops::Range;
+
+use refrain_domain::{FormRef, IdentifierRef, Revision, wire::read_fields};
+use refrain_proto::v1::CheckRequest;
+
+use crate::limits;
+
+/// The fields of a [`CheckRequest`], except for its identifiers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct CheckFields<'a> {
+    pub namespace: &'a str,
+    pub purpose: &'a str,
+    pub schema_version: u32,
+    pub min_revision: Revision,
+    pub service: &'a str,
+    pub want_stamp: bool,
+    pub region: &'a str,
+}
+
+impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
+    fn from(request: &'a CheckRequest) -> Self {
+        // Destructured so that a new field does not compile until it is handled in this module.
+        let CheckRequest {
+            namespace,
+            identifiers: _,
+            purpose,
+            schema_version,
+            min_revision,
+            service,
+            want_stamp,
+            region,
+        } = request;
+        Self {
+            namespace,
+            purpose,
+            schema_version: *schema_version,
+            min_revision: *min_revision,
+            service,
+            want_stamp: *want_stamp,
+            region,
+        }
+    }
+}
+
+/// A decoded `BatchCheckRequest`.
+#[derive(Default)]
+pub struct BatchRef<'a> {
+    /// The fields of each check, and the range of `identifiers` that belongs to it.
+    items: Vec<(CheckFields<'a>, Range<usize>)>,
+    identifiers: Vec<IdentifierRef<'a>>,
+}
+
+impl<'a> BatchRef<'a> {
+    /// Returns `None` if the request is malformed, has unknown fields or exceeds a limit.
+    pub fn decode(request: &'a [u8]) -> Option<Self> {
+        let mut batch = Self::default();
+        read_fields(request, |number, item| {
+            (number == 1 && batch.items.len() < limits::MAX_BATCH_ITEMS).then_some(())?;
+            batch.push(item.bytes()?)
+        })?;
+        Some(batch)
+    }
+
+    fn push(&mut self, item: &'a [u8]) -> Option<()> {
+        let (mut fields, first) = (CheckFields::default(), self.identifiers.len());
+        read_fields(item, |number, value| {
+            match number {
+                1 => fields.namespace = value.text()?,
+                2 if self.identifiers.len() - first < limits::MAX_IDENTIFIERS => {
+                    self.identifiers.push(identifier(value.bytes()?)?);
+                }
+                3 => fields.purpose = value.text()?,
+                4 => fields.schema_version = value.number()?,
+                5 => fields.min_revision = value.number()?,
+                6 => fields.service = value.text()?,
+                7 => fields.want_stamp = value.number::<u64>()? != 0,
+                8 => fields.region = value.text()?,
+                _ => return None,
+            }
+            Some(())
+        })?;
+        self.items.push((fields, first..self.identifiers.len()));
+        Some(())
+    }
+
+    pub fn items(&self) -> impl ExactSizeIterator<Item = (CheckFields<'_>, &[IdentifierRef<'_>])> {
+        let items = self.items.iter();
+        items.map(|(fields, range)| (*fields, &self.identifiers[range.clone()]))
+    }
+}
+
+fn identifier(message: &[u8]) -> Option<IdentifierRef<'_>> {
+    let mut identifier = IdentifierRef::default();
+    read_fields(message, |number, value| {
+        match number {
+            1 => identifier.r#type = value.text()?,
+            2 => identifier.form = Some(FormRef::Value(value.text()?)),
+            3 => identifier.form = Some(FormRef::Sha256(value.bytes()?)),
+            4 => identifier.form = Some(FormRef::Token(value.text()?)),
+            _ => return None,
+        }
+        Some(())
+    })?;
+    Some(identifier)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, option, prelude::*, sample::Index};
+    use prost::Message as _;
+    use refrain_proto::v1::{BatchCheckRequest, Identifier, identifier::Form};
+
+    use super::*;
+
+    fn requests() -> impl Strategy<Value = CheckRequest> {
+        let form = prop_oneof![
+            ".{0,4}".prop_map(Form::Value),
+            vec(any::<u8>(), 0..4).prop_map(Form::Sha256),
+            ".{0,4}".prop_map(Form::Token),
+        ];
+        let identifier = (".{0,2}", option::of(form));
+        let identifier = identifier.prop_map(|(r#type, form)| Identifier { r#type, form });
+        let texts = [".{0,2}"; 4];
+        (texts, vec(identifier, 0..3), any::<(u32, u64, bool)>()).prop_map(
+            |([namespace, purpose, service, region], identifiers, numbers)| CheckRequest {
+                namespace,
+                identifiers,
+                purpose,
+                schema_version: numbers.0,
+                min_revision: numbers.1,
+                service,
+                want_stamp: numbers.2,
+                region,
+            },
+        )
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(1_024))]
+
+        #[test]
+        fn borrowed_decoding_matches_the_generated_decoder(
+            items in vec(requests(), 1..4),
+            damage in vec(any::<(Index, u8)>(), 0..2),
+        ) {
+            let mut encoded = BatchCheckRequest { items }.encode_to_vec();
+            for (at, byte) in &damage {
+                let at = at.index(encoded.len());
+                encoded[at] = byte % 0x48;
+            }
+            let Some(batch) = BatchRef::decode(&encoded) else {
+                prop_assert!(!damage.is_empty(), "a valid request must not need the fallback");
+                return Ok(());
+            };
+            let expected = BatchCheckRequest::decode(&encoded[..]).unwrap().items;
+            prop_assert_eq!(batch.items().len(), expected.len());
+            for ((fields, identifiers), expected) in batch.items().zip(&expected) {
+                prop_assert_eq!(fields, expected.into());
+                let expected = expected.identifiers.iter().map(IdentifierRef::from);
+                prop_assert!(identifiers.iter().copied().eq(expected));
+            }
+        }
+    }
+
+    #[test]
+    fn oversized_requests_are_left_to_the_generated_decoder() {
+        let decodes = |items, identifiers| {
+            let item = CheckRequest {
+                identifiers: vec![Identifier::default(); identifiers],
+                ..CheckRequest::default()
+            };
+            let items = vec![item; items];
+            BatchRef::decode(&BatchCheckRequest { items }.encode_to_vec()).is_some()
+        };
+        assert!(decodes(limits::MAX_BATCH_ITEMS, limits::MAX_IDENTIFIERS));
+        assert!(!decodes(limits::MAX_BATCH_ITEMS + 1, 1));
+        assert!(!decodes(1, limits::MAX_IDENTIFIERS + 1));
+    }
+}
