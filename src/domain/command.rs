@@ -595,7 +595,8 @@ impl Command {
 
     /// Decodes a log entry. A node must stop if it encounters an unknown command.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        encoding::decode::<persisted::Command, _>(bytes)
+        // With `Bytes` as the source, fields are slices of it instead of separate allocations.
+        Self::load(&persisted::Command::decode(Bytes::copy_from_slice(bytes))?)
     }
 }
 
@@ -618,11 +619,12 @@ impl ImportChunk {
     /// Splits the chunk into smaller chunks that each fit in one log entry.
     pub fn split(self) -> Vec<Self> {
         let mut parts: Vec<Self> = Vec::new();
-        let mut bytes = usize::MAX;
+        let (mut bytes, mut message) = (usize::MAX, Vec::new());
         for (row, number) in self.rows.into_iter().zip(self.first_row..) {
-            let message: persisted::ImportRow = row.store();
+            message.clear();
+            encoding::direct::write_row(&row, &mut message);
             // Protobuf framing adds one byte for the tag and at most five for the length.
-            let size = message.encoded_len() + 6;
+            let size = message.len() + 6;
             let full = |part: &Self| {
                 part.rows.len() >= limits::MAX_IMPORT_CHUNK_ROWS
                     || bytes.saturating_add(size) > limits::MAX_IMPORT_CHUNK_BYTES

@@ -183,7 +183,15 @@ impl Event {
     /// Encodes the event as a journal leaf of at most 65,535 bytes. The encoding is identical on
     /// every node and must never change.
     pub fn encode(&self) -> Vec<u8> {
-        encoding::encode::<Leaf>(self)
+        let mut leaf = Vec::new();
+        self.encode_into(&mut leaf);
+        leaf
+    }
+
+    /// Like [`Self::encode`], but replaces the contents of `leaf`.
+    pub fn encode_into(&self, leaf: &mut Vec<u8>) {
+        leaf.clear();
+        encoding::direct::write_leaf(self, leaf);
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {

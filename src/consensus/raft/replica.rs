@@ -103,11 +103,13 @@ impl Replica {
         if state.stale_evidence_keys() > stale_before {
             self.stale_index.store(index, Ordering::Release);
         }
+        let mut leaf = Vec::with_capacity(256);
         for (event, evidence) in &applied.events {
             // Append under the state lock, so that any reader that sees the new revision also finds
             // its events in the journal.
             let evidence = evidence.as_ref().map(|sealed| &sealed.bytes[..]);
-            self.journal.append(&event.encode(), evidence)?;
+            event.encode_into(&mut leaf);
+            self.journal.append(&leaf, evidence)?;
             tracing::debug!(
                 event_id = %event.id,
                 revision = event.revision,

@@ -4,7 +4,7 @@ use refrain_proto::persisted::{self, body::Kind};
 
 use super::{DecodeError, Stored, messages, one_of, required};
 use crate::{
-    command::{Body, Change, Command, FEATURE_LEVEL, ImportRow, Proposal, SetPreference},
+    command::{Body, Change, Command, FEATURE_LEVEL, Proposal, SetPreference},
     evidence::SealedEvidence,
 };
 
@@ -124,41 +124,6 @@ impl Stored<persisted::SetPreference> for SetPreference {
             children: Stored::load(&stored.children)?,
             list: Stored::load(&stored.list)?,
             opaque_key: Stored::load(&stored.opaque_key)?,
-        })
-    }
-}
-
-impl Stored<persisted::ImportRow> for ImportRow {
-    fn store(&self) -> persisted::ImportRow {
-        match self {
-            Self::OptOut {
-                tokens,
-                purposes,
-                expressed_at,
-                children,
-            } => persisted::ImportRow {
-                tokens: tokens.store(),
-                purposes: purposes.store(),
-                refused: false,
-                expressed_at_ms: expressed_at.store(),
-                children: children.store(),
-            },
-            Self::Refused => persisted::ImportRow {
-                refused: true,
-                ..persisted::ImportRow::default()
-            },
-        }
-    }
-
-    fn load(stored: &persisted::ImportRow) -> Result<Self, DecodeError> {
-        if stored.refused {
-            return Ok(Self::Refused);
-        }
-        Ok(Self::OptOut {
-            tokens: Stored::load(&stored.tokens)?,
-            purposes: Stored::load(&stored.purposes)?,
-            expressed_at: Stored::load(&stored.expressed_at_ms)?,
-            children: Stored::load(&stored.children)?,
         })
     }
 }

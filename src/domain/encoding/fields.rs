@@ -49,8 +49,7 @@ messages! {
     WrappedKey = persisted::WrappedKey { under, nonce, wrapped }
 }
 
-// Events, encoded as journal leaves. These bytes are hashed into the Merkle tree, so the encoding
-// must never change.
+// Events, encoded as journal leaves. `direct::write_leaf` must produce the same bytes.
 messages! {
     Event = Leaf {
         id, revision, kind, namespace, tokens, purposes, signal, principal, evidence_sha256, detail,

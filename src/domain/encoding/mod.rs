@@ -2,6 +2,7 @@
 //! nodes.
 
 mod command;
+pub(crate) mod direct;
 mod fields;
 mod reply;
 mod values;

@@ -92,6 +92,14 @@ impl Writer<'_> {
         }
     }
 
+    /// Writes bytes that are stored as an empty field if they are absent.
+    #[inline]
+    pub fn optional_bytes(&mut self, field: u32, bytes: Option<impl AsRef<[u8]>>) {
+        if let Some(bytes) = bytes {
+            self.bytes(field, bytes);
+        }
+    }
+
     /// Writes a nested message that is already encoded.
     #[inline]
     pub fn encoded(&mut self, field: u32, message: &[u8]) {

@@ -1,13 +1,16 @@
 //! Round-trip tests for the stored encodings, and checks that decoders never panic.
 
+use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
+use prost::Message as _;
+use refrain_proto::{persisted, v1::Leaf};
 
 use super::rule_values::*;
 use super::values::*;
-use crate::*;
+use crate::{encoding::Stored as _, event::ListRef, *};
 
 fn bodies() -> impl Strategy<Value = Body> {
     let imports = (
@@ -242,7 +245,11 @@ fn events() -> impl Strategy<Value = Event> {
                 consent_text,
                 decisions,
                 from_parent: revision % 2 == 1,
-                list: None,
+                list: follows.map(|follows| ListRef {
+                    name: ListName::unnamed(),
+                    import_id: expressed_at.map(|at| RequestId::new(at, [7; 10])),
+                    number: u32::from(follows.0.as_bytes()[15] % 3) * 100,
+                }),
             },
         )
 }
@@ -278,6 +285,28 @@ proptest! {
         let decoded = Event::decode(&leaf).unwrap();
         prop_assert_eq!(&decoded, &event);
         prop_assert_eq!(decoded.encode(), leaf);
+    }
+
+    #[test]
+    fn leaves_match_the_generated_message(event in events()) {
+        prop_assert_eq!(event.encode(), encoding::encode::<Leaf>(&event));
+    }
+
+    #[test]
+    fn import_rows_match_the_generated_message(row in rows()) {
+        let expected = match &row {
+            ImportRow::OptOut { tokens, purposes, expressed_at, children } => persisted::ImportRow {
+                tokens: tokens.store(),
+                purposes: purposes.store(),
+                refused: false,
+                expressed_at_ms: expressed_at.store(),
+                children: children.store(),
+            },
+            ImportRow::Refused => persisted::ImportRow { refused: true, ..Default::default() },
+        };
+        let encoded: Bytes = row.store();
+        prop_assert_eq!(&encoded, &expected.encode_to_vec());
+        prop_assert_eq!(ImportRow::load(&encoded), Ok(row));
     }
 
     #[test]

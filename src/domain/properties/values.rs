@@ -42,11 +42,15 @@ pub(super) fn subject_tokens() -> impl Strategy<Value = SubjectToken> {
         any::<u16>(),
         any::<[u8; 16]>(),
         option::weighted(0.2, any::<[u8; 18]>()),
+        prop_oneof![4 => Just(TokenRole::Primary), 1 => Just(TokenRole::Alternate)],
     )
-        .prop_map(|(identifier_type, generation, bytes, above)| SubjectToken {
-            above,
-            ..SubjectToken::new(identifier_type, Token { generation, bytes })
-        })
+        .prop_map(
+            |(identifier_type, generation, bytes, above, role)| SubjectToken {
+                above,
+                role,
+                ..SubjectToken::new(identifier_type, Token { generation, bytes })
+            },
+        )
 }
 
 pub(super) fn types() -> impl Strategy<Value = IdentifierType> {
@@ -234,17 +238,19 @@ pub(super) fn rows() -> impl Strategy<Value = ImportRow> {
         (
             vec(subject_tokens(), 0..3),
             vec(purpose_names(), 0..3),
+            option::of(prop_oneof![Just(Millis(0)), times()]),
             tokens_by_namespace(),
         ),
     )
     .prop_map(|row| {
-        row.map_or(ImportRow::Refused, |(tokens, purposes, children)| {
-            ImportRow::OptOut {
+        row.map_or(
+            ImportRow::Refused,
+            |(tokens, purposes, expressed_at, children)| ImportRow::OptOut {
                 tokens,
                 purposes,
-                expressed_at: None,
+                expressed_at,
                 children,
-            }
-        })
+            },
+        )
     })
 }

@@ -36,7 +36,7 @@ impl Journal {
         };
 
         let _writing = lock(&self.writing);
-        let (number, mut events, mut hashes) = {
+        let bundle = {
             let mut view = self.view_mut();
             view.check_running()?;
             if view.partial.len() + 1 < as_index(WIDTH) {
@@ -44,12 +44,11 @@ impl Journal {
                 view.tail.push(hash);
                 return Ok(view.size());
             }
-            let number = view.tree.bundles();
-            (number, view.partial.clone(), view.tail.clone())
+            let hashes = [&view.tail[..], &[hash]].concat();
+            let events = view.partial.iter().chain([&event]);
+            Bundle::from_events(view.tree.bundles(), events, hashes)
         };
-        events.push(event);
-        hashes.push(hash);
-        self.finish_bundle(Bundle::from_events(number, &events, hashes))
+        self.finish_bundle(bundle)
     }
 
     /// Removes bundle files that a previous run wrote beyond the current end of the journal. Call

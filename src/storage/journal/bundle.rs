@@ -38,10 +38,14 @@ pub(super) struct Bundle {
 
 impl Bundle {
     /// Builds a bundle from 256 events.
-    pub(super) fn from_events(number: u64, events: &[Entry], hashes: Vec<Hash>) -> Self {
+    pub(super) fn from_events<'a>(
+        number: u64,
+        events: impl Iterator<Item = &'a Entry> + Clone,
+        hashes: Vec<Hash>,
+    ) -> Self {
         Self {
             number,
-            entries: tiles::bundle(events.iter().map(|event| &event.leaf[..])).into(),
+            entries: tiles::bundle(events.clone().map(|event| &event.leaf[..])).into(),
             hashes,
             evidence: encode_evidence(events).into(),
         }
@@ -128,7 +132,7 @@ pub(super) fn leaf_hashes(entries: &[u8]) -> Option<Vec<Hash>> {
 /// Encodes the evidence of a bundle's events in an envelope. Each item consists of the event's
 /// index in the bundle (u16), a length (u32) and the evidence bytes. Returns an empty vector if no
 /// event has evidence.
-fn encode_evidence(events: &[Entry]) -> Vec<u8> {
+fn encode_evidence<'a>(events: impl Iterator<Item = &'a Entry>) -> Vec<u8> {
     let mut contents = Vec::new();
     for (index, event) in (0..).zip(events) {
         if let Some(evidence) = &event.evidence {

@@ -381,12 +381,14 @@ impl State {
             && event.follows.is_none()
             && event.signal != Signal::Unconfirmed
         {
-            let partition = self.namespaces.slot_of(event)?;
-            let tokens = event.tokens.iter().map(|token| token.subject.clone());
-            let tokens: Vec<SubjectToken> = tokens.collect();
-            self.link(partition, &tokens);
-            if let Some(list) = &event.list {
-                self.add_link_import(partition, &tokens, list.number);
+            if event.tokens.len() > 1 {
+                let partition = self.namespaces.slot_of(event)?;
+                let tokens = event.tokens.iter().map(|token| token.subject.clone());
+                let tokens: Vec<SubjectToken> = tokens.collect();
+                self.link(partition, &tokens);
+                if let Some(list) = &event.list {
+                    self.add_link_import(partition, &tokens, list.number);
+                }
             }
             self.fold_region(event)?;
         }
