@@ -10,6 +10,10 @@ use super::record::Key;
 /// The changes are merged once there is one for this many sorted entries.
 const ENTRIES_PER_CHANGE: usize = 16;
 
+/// The same ratio while a clone, such as a snapshot in progress, shares the array. A merge then
+/// cannot free the old array, so it doubles the map's memory.
+const SHARED_ENTRIES_PER_CHANGE: usize = 4;
+
 /// The number of changes below which a merge is not worthwhile.
 const MIN_CHANGES: usize = 14;
 
@@ -95,14 +99,15 @@ impl<V: Clone> CompactMap<V> {
     }
 
     /// Appends entries that are sorted and that follow all existing keys.
-    pub fn extend(&mut self, mut entries: Vec<(Key, V)>) {
+    pub fn extend(&mut self, entries: Vec<(Key, V)>) {
         if entries.is_empty() {
             return;
         }
-        if self.len > 0 {
-            entries.splice(..0, self.iter().map(|(key, value)| (*key, value.clone())));
-        }
-        self.replace(entries);
+        // Allocate the exact size, because the allocator may not release what a vector shrinks by.
+        let mut all = Vec::with_capacity(self.len + entries.len());
+        all.extend(self.iter().map(|(key, value)| (*key, value.clone())));
+        all.extend(entries);
+        self.replace(all);
     }
 
     /// Returns all entries in key order.
@@ -136,7 +141,11 @@ impl<V: Clone> CompactMap<V> {
     }
 
     fn is_merge_due(&self) -> bool {
-        self.changes.len() >= MIN_CHANGES.max(self.len / ENTRIES_PER_CHANGE)
+        let ratio = match &self.sorted {
+            Some(sorted) if Arc::strong_count(sorted) > 1 => SHARED_ENTRIES_PER_CHANGE,
+            _ => ENTRIES_PER_CHANGE,
+        };
+        self.changes.len() >= MIN_CHANGES.max(self.len / ratio)
     }
 
     fn change(&mut self, key: Key, value: Option<V>) {
@@ -169,8 +178,7 @@ impl<V: Clone> CompactMap<V> {
 }
 
 impl<V> Sorted<V> {
-    fn new(mut entries: Vec<(Key, V)>) -> Self {
-        entries.shrink_to_fit();
+    fn new(entries: Vec<(Key, V)>) -> Self {
         let shard = |(key, _): &(Key, V)| key.leading_bits() & SHARD_BITS;
         let first_shard = entries.first().map(shard);
         let mut sorted = Self {
@@ -253,6 +261,22 @@ mod tests {
             prop_assert!(table.iter().eq(&map));
             prop_assert!(clones.0.iter().eq(&clones.1), "a clone must not change");
         }
+    }
+
+    #[test]
+    fn shared_array_is_not_replaced_by_a_few_changes() {
+        let mut table = CompactMap::default();
+        for n in 0..1_000 {
+            table.insert(spread_key(n, 1), n);
+        }
+        let snapshot = table.clone();
+        for n in 1_000..1_150 {
+            table.insert(spread_key(n, 1), n);
+        }
+        assert!(std::ptr::eq(table.entries(), snapshot.entries()));
+        drop(snapshot);
+        table.insert(spread_key(1_150, 1), 0);
+        assert!(table.changes.is_empty());
     }
 
     #[test]
