@@ -14,9 +14,9 @@ use refrain_admission::{
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
-    Body, CommandOutcome, Evidence, Millis, Namespace, ProcessingReport, Proposal, PurposeName,
-    Region, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State, SubjectToken,
-    Token, Violations,
+    Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
+    PurposeName, Region, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State,
+    SubjectToken, Token, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -121,14 +121,14 @@ impl Authority {
         if self.consensus.with_state(reached).is_err() {
             // The request refers to a newer state than this node has. The node may just be lagging,
             // so catch up and check again before rejecting the request.
-            self.consensus.read(deadline).await?;
+            Box::pin(self.consensus.read(deadline)).await?;
             self.consensus.with_state(reached)?;
         }
         if Instant::now() >= deadline {
             return Err(Unavailable::Deadline.into());
         }
         let principal = caller.principal().clone();
-        let proposal = Proposal { principal, body };
+        let proposal = EncodedProposal::from(Proposal { principal, body });
         proposal.validate()?;
         let span = traces::step("authority.write");
         let written = self.consensus.write_until(until, proposal, deadline);

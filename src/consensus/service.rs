@@ -311,7 +311,7 @@ impl Peer for PeerService {
         let until = AckLevel::requested(request.return_at_commit);
         let outcome = match self
             .0
-            .propose_until(until, &proposal)
+            .propose_until(until, &proposal.into())
             .instrument(span)
             .await
         {

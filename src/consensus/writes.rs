@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
-    Body, CommandOutcome, Proposal, RegisteredGate, Rejection, State, decode_reply,
+    Body, CommandOutcome, EncodedProposal, Proposal, RegisteredGate, Rejection, State, decode_reply,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -50,14 +50,14 @@ impl Core {
         proposal: Proposal,
         deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
-        self.write_until(AckLevel::Effective, proposal, deadline)
+        self.write_until(AckLevel::Effective, proposal.into(), deadline)
             .await
     }
 
     pub async fn write_until(
         &self,
         ack_level: AckLevel,
-        proposal: Proposal,
+        proposal: EncodedProposal,
         deadline: Instant,
     ) -> Result<CommandOutcome, WriteError> {
         // Once an attempt has an unknown outcome, later failures must be reported as unknown too.
@@ -115,7 +115,7 @@ impl Core {
     async fn try_write(
         &self,
         ack_level: AckLevel,
-        proposal: &Proposal,
+        proposal: &EncodedProposal,
     ) -> Result<CommandOutcome, WriteError> {
         self.ensure_joined().map_err(WriteError::not_applied)?;
         // This node derived the subject tokens with its own token key. If that key is wrong, the
@@ -123,14 +123,16 @@ impl Core {
         self.ensure_state_valid().map_err(WriteError::not_applied)?;
         // Check the feature level here as well as on the leader. A leader that runs an older
         // version would silently ignore unknown fields.
-        self.check_level(&proposal.body)?;
+        self.check_level(proposal.body())?;
         match self.leader() {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
             Some((leader, _)) if leader == self.node_id() => {
                 self.propose_until(ack_level, proposal).await
             }
             Some((leader, peer)) => {
-                let response = self.forward(ack_level, leader, &peer.peer_address, proposal);
+                // Boxed to keep the future of a write on the leader small.
+                let response =
+                    Box::pin(self.forward(ack_level, leader, &peer.peer_address, proposal));
                 let response = self
                     .unless_leader_changes(leader, self.handover_grace(), response)
                     .await;
@@ -151,13 +153,14 @@ impl Core {
 
     /// Commits a proposal and returns its outcome. Runs on the leader.
     pub(super) async fn propose(&self, proposal: &Proposal) -> Result<CommandOutcome, WriteError> {
-        self.propose_until(AckLevel::Effective, proposal).await
+        self.propose_until(AckLevel::Effective, &proposal.clone().into())
+            .await
     }
 
     pub(super) async fn propose_until(
         &self,
         ack_level: AckLevel,
-        proposal: &Proposal,
+        proposal: &EncodedProposal,
     ) -> Result<CommandOutcome, WriteError> {
         let (entry, reply) = self.commit(proposal).await?;
         // Gates follow any node, so every node must learn of the commit now.
@@ -167,10 +170,10 @@ impl Core {
         // Wait for the gates even if the command was a duplicate or was rejected. An earlier
         // attempt at the same write may have been applied, and the gates may not have received it
         // yet.
-        if ack_level == AckLevel::Effective && proposal.body.waits_for_gates() {
+        if ack_level == AckLevel::Effective && proposal.body().waits_for_gates() {
             self.await_gates(term_and_index(&entry)).await;
         }
-        if ack_level == AckLevel::Committed && matches!(proposal.body, Body::ImportChunk(_)) {
+        if ack_level == AckLevel::Committed && matches!(proposal.body(), Body::ImportChunk(_)) {
             self.await_backlogged(term_and_index(&entry)).await;
         }
         decode_outcome(&reply)
@@ -180,17 +183,17 @@ impl Core {
     /// state machine's reply. Runs on the leader.
     pub(super) async fn commit(
         &self,
-        proposal: &Proposal,
+        proposal: &EncodedProposal,
     ) -> Result<(LogId, bytes::Bytes), WriteError> {
-        self.ensure_can_propose(&proposal.body)
+        self.ensure_can_propose(proposal.body())
             .map_err(WriteError::not_applied)?;
-        self.check_level(&proposal.body)?;
+        self.check_level(proposal.body())?;
         let started_at = Instant::now();
         let now = self.now();
-        let command = proposal.clone().into_command(now, self.new_event_id(now));
+        let command = proposal.command(now, self.new_event_id(now));
         let written = self
             .raft
-            .client_write(EncodedCommand(command.encode()))
+            .client_write(EncodedCommand(command))
             .instrument(traces::step("consensus.commit"))
             .await;
         match written {
@@ -226,13 +229,13 @@ impl Core {
         ack_level: AckLevel,
         leader: u64,
         address: &str,
-        proposal: &Proposal,
+        proposal: &EncodedProposal,
     ) -> Result<CommandOutcome, WriteError> {
         let not_sent = |_| WriteError::not_applied(Unavailable::NoQuorum);
         let mut client = self.peers.client(address).map_err(not_sent)?;
         let request = ProposeRequest {
             envelope: self.peers.envelope(leader),
-            proposal: proposal.encode(),
+            proposal: proposal.bytes(),
             return_at_commit: ack_level == AckLevel::Committed,
         };
         self.peers.count_exchange();

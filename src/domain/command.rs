@@ -1,5 +1,6 @@
 //! Commands: the writes that are proposed to the leader and replicated through the Raft log.
 
+mod proposal;
 mod validate;
 
 use bytes::Bytes;
@@ -21,10 +22,11 @@ use super::monitor::ReportViolations;
 use super::names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
 use super::purpose::{Purpose, default_purposes};
 use super::region::Region;
-use super::rejection::Rejection;
 use super::token::{KeyFingerprint, SubjectToken, TokenRole};
 use super::usage::ReportUsage;
 use crate::limits;
+
+pub use proposal::EncodedProposal;
 
 /// The highest feature level that this build supports. The cluster's feature level determines how
 /// commands are applied and which data is included in snapshots.
@@ -546,45 +548,6 @@ pub struct ReplaceKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaiseFeatureLevel {
     pub level: u32,
-}
-
-impl Proposal {
-    /// Creates a proposal on behalf of the cluster itself.
-    pub fn internal(body: Body) -> Self {
-        Self {
-            principal: Principal::cluster(),
-            body,
-        }
-    }
-
-    /// Converts the proposal to a command with the leader's timestamp and event ID.
-    pub fn into_command(self, received_at: Millis, event_id: EventId) -> Command {
-        Command {
-            received_at,
-            event_id,
-            principal: self.principal,
-            body: self.body,
-        }
-    }
-
-    /// Runs all validation that does not depend on the state. `State::apply` repeats every check
-    /// except the size limit.
-    pub fn validate(&self) -> Result<(), Rejection> {
-        self.body.validate()?;
-        if self.encode().len() > limits::MAX_PROPOSAL_BYTES {
-            return Err(Rejection::CommandTooLarge);
-        }
-        Ok(())
-    }
-
-    /// Encodes the proposal for forwarding to the leader.
-    pub fn encode(&self) -> Bytes {
-        encoding::encode::<persisted::Proposal>(self).into()
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        encoding::decode::<persisted::Proposal, _>(bytes)
-    }
 }
 
 impl Command {

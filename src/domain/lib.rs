@@ -51,9 +51,9 @@ pub use change::{
 };
 pub use command::{
     AddNamespace, Body, Change, Command, ConfigureNamespace, Create, DatePurposes, Decision,
-    EndUndone, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, Proposal, PutPurpose,
-    RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey,
-    ReportSignal, SetPreference, SetSchemaFloor, Signal, TokensByNamespace,
+    EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, Proposal,
+    PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose, RenamePurpose,
+    ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal, TokensByNamespace,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};

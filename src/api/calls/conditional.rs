@@ -45,9 +45,8 @@ impl Api {
             return write(Body::SetPreference(set)).await;
         };
         loop {
-            let (last, visible) = self
-                .last_change_revisions(call, deadline, &set, &view)
-                .await?;
+            let revisions = self.last_change_revisions(call, deadline, &set, &view);
+            let (last, visible) = Box::pin(revisions).await?;
             // Submit the write even if the precondition fails. The request may be a retry of a
             // write that was already applied, and only the state machine can detect that.
             let satisfied = visible == requested;

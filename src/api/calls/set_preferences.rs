@@ -86,6 +86,8 @@ impl Api {
 
     /// Records a combination of opt-outs and opt-ins for a subject. Even if the call returns an
     /// error, any valid opt-outs in the request are still recorded.
+    ///
+    /// Branches that a plain opt-out does not take are boxed, to keep the future small.
     pub async fn set_preferences(
         &self,
         call: Call,
@@ -94,7 +96,7 @@ impl Api {
         let opt_outs = (!request.opt_out.is_empty()).then(|| request.clone());
         match (self.try_set_preferences(&call, request).await, opt_outs) {
             (Err(failure), Some(request)) => {
-                Err(self.salvage_opt_outs(&call, request, failure).await)
+                Err(Box::pin(self.salvage_opt_outs(&call, request, failure)).await)
             }
             (response, _) => response,
         }
@@ -114,13 +116,13 @@ impl Api {
             .into());
         }
         if request.confirm {
-            return self.request_confirmation(call, request).await;
+            return Box::pin(self.request_confirmation(call, request)).await;
         }
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
         let deadline = call.deadline.step();
         let evidence = match request.evidence {
-            Some(evidence) => Some(self.encrypt_evidence(evidence, deadline).await?),
+            Some(evidence) => Some(Box::pin(self.encrypt_evidence(evidence, deadline)).await?),
             None => None,
         };
         let list = convert::optional_list(&request.list)?;
@@ -141,7 +143,7 @@ impl Api {
         let request_id = if opt_in.is_empty() {
             self.request_id(id)?
         } else {
-            self.linearizable_request_id(id, deadline).await?
+            Box::pin(self.linearizable_request_id(id, deadline)).await?
         };
         let set = SetPreference {
             request_id,
@@ -205,7 +207,7 @@ impl Api {
         };
         // The write is committed, so a failure to create the receipt must not fail the call.
         let (receipt, receipt_missing) = if receipt {
-            self.receipt_for_write(call, namespace, &done).await
+            Box::pin(self.receipt_for_write(call, namespace, &done)).await
         } else {
             (None, String::new())
         };

@@ -265,7 +265,9 @@ proptest! {
         let proposal = Proposal { principal, body };
         let decoded = Proposal::decode(&proposal.encode()).unwrap();
         prop_assert_eq!(&decoded, &proposal);
+        let encoded = EncodedProposal::from(proposal.clone());
         let command = proposal.into_command(at, event_id);
+        prop_assert_eq!(encoded.command(at, event_id), command.encode());
         let decoded = Command::decode(&command.encode()).unwrap();
         prop_assert_eq!(&decoded, &command);
     }

@@ -1,0 +1,104 @@
+//! Encoding and size validation of proposals.
+
+use bytes::Bytes;
+use prost::{
+    encoding::{WireType, encode_key},
+    length_delimiter_len,
+};
+use refrain_proto::persisted;
+
+use super::{Body, Command, Proposal};
+use crate::{
+    encoding::{self, DecodeError, wire::Writer},
+    ids::{EventId, Millis},
+    limits,
+    names::Principal,
+    rejection::Rejection,
+};
+
+impl Proposal {
+    /// Creates a proposal on behalf of the cluster itself.
+    pub fn internal(body: Body) -> Self {
+        Self {
+            principal: Principal::cluster(),
+            body,
+        }
+    }
+
+    /// Converts the proposal to a command with the leader's timestamp and event ID.
+    pub fn into_command(self, received_at: Millis, event_id: EventId) -> Command {
+        Command {
+            received_at,
+            event_id,
+            principal: self.principal,
+            body: self.body,
+        }
+    }
+
+    /// Runs all validation that does not depend on the state. `State::apply` repeats every check
+    /// except the size limit.
+    pub fn validate(&self) -> Result<(), Rejection> {
+        validate_proposal(&self.body, &self.encode())
+    }
+
+    /// Encodes the proposal for forwarding to the leader.
+    pub fn encode(&self) -> Bytes {
+        encoding::encode::<persisted::Proposal>(self).into()
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        encoding::decode::<persisted::Proposal, _>(bytes)
+    }
+}
+
+fn validate_proposal(body: &Body, encoded: &[u8]) -> Result<(), Rejection> {
+    body.validate()?;
+    if encoded.len() > limits::MAX_PROPOSAL_BYTES {
+        return Err(Rejection::CommandTooLarge);
+    }
+    Ok(())
+}
+
+/// A proposal with its encoding, which is shared by validation, forwarding and the log entry.
+pub struct EncodedProposal {
+    proposal: Proposal,
+    encoded: Bytes,
+}
+
+impl From<Proposal> for EncodedProposal {
+    fn from(proposal: Proposal) -> Self {
+        let encoded = proposal.encode();
+        Self { proposal, encoded }
+    }
+}
+
+impl EncodedProposal {
+    pub fn body(&self) -> &Body {
+        &self.proposal.body
+    }
+
+    /// See [`Proposal::validate`].
+    pub fn validate(&self) -> Result<(), Rejection> {
+        validate_proposal(self.body(), &self.encoded)
+    }
+
+    /// Returns the result of [`Proposal::encode`].
+    pub fn bytes(&self) -> Bytes {
+        self.encoded.clone()
+    }
+
+    /// Returns the result of [`Proposal::into_command`] followed by [`Command::encode`].
+    pub fn command(&self, received_at: Millis, event_id: EventId) -> Bytes {
+        let principal = self.proposal.principal.as_str();
+        // The principal is the proposal's first field. The one-byte key of its body follows.
+        let body = 1 + length_delimiter_len(principal.len()) + principal.len() + 1;
+        let mut command = Vec::with_capacity(self.encoded.len() + 32);
+        let mut fields = Writer(&mut command);
+        fields.number(1, received_at.0);
+        fields.bytes(2, event_id.0);
+        fields.bytes(3, principal);
+        encode_key(4, WireType::LengthDelimited, &mut command);
+        command.extend_from_slice(&self.encoded[body..]);
+        command.into()
+    }
+}
