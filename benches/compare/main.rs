@@ -12,6 +12,7 @@
 //! | `--plot FILE` | Writes an SVG chart of throughput relative to etcd. |
 //! | `--sync-delay-us N` | Adds `N` microseconds to each `fsync` and `fdatasync`, using `strace`. |
 //! | `--counts` | Reports Refrain's event counts per operation instead of timings. |
+//! | `--callgrind` | Reports instructions and allocations per operation, using valgrind. |
 //!
 //! Refrain and etcd each run three nodes on loopback. Postgres runs a primary and one synchronous
 //! standby without automatic failover, and its client uses the Postgres protocol instead of gRPC.
@@ -33,6 +34,7 @@
 mod support;
 
 mod caller;
+mod callgrind;
 mod counts;
 mod disk;
 mod echo;
@@ -148,7 +150,9 @@ fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    if options.counts {
+    if options.callgrind {
+        runtime.block_on(profile(&options))
+    } else if options.counts {
         runtime.block_on(count(&options))
     } else {
         runtime.block_on(compare(&options))
@@ -174,6 +178,18 @@ async fn count(options: &Options) -> anyhow::Result<()> {
                 println!("| {name} | {} | {cells} |", cluster.name());
             }
         }
+    }
+    Ok(())
+}
+
+async fn profile(options: &Options) -> anyhow::Result<()> {
+    println!("| per operation | binary | instructions | allocations |\n| --- | --- | --- | --- |");
+    for binary in [&support::REFRAIN.into()]
+        .into_iter()
+        .chain(&options.binaries)
+    {
+        let name = binary.file_name().unwrap_or_default().to_string_lossy();
+        callgrind::report(&name, &binary.canonicalize()?, options.duration).await?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ pub struct Options {
     pub rounds: usize,
     pub duration: Duration,
     pub counts: bool,
+    pub callgrind: bool,
     pub sync_delay_us: u32,
     pub binaries: Vec<PathBuf>,
     pub plot: Option<PathBuf>,
@@ -21,6 +22,7 @@ impl Options {
             rounds: 5,
             duration: Duration::from_secs(2),
             counts: false,
+            callgrind: false,
             sync_delay_us: 0,
             binaries: Vec::new(),
             plot: None,
@@ -36,6 +38,7 @@ impl Options {
                 "--rounds" => options.rounds = value()?.parse()?,
                 "--seconds" => options.duration = Duration::try_from_secs_f64(value()?.parse()?)?,
                 "--counts" => options.counts = true,
+                "--callgrind" => options.callgrind = true,
                 "--sync-delay-us" => options.sync_delay_us = value()?.parse()?,
                 "--binary" => options.binaries.push(value()?.into()),
                 "--plot" => options.plot = Some(value()?.into()),
@@ -44,8 +47,9 @@ impl Options {
             }
         }
         ensure!(
-            !options.counts || (options.sync_delay_us == 0 && options.plot.is_none()),
-            "--counts cannot be combined with --sync-delay-us or --plot"
+            !(options.counts || options.callgrind)
+                || (options.sync_delay_us == 0 && options.plot.is_none()),
+            "--counts and --callgrind cannot be combined with --sync-delay-us or --plot"
         );
         Ok(options)
     }

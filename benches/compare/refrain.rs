@@ -7,7 +7,7 @@ use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 
 use super::caller::NodePool;
 use super::load::Load;
-use super::support::{Cluster, REFRAIN, channel, get_page, opt_out_through};
+use super::support::{Cluster, REFRAIN, channel, check, get_page, opt_out_through};
 use super::{PEOPLE, System, Workload, is_opted_out, requests};
 
 const PEER_MESSAGES: &str = "refrain_peer_messages_total";
@@ -37,7 +37,7 @@ impl Refrain {
         Ok(clusters)
     }
 
-    async fn start(name: String, program: &Path) -> anyhow::Result<Self> {
+    pub async fn start(name: String, program: &Path) -> anyhow::Result<Self> {
         let mut cluster = Cluster::start_as(program, 3, &[]).await;
         let leader = cluster.leader().await;
         cluster.nodes.swap(0, leader);
@@ -53,6 +53,17 @@ impl Refrain {
             nodes: NodePool::connect_lazy(cluster.nodes.iter().map(|node| &*node.client))?,
             cluster,
         })
+    }
+
+    /// Imports a list, and waits until every node has applied it.
+    pub async fn import(&self, list: &Path) -> anyhow::Result<()> {
+        let list = list.display().to_string();
+        let output = self.cluster.nodes[0].run(&["import", &list, "--purpose", "sale"]);
+        anyhow::ensure!(output.status.success(), "{output:?}");
+        for node in &self.cluster.nodes {
+            check(&node.client, "ada@example.com").await?;
+        }
+        Ok(())
     }
 
     /// Returns the number of peer messages so far, summed over all nodes and labels. Returns `None`

@@ -1,10 +1,11 @@
-//! Measures how memory use, import rate, startup time, snapshot time and check latency scale with
-//! the number of people.
+//! Measures how memory use, import and scrub rates, startup time, snapshot time and check latency
+//! scale with the number of people.
 //!
-//! `cargo bench --profile shipped --bench scale [-- [--plot FILE.svg] [PEOPLE]...]` starts three
-//! local nodes. For each size in `PEOPLE`, it imports opt-outs until the cluster reaches that size
-//! and then takes measurements. The default sizes are 100,000, 1 million and 10 million, which need
-//! about ten minutes, 4 GB of memory and 10 GB of disk space.
+//! `cargo bench --profile shipped --bench scale [-- [--plot FILE.svg] [--binary PATH] [PEOPLE]...]`
+//! starts three local nodes. For each size in `PEOPLE`, it imports opt-outs until the cluster
+//! reaches that size and then takes measurements. The default sizes are 100,000, 1 million and 10
+//! million, which need about five minutes, 4 GB of memory and 10 GB of disk space. `--binary`
+//! selects another build for the nodes and the CLI.
 
 #[allow(
     dead_code,
@@ -31,12 +32,16 @@ use self::support::{Cluster, Node, REFRAIN};
 const PURPOSE: &str = "sale";
 /// Checks per second during latency measurements, far below the cluster's capacity.
 const RATE: &str = "1000";
+/// Maximum number of rows in the scrubbed list.
+const SCRUB_ROWS: u64 = 1_000_000;
 
 /// Results for one data set size.
 pub struct SizeResult {
     people: u64,
     /// Throughput, in rows per second, of the import that grew the data set to this size.
     import: f64,
+    /// Throughput, in rows per second, of scrubbing the most recently imported people.
+    scrub: f64,
     /// Highest resident memory of any node, in MiB. Measured after the import and again after a
     /// restart.
     memory: [f64; 2],
@@ -59,9 +64,12 @@ fn main() -> anyhow::Result<()> {
         .skip(1)
         .filter(|argument| argument != "--bench");
     let (mut sizes, mut plot) = (Vec::new(), None);
+    let mut binary = PathBuf::from(REFRAIN);
     while let Some(argument) = arguments.next() {
         if argument == "--plot" {
             plot = Some(arguments.next().context("--plot requires a file name")?);
+        } else if argument == "--binary" {
+            binary = fs::canonicalize(arguments.next().context("--binary requires a path")?)?;
         } else {
             sizes.push(
                 argument
@@ -77,26 +85,27 @@ fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
-    let results = runtime.block_on(grow(&sizes))?;
+    let results = runtime.block_on(grow(&binary, &sizes))?;
     if let Some(file) = plot {
         fs::write(file, plot::draw(&results))?;
     }
     Ok(())
 }
 
-async fn grow(sizes: &[u64]) -> anyhow::Result<Vec<SizeResult>> {
-    let mut cluster = Cluster::start(3, &[]).await;
+async fn grow(binary: &Path, sizes: &[u64]) -> anyhow::Result<Vec<SizeResult>> {
+    let mut cluster = Cluster::start_as(binary, 3, &[]).await;
     println!(
-        "| people | import, rows/s | memory, MiB: after import, after restart | check p99, ms: at \
-         rest, during snapshots | snapshot, s | startup, s | elections |"
+        "| people | import, rows/s | scrub, rows/s | memory, MiB: after import, after restart | \
+         check p99, ms: at rest, during snapshots | snapshot, s | startup, s | elections |"
     );
-    println!("| --- | --- | --- | --- | --- | --- | --- |");
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
     let (mut results, mut before) = (Vec::new(), 0);
     for &people in sizes {
         let result = measure(&mut cluster, before, people).await?;
         println!(
-            "| {people} | {:.0} | {:.0}, {:.0} | {:.1}, {:.1} | {:.1} | {:.1} | {} |",
+            "| {people} | {:.0} | {:.0} | {:.0}, {:.0} | {:.1}, {:.1} | {:.1} | {:.1} | {} |",
             result.import,
+            result.scrub,
             result.memory[0],
             result.memory[1],
             result.p99[0],
@@ -136,6 +145,7 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
         start = started.elapsed().as_secs_f64().max(start);
     }
     let memory = [imported, max_memory(cluster)?];
+    let scrub = scrub_rate(cluster, people)?;
 
     let at_rest = p99(&finish(start_bench(cluster, "5s")?)?)?;
     let snapshots: Vec<usize> = cluster
@@ -161,12 +171,26 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
     Ok(SizeResult {
         people,
         import,
+        scrub,
         memory,
         p99: [at_rest, during_snapshots],
         snapshot: new.into_iter().fold(0.0, f64::max),
         start,
         elections,
     })
+}
+
+fn scrub_rate(cluster: &Cluster, people: u64) -> anyhow::Result<f64> {
+    let rows = people.min(SCRUB_ROWS);
+    let list = write_list(cluster.dir.path(), people - rows, people)?;
+    let started = Instant::now();
+    let args = ["scrub", &list.display().to_string(), "--force"];
+    let summary = finish(refrain(cluster, &args)?)?;
+    ensure!(
+        summary["denied"] == rows,
+        "not every row was denied: {summary}"
+    );
+    Ok(as_float(rows) / started.elapsed().as_secs_f64())
 }
 
 async fn term(cluster: &Cluster) -> anyhow::Result<u64> {
@@ -193,7 +217,7 @@ fn write_list(dir: &Path, from: u64, to: u64) -> anyhow::Result<PathBuf> {
 fn refrain(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Child> {
     let nodes = cluster.nodes.iter().map(|node| &*node.client);
     let nodes: Vec<&str> = nodes.collect();
-    let mut command = Command::new(REFRAIN);
+    let mut command = Command::new(&cluster.nodes[0].program);
     command.args(args).args(["-o", "json", "--endpoint"]);
     command.arg(nodes.join(",")).stdin(Stdio::null());
     if args[0] != "evidence" {
