@@ -27,8 +27,8 @@ impl Verdict {
         response.evaluated_at = Some(self.evaluated_at.timestamp());
         set_id(&mut response.event_id, self.event_id);
         set_id(&mut response.override_id, self.override_id);
-        let refused_part = self.refused_part.as_ref().map_or("", PurposeName::as_str);
-        refused_part.clone_into(&mut response.refused_part);
+        response.refused_part.clear();
+        (response.refused_part).extend(self.refused_part.as_ref().map(PurposeName::as_str));
     }
 }
 

@@ -7,8 +7,11 @@ use refrain_proto::v1::CheckRequest;
 
 use crate::limits;
 
+/// The size of a short encoded check, in bytes.
+const ITEM_BYTES: usize = 40;
+
 /// The fields of a [`CheckRequest`], except for its identifiers.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct CheckFields<'a> {
     pub namespace: &'a str,
     pub purpose: &'a str,
@@ -17,6 +20,29 @@ pub struct CheckFields<'a> {
     pub service: &'a str,
     pub want_stamp: bool,
     pub region: &'a str,
+}
+
+impl PartialEq for CheckFields<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        // Most fields are empty. On AVX-512, `memcmp` takes a slow path for the dangling pointer of
+        // an empty string.
+        let same = |one: &str, other: &str| (one.is_empty() && other.is_empty()) || one == other;
+        let Self {
+            namespace,
+            purpose,
+            schema_version,
+            min_revision,
+            service,
+            want_stamp,
+            region,
+        } = *self;
+        same(namespace, other.namespace)
+            && same(purpose, other.purpose)
+            && same(service, other.service)
+            && same(region, other.region)
+            && (schema_version, min_revision, want_stamp)
+                == (other.schema_version, other.min_revision, other.want_stamp)
+    }
 }
 
 impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
@@ -45,7 +71,6 @@ impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
 }
 
 /// A decoded `BatchCheckRequest`.
-#[derive(Default)]
 pub struct BatchRef<'a> {
     /// The fields of each check, and the range of `identifiers` that belongs to it.
     items: Vec<(CheckFields<'a>, Range<usize>)>,
@@ -55,7 +80,11 @@ pub struct BatchRef<'a> {
 impl<'a> BatchRef<'a> {
     /// Returns `None` if the request is malformed, has unknown fields or exceeds a limit.
     pub fn decode(request: &'a [u8]) -> Option<Self> {
-        let mut batch = Self::default();
+        let expected = (request.len() / ITEM_BYTES).min(limits::MAX_BATCH_ITEMS);
+        let mut batch = Self {
+            items: Vec::with_capacity(expected),
+            identifiers: Vec::with_capacity(expected),
+        };
         read_fields(request, |number, item| {
             (number == 1 && batch.items.len() < limits::MAX_BATCH_ITEMS).then_some(())?;
             batch.push(item.bytes()?)

@@ -67,7 +67,10 @@ impl<'a> Responder<'a> {
             api.stamp(signer, check, &verdict, &response.decision_id)
         });
         response.no_override_for.clear();
-        if verdict.reason == Reason::OptedOut && !params.speaks_for_service {
+        if verdict.reason == Reason::OptedOut
+            && !params.speaks_for_service
+            && !params.service.is_none()
+        {
             response.no_override_for.push_str(params.service.as_str());
         }
         tracing::debug!(
