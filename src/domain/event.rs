@@ -201,15 +201,20 @@ impl Event {
     /// Returns each purpose whose preference the event changes, along with the direction (opt-out
     /// or opt-in). Empty for events that do not change preferences.
     pub fn changes(&self) -> Vec<(&PurposeName, Change)> {
-        let change = match self.kind {
-            EventKind::OptOut | EventKind::Preferences => Change::OptOut,
-            EventKind::OptIn => Change::OptIn,
-            _ => return Vec::new(),
+        self.iter_changes().collect()
+    }
+
+    /// Like [`Self::changes`], but does not allocate.
+    pub(crate) fn iter_changes(&self) -> impl Iterator<Item = (&PurposeName, Change)> + Clone {
+        let (own, change, opted_in): (&[_], _, &[_]) = match self.kind {
+            EventKind::OptOut | EventKind::Preferences => {
+                (&self.purposes, Change::OptOut, self.opted_in())
+            }
+            EventKind::OptIn => (&self.purposes, Change::OptIn, self.opted_in()),
+            _ => (&[], Change::OptOut, &[]),
         };
-        let own = self.purposes.iter().map(|purpose| (purpose, change));
-        let opted_in = self.opted_in().iter();
-        own.chain(opted_in.map(|purpose| (purpose, Change::OptIn)))
-            .collect()
+        let own = own.iter().map(move |purpose| (purpose, change));
+        own.chain(opted_in.iter().map(|purpose| (purpose, Change::OptIn)))
     }
 
     /// Returns the time at which the person expressed `change`.

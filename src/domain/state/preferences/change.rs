@@ -412,13 +412,12 @@ impl Records {
             .list
             .as_ref()
             .filter(|_| event.kind == EventKind::OptOut && event.follows.is_none());
-        let changes = match event.kind {
-            EventKind::Released => {
-                let ended = event.purposes.iter();
-                ended.map(|purpose| (purpose, Change::OptOut)).collect()
-            }
-            _ => event.changes(),
-        };
+        let released = event
+            .purposes
+            .iter()
+            .filter(|_| event.kind == EventKind::Released);
+        let changes =
+            (released.map(|purpose| (purpose, Change::OptOut))).chain(event.iter_changes());
         let mut record_kinds = Vec::new();
         for (purpose, change) in changes {
             let id = registry

@@ -70,12 +70,10 @@ impl State {
         let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> Vec<PurposeId> {
             names.filter_map(|name| registry.id(name)).collect()
         };
-        let changes = event.changes();
-        let permitted = changes
-            .iter()
-            .filter(|(_, change)| *change == Change::OptIn);
-        let mut permitted = ids(&mut permitted.map(|(name, _)| *name));
-        let mut named = ids(&mut changes.iter().map(|(name, _)| *name));
+        let changes = event.iter_changes();
+        let permitted = (changes.clone()).filter(|(_, change)| *change == Change::OptIn);
+        let mut permitted = ids(&mut permitted.map(|(name, _)| name));
+        let mut named = ids(&mut changes.map(|(name, _)| name));
         if event.kind == EventKind::Released {
             permitted = ids(&mut event.purposes.iter());
             named.clone_from(&permitted);

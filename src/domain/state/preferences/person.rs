@@ -335,6 +335,9 @@ fn pairs(
     namespace: NamespaceId,
     tokens: &[SubjectToken],
 ) -> Vec<(Identifier, Identifier)> {
+    if tokens.len() < 2 {
+        return Vec::new();
+    }
     let linked = tokens.iter();
     let linked = linked.filter_map(|subject| namespaces.identifier(namespace, subject));
     let linked: Vec<Identifier> = linked.collect();
