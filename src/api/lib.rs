@@ -7,7 +7,7 @@
 //!    enforces limits.
 //! 2. `grpc` or `rest` decodes the message and passes it to the [`Api`] method of the same name.
 //! 3. [`calls`] implements these methods. Each converts the message ([`convert`]), reads or writes
-//!    through `authority`, and converts the result. For an example, see `calls/check.rs`.
+//!    through `authority`, and converts the result. For an example, see `calls/check`.
 //! 4. [`status`] maps a [`Failure`] to a gRPC or HTTP status.
 //!
 //! The pages in `refrain-web` call the same methods. The [`sidecar`] serves the same transports in

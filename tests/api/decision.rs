@@ -1,5 +1,6 @@
 //! `Check` and `BatchCheck`.
 
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::{
     node::{
         api::decision_id::{DecisionKey, DecisionScope},
@@ -8,13 +9,15 @@ use refrain::{
         },
     },
     proto::v1::{
-        BatchCheckRequest, CheckRequest, Decision, Identifier, Reason,
+        BatchCheckRequest, CheckRequest, CheckResponse, Decision, Identifier, Reason,
         batch_check_item::Result as Item, identifier::Form,
     },
 };
 use tonic::Code;
 
-use super::support::{Node, TOKEN_KEY, assert_rejected, check_request, email, value};
+use super::support::{
+    Node, TOKEN_KEY, assert_rejected, assert_status, check_request, email, value,
+};
 
 #[tokio::test]
 async fn opt_out_is_visible_to_next_check() {
@@ -364,4 +367,78 @@ async fn batch_size_is_bounded() {
     assert_rejected(batch(1_001).await, Code::InvalidArgument, "BATCH_TOO_LARGE");
     let response = batch(1_000).await.expect("batch").into_inner();
     assert_eq!(response.results.len(), 1_000);
+}
+
+/// A batch shares work between consecutive checks, so each check here differs from the previous one
+/// in at most one field.
+#[tokio::test]
+async fn batch_items_match_single_checks() {
+    let node = Node::start().await;
+    node.opt_out("ada@example.com", "marketing").await;
+    node.opt_out("bob@example.com", "sale").await;
+    let mut random = StdRng::seed_from_u64(1);
+    let mut item = check_request("ada@example.com", "marketing.email");
+    let mut items = Vec::new();
+    for _ in 0..400 {
+        let field = random.random_range(0..14);
+        let mut pick = |values: &[&str]| (*values.choose(&mut random).unwrap()).to_owned();
+        match field {
+            0 => item.namespace = pick(&["", "", "", "default", "unknown", "!"]),
+            1 => item.purpose = pick(&["marketing.email", "marketing", "sale", "ai_training", "x"]),
+            2 => item.service = pick(&["", "", "mailer", "shop", "!"]),
+            3 => item.region = pick(&["", "", "DE", "US-CA", "nowhere"]),
+            4 => item.schema_version = pick(&["0", "0", "1", "1", "99"]).parse().unwrap(),
+            5 => item.want_stamp = !item.want_stamp,
+            6 => item.identifiers.push(value("account", &pick(&["1", "2"]))),
+            _ => {
+                let address = pick(&["ada@example.com", "Bob@example.com", "eve@example.com", "?"]);
+                item.identifiers = vec![email(&address)];
+            }
+        }
+        items.push(item.clone());
+    }
+    let batch = BatchCheckRequest {
+        items: items.clone(),
+    };
+    let batch = node.decisions().batch_check(batch).await.unwrap();
+    let results = batch.into_inner().results;
+    assert_eq!(results.len(), items.len());
+    let (key, mut decided) = (DecisionKey::derive(&TOKEN_KEY), 0);
+    for (item, result) in items.into_iter().zip(results) {
+        let single = node.decisions().check(item.clone()).await;
+        let (batched, single) = match (result.result.unwrap(), single) {
+            (Item::Ok(batched), Ok(single)) => (batched, single.into_inner()),
+            (Item::Error(error), Err(status)) => {
+                assert_status(&status, error.code.into(), &error.reason);
+                continue;
+            }
+            other => panic!("{item:?}: {other:?}"),
+        };
+        let namespace = Namespace::default_namespace();
+        let tokenizer = domain::Tokenizer {
+            key: &TokenKey::new(TOKEN_KEY),
+            namespace: &namespace,
+            parent: None,
+            country: None,
+        };
+        let scope = DecisionScope {
+            namespace: &namespace,
+            tokens: &tokenizer.tokens(&item.identifiers).unwrap(),
+            purpose: &PurposeName::parse(&item.purpose).unwrap(),
+            service: &item.service,
+        };
+        let proven = key.verify(&batched.decision_id, &scope).unwrap();
+        assert_eq!(i32::from(proven.decision), batched.decision, "{item:?}");
+        // These fields depend on the time.
+        let comparable = |response: CheckResponse| CheckResponse {
+            revision: 0,
+            evaluated_at: None,
+            decision_id: response.decision_id.len().to_string(),
+            stamp: response.stamp.is_empty().to_string(),
+            ..response
+        };
+        assert_eq!(comparable(batched), comparable(single), "{item:?}");
+        decided += 1;
+    }
+    assert!(decided > 50, "only {decided} checks were valid");
 }

@@ -8,6 +8,7 @@ mod erasure;
 mod leadership;
 mod membership_events;
 mod network;
+mod pipe;
 mod proposals;
 mod quorum;
 mod slow_link;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Returns the connections of a node that has `node`'s cluster ID but is not a member.
-fn non_member(node: &Node) -> Peers {
+pub fn non_member(node: &Node) -> Peers {
     let loss_detector = node.consensus.core.loss_detector.clone();
     let cluster_id = node.consensus.cluster_id();
     Peers::new(
