@@ -1,8 +1,6 @@
 //! `ImportOptOuts`: writes streamed rows in chunks of bounded size and reports the outcome.
 
-mod pipeline;
-
-use std::{cmp::Reverse, collections::HashMap};
+use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
 use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
@@ -15,9 +13,10 @@ use refrain_proto::v1::{
     ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
 };
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
+use tracing::Instrument as _;
 
-use self::pipeline::Pipeline;
 use crate::{
     Api, Call, convert, limits,
     status::{Failure, Input, Transport},
@@ -79,7 +78,7 @@ impl Api {
         let mut import = Import::begin(self, call, header)?;
         import.add(rows).await?;
         import.flush().await?;
-        import.finish_writes().await?;
+        import.finish_write().await?;
         Ok(import.report)
     }
 
@@ -209,23 +208,15 @@ struct Import<'a> {
     rows: Vec<ImportRow>,
     /// Row numbers and errors of the rows that failed validation on this node.
     rejected: Vec<(u64, Rejection)>,
-    /// The chunks that are being written while the next rows are received.
-    writes: Pipeline<(AckLevel, CommandOutcome)>,
+    /// The chunk that is being written while the next rows are received.
+    pending_write: Option<PendingWrite>,
     report: ImportOptOutsResponse,
 }
 
-async fn write_chunk(
-    api: Api,
-    call: Call,
-    chunk: ImportChunk,
-) -> Result<(AckLevel, CommandOutcome), Failure> {
-    // If the cluster has gates, wait only for the commit here, and wait for the gates once at the
-    // end of the import. Without gates, a full acknowledgment costs nothing extra, so request it
-    // for each chunk and skip the final wait.
-    let until = AckLevel::requested(api.authority().has_gates());
-    let (body, deadline) = (Body::ImportChunk(chunk), call.deadline.long_call_step());
-    let written = (api.authority()).write_until(until, &call.caller, body, deadline);
-    Ok((until, written.await?))
+struct PendingWrite {
+    rows: Range<u64>,
+    until: AckLevel,
+    outcome: AbortOnDropHandle<Result<CommandOutcome, Failure>>,
 }
 
 impl<'a> Import<'a> {
@@ -233,7 +224,6 @@ impl<'a> Import<'a> {
         let namespace = convert::namespace(&header.namespace)?;
         let list = convert::optional_list(&header.list)?;
         let list = list.unwrap_or_else(ListName::unnamed);
-        let context = (api.clone(), call.clone());
         Ok(Self {
             list: api.authority().supports_separate_lists().then_some(list),
             api,
@@ -245,10 +235,7 @@ impl<'a> Import<'a> {
             first_row: 0,
             rows: Vec::new(),
             rejected: Vec::new(),
-            writes: Pipeline::new(Box::new(move |chunk| {
-                let (api, call) = context.clone();
-                Box::pin(write_chunk(api, call, chunk))
-            })),
+            pending_write: None,
             report: ImportOptOutsResponse::default(),
         })
     }
@@ -256,9 +243,9 @@ impl<'a> Import<'a> {
     /// Imports all messages that follow the header.
     async fn run(&mut self, messages: &mut Streaming<ImportOptOutsRequest>) -> Result<(), Failure> {
         let read = self.read(messages).await;
-        // Wait for the pending writes even if the stream failed, so that the report counts every
+        // Wait for the pending write even if the stream failed, so that the report counts every
         // imported row.
-        self.finish_writes().await.and(read)
+        self.finish_write().await.and(read)
     }
 
     async fn read(
@@ -266,7 +253,7 @@ impl<'a> Import<'a> {
         messages: &mut Streaming<ImportOptOutsRequest>,
     ) -> Result<(), Failure> {
         loop {
-            let message = if self.rows.is_empty() && self.writes.is_empty() {
+            let message = if self.rows.is_empty() && self.pending_write.is_none() {
                 next_message(self.call, messages).await?
             } else {
                 // `next_message` is cancel-safe: dropping it never loses part of a message.
@@ -275,7 +262,7 @@ impl<'a> Import<'a> {
                         .await
                 else {
                     self.flush().await?;
-                    self.finish_writes().await?;
+                    self.finish_write().await?;
                     continue;
                 };
                 message?
@@ -365,24 +352,46 @@ impl<'a> Import<'a> {
             list: self.list.clone(),
         };
         for part in chunk.split() {
-            while !self.writes.has_room_for(&part) {
-                self.finish_oldest_write().await?;
-            }
-            self.writes.push(part);
+            self.write(part).await?;
         }
         Ok(())
     }
 
-    async fn finish_writes(&mut self) -> Result<(), Failure> {
-        while !self.writes.is_empty() {
-            self.finish_oldest_write().await?;
-        }
+    /// Waits for the previous write to finish, then starts writing `part` in the background.
+    async fn write(&mut self, part: ImportChunk) -> Result<(), Failure> {
+        self.finish_write().await?;
+        let rows = part.first_row..part.first_row + part.rows.len() as u64;
+        let deadline = self.call.deadline.long_call_step();
+        let part = Body::ImportChunk(part);
+        let (api, call) = (self.api.clone(), self.call.clone());
+        // If the cluster has gates, wait only for the commit here, and wait for the gates once at
+        // the end of the import. Without gates, a full acknowledgment costs nothing extra, so
+        // request it for each chunk and skip the final wait.
+        let until = AckLevel::requested(api.authority().has_gates());
+        let write = async move {
+            let written = api
+                .authority()
+                .write_until(until, &call.caller, part, deadline);
+            written.await.map_err(Failure::from)
+        };
+        // Spawn the write so that its retries make progress while the next rows are received.
+        let outcome = AbortOnDropHandle::new(tokio::spawn(write.in_current_span()));
+        self.pending_write = Some(PendingWrite {
+            rows,
+            until,
+            outcome,
+        });
         Ok(())
     }
 
-    /// Waits for the oldest pending write, if any, and adds its outcome to the report.
-    async fn finish_oldest_write(&mut self) -> Result<(), Failure> {
-        let Some((rows, (until, outcome))) = self.writes.pop().await? else {
+    /// Waits for the pending write, if any, and adds its outcome to the report.
+    async fn finish_write(&mut self) -> Result<(), Failure> {
+        let Some(PendingWrite {
+            rows,
+            until,
+            outcome,
+        }) = self.pending_write.take()
+        else {
             return Ok(());
         };
         let CommandOutcome::Import {
@@ -392,7 +401,7 @@ impl<'a> Import<'a> {
             refusals: rejections,
             next_row,
             revision,
-        } = outcome
+        } = outcome.await.map_err(|_| Failure::Panicked)??
         else {
             return Err(Failure::Panicked);
         };
