@@ -60,7 +60,11 @@ pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::R
     };
     control("--instr=on", &processes)?;
     for (operation, workload, callers) in [
-        ("one of 64 opt-outs, all nodes", Workload::OptOut, 64),
+        (
+            "one of 64 concurrent opt-outs, all nodes",
+            Workload::OptOut,
+            64,
+        ),
         ("batch item, all nodes", Workload::Batch, 64),
     ] {
         let load = refrain.load(workload, callers).context("no such load")?;

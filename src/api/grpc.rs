@@ -129,9 +129,7 @@ async fn batch_check(
     let api = &api;
     let handler = tower::service_fn(move |request: Request<Bytes>| async move {
         let (call, request) = api.open(request)?;
-        Ok(Response::new(
-            api.batch_check_encoded(call, &request).await?,
-        ))
+        Ok(Response::new(api.batch_check_encoded(call, request).await?))
     });
     let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
     Ok(grpc.unary(handler, request).await)

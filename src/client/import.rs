@@ -1,11 +1,12 @@
 //! Bulk import of opt-outs from a stream of rows. Rows are sent in batches called steps, and each
 //! step is acknowledged separately.
 
+mod order;
 mod pending;
 
-use std::{pin::pin, time::Duration};
+use std::{future::ready, pin::pin, time::Duration};
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
 use refrain_proto::RETURN_AT_COMMIT;
 use refrain_proto::v1::{
@@ -14,7 +15,7 @@ use refrain_proto::v1::{
 };
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 
-use self::pending::PendingSteps;
+use self::{order::StepOrder, pending::PendingSteps};
 use super::{
     Client,
     endpoints::Channel,
@@ -129,6 +130,31 @@ impl Client {
     /// avoid losing those rejections in an interruption, save them in `on_commit`.
     pub async fn import_observed(
         &self,
+        header: ImportHeader,
+        rows: impl Stream<Item = TaggedRow>,
+        on_commit: impl FnMut(&ImportStep),
+        on_step: impl FnMut(&ImportStep),
+    ) -> Result<Import, Error> {
+        self.import_steps(1, header, rows, on_commit, on_step).await
+    }
+
+    /// Like [`Self::import_observed`], but faster, because it keeps two steps in flight.
+    ///
+    /// The stream is read up to one step beyond the step that is passed to `on_commit`, and an
+    /// interruption can leave two steps committed but not reported.
+    pub async fn import_pipelined(
+        &self,
+        header: ImportHeader,
+        rows: impl Stream<Item = TaggedRow>,
+        on_commit: impl FnMut(&ImportStep),
+        on_step: impl FnMut(&ImportStep),
+    ) -> Result<Import, Error> {
+        self.import_steps(2, header, rows, on_commit, on_step).await
+    }
+
+    async fn import_steps(
+        &self,
+        in_flight: usize,
         mut header: ImportHeader,
         rows: impl Stream<Item = TaggedRow>,
         mut on_commit: impl FnMut(&ImportStep),
@@ -146,20 +172,34 @@ impl Client {
         total.import_id.clone_from(&header.import_id);
 
         let mut pending = PendingSteps::new(self, &header, on_step);
-        let mut rows = pin!(rows.fuse());
+        let (resumed_at, mut read) = (total.next_row, 0);
+        let order = StepOrder::new(resumed_at);
         let sent: Result<(), Error> = async {
-            loop {
-                let batch = pending.during(Batch::read(&mut rows, &mut total)).await??;
-                if batch.rows.is_empty() {
-                    return Ok(());
-                }
-                let step = Box::pin(self.import_batch(&header, &mut total, batch));
-                let (step, gates_pending) = pending.during(step).await??;
+            let rows = rows.filter(|_| {
+                read += 1;
+                ready(read > resumed_at)
+            });
+            let rows = pin!(rows.fuse());
+            let steps =
+                stream::try_unfold((rows, resumed_at), |(mut rows, first_row)| async move {
+                    let batch = Batch::read(&mut rows, first_row).await?;
+                    let next = (rows, batch.next_row());
+                    Ok((!batch.rows.is_empty()).then_some((batch, next)))
+                });
+            let steps = steps.map(|batch| async { self.send_step(&header, &order, batch?).await });
+            let mut steps = Box::pin(steps.buffered(in_flight));
+            while let Some(step) = pending.during(steps.next()).await? {
+                let (step, response) = step?;
+                order.commit(step.next_row);
+                total.add(&step, response.refused);
                 on_commit(&step);
-                pending.push(step, gates_pending).await?;
+                pending.push(step, response.gates_pending).await?;
             }
+            Ok(())
         }
         .await;
+        total.rows = read;
+        total.skipped += read.min(resumed_at);
         // Report progress for the committed batches, even if a later batch failed. Do not report
         // after a temporary error: reporting requires another call, and the cluster is currently
         // unavailable.
@@ -178,32 +218,25 @@ impl Client {
         }
     }
 
-    /// Commits one step, retrying until the deadline. The returned flag is `true` if a gate may not
-    /// have applied the step yet.
-    async fn import_batch(
+    /// Commits one step, retrying until the deadline.
+    async fn send_step(
         &self,
         header: &ImportHeader,
-        total: &mut Import,
+        order: &StepOrder,
         batch: Batch,
-    ) -> Result<(ImportStep, bool), Error> {
-        let first_row = total.next_row;
-        let next_row = first_row + batch.rows.len() as u64;
+    ) -> Result<(ImportStep, ImportOptOutsResponse), Error> {
+        let (first_row, next_row) = (batch.first_row, batch.next_row());
         let rows = ImportRows {
             first_row,
             rows: batch.rows,
         };
         let parts = [Part::Header(header.clone()), Part::Rows(rows)]
             .map(|part| ImportOptOutsRequest { part: Some(part) });
-        let response =
-            self.call_with_timeouts(self.import_timeouts(), Effect::Write, parts, commit_rows);
-        let response = response.await?;
+        let send = |parts| {
+            self.call_with_timeouts(self.import_timeouts(), Effect::Write, parts, commit_rows)
+        };
+        let mut response = order.send(first_row, parts, send).await?;
         check_reached(response.next_row, next_row)?;
-        total.changed += response.changed;
-        total.unchanged += response.unchanged;
-        total.skipped += response.skipped;
-        total.refused += response.refused;
-        total.next_row = next_row;
-        total.revision = response.revision;
         let tag_rejection = |rejection: ImportRefusal| {
             let offset = usize::try_from(rejection.row.checked_sub(first_row)?).ok()?;
             Some(ImportRefused {
@@ -218,8 +251,7 @@ impl Client {
             changed: response.changed,
             unchanged: response.unchanged,
             skipped: response.skipped,
-            refused: response
-                .refusals
+            refused: std::mem::take(&mut response.refusals)
                 .into_iter()
                 .filter_map(tag_rejection)
                 .collect(),
@@ -227,7 +259,18 @@ impl Client {
             revision: response.revision,
             last_tag: batch.tags.last().copied().unwrap_or_default(),
         };
-        Ok((step, response.gates_pending))
+        Ok((step, response))
+    }
+}
+
+impl Import {
+    fn add(&mut self, step: &ImportStep, rejected: u64) {
+        self.changed += step.changed;
+        self.unchanged += step.unchanged;
+        self.skipped += step.skipped;
+        self.refused += rejected;
+        self.next_row = step.next_row;
+        self.revision = step.revision;
     }
 }
 
@@ -237,7 +280,7 @@ async fn commit_rows(
     service: &mut PreferenceServiceClient<Channel>,
     request: Request<[ImportOptOutsRequest; 2]>,
 ) -> Result<Response<ImportOptOutsResponse>, Status> {
-    let mut request = request.map(futures::stream::iter);
+    let mut request = request.map(stream::iter);
     let value = MetadataValue::from_static("true");
     request.metadata_mut().insert(RETURN_AT_COMMIT, value);
     service.import_opt_outs(request).await
@@ -259,28 +302,30 @@ fn check_reached(position: u64, sent: u64) -> Result<(), Error> {
 /// The rows collected for one step.
 #[derive(Default)]
 struct Batch {
+    first_row: u64,
     rows: Vec<ImportRow>,
     tags: Vec<u64>,
     bytes: usize,
 }
 
 impl Batch {
-    /// Reads the rows of the next step, skipping those that were imported before. The batch is
-    /// empty at the end of the stream.
+    fn next_row(&self) -> u64 {
+        self.first_row + self.rows.len() as u64
+    }
+
+    /// Reads the rows of the next step. The batch is empty at the end of the stream.
     async fn read(
         rows: &mut (impl Stream<Item = TaggedRow> + Unpin),
-        total: &mut Import,
+        first_row: u64,
     ) -> Result<Self, Error> {
-        let mut batch = Self::default();
+        let mut batch = Self {
+            first_row,
+            ..Self::default()
+        };
         while batch.rows.len() < STEP_ROWS
             && batch.bytes < STEP_BYTES
             && let Some(next) = rows.next().await
         {
-            total.rows += 1;
-            if total.rows <= total.next_row {
-                total.skipped += 1;
-                continue;
-            }
             let bytes = next.row.encoded_len();
             if bytes > ROW_BYTES_MAX {
                 return Err(Error::invalid_setting(format!(

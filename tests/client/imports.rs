@@ -139,3 +139,26 @@ async fn large_rows_produce_smaller_batches() {
         .unwrap();
     assert_eq!((summary.next_row, steps), (25, 3));
 }
+
+#[tokio::test]
+async fn pipelined_import_resends_steps_that_arrive_early() {
+    for overtaken in 0..4 {
+        let node = Fake::start();
+        // The step is retried after a delay, so the next one arrives before it.
+        let failure = Fault::Reject(error_status(Code::Unavailable, "NO_QUORUM", "not_applied"));
+        node.fail((0..overtaken).map(|_| Fault::None).chain([failure]));
+        let (header, mut steps) = (ImportHeader::default(), Vec::new());
+        let rows = futures::stream::iter(rows(9_500));
+        let on_commit = |step: &ImportStep| steps.push(step.next_row);
+        let client = node.client();
+        let summary = client.import_pipelined(header, rows, on_commit, |_| {});
+        let summary = summary.await.unwrap();
+        assert_eq!(
+            (summary.rows, summary.changed, summary.refused),
+            (9_500, 9_486, 14)
+        );
+        let expected: Vec<u64> = (1..=10).map(|step| 9_500.min(step * 1_000)).collect();
+        assert_eq!(steps, expected);
+        assert!(node.calls() > 11, "no step arrived early");
+    }
+}

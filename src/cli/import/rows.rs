@@ -1,6 +1,9 @@
 //! Streams the rows of an input file to the cluster.
 
-use std::cell::{Cell, RefCell};
+use std::{
+    cell::{Cell, RefCell},
+    collections::VecDeque,
+};
 
 use futures::stream;
 use refrain::{
@@ -13,6 +16,9 @@ use tokio::sync::mpsc;
 use super::report::RowReport;
 
 const READ_AHEAD: usize = 2_000;
+
+/// Number of row hashes to keep. The client reads at most 1,000 rows beyond a committed step.
+const RECENT_HASHES: usize = 2_000;
 
 pub struct ImportOutcome {
     /// The cluster's import summary, or the error that interrupted the import.
@@ -34,10 +40,8 @@ pub async fn send(
     mut on_step: impl FnMut(&ImportStep, Option<[u8; 32]>),
 ) -> ImportOutcome {
     let read_error = Cell::new(None);
-    // Track the position and hash of the last two rows read, because a batch can end at either one.
-    // A batch normally includes the most recently read row. If that row did not fit, the batch ends
-    // at the previous row.
-    let ends = Cell::new([(0, [0; 32]); 2]);
+    // The hash of the file up to each recent row, newest first, and the number of rows read.
+    let hashes = RefCell::new((VecDeque::new(), 0_u64));
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
         loop {
             match receiver.recv().await? {
@@ -45,8 +49,10 @@ pub async fn send(
                     let Some((tag, row)) = report.borrow_mut().record_line(line) else {
                         continue;
                     };
-                    let [_, last] = ends.get();
-                    ends.set([last, (last.0 + 1, sha256)]);
+                    let (recent, read) = &mut *hashes.borrow_mut();
+                    recent.truncate(RECENT_HASHES - 1);
+                    recent.push_front(sha256);
+                    *read += 1;
                     return Some((TaggedRow { tag, row }, receiver));
                 }
                 Err(error) => {
@@ -60,10 +66,11 @@ pub async fn send(
         for rejected in rejected_rows(step) {
             report.borrow_mut().add(rejected);
         }
-        let end = ends.get().into_iter().find(|end| end.0 == step.next_row);
-        on_step(step, end.map(|end| end.1));
+        let (recent, read) = &*hashes.borrow();
+        let age = usize::try_from(read - step.next_row).ok();
+        on_step(step, age.and_then(|age| recent.get(age).copied()));
     };
-    let import = client.import_observed(header, rows, on_step, |_| {}).await;
+    let import = client.import_pipelined(header, rows, on_step, |_| {}).await;
     ImportOutcome {
         import,
         read_error: read_error.take(),

@@ -92,7 +92,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes bytes that are stored as an empty field if they are absent.
+    /// Writes bytes, unless they are absent or empty.
     #[inline]
     pub fn optional_bytes(&mut self, field: u32, bytes: Option<impl AsRef<[u8]>>) {
         if let Some(bytes) = bytes {

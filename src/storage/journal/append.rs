@@ -36,7 +36,7 @@ impl Journal {
         };
 
         let _writing = lock(&self.writing);
-        let bundle = {
+        {
             let mut view = self.view_mut();
             view.check_running()?;
             if view.partial.len() + 1 < as_index(WIDTH) {
@@ -44,6 +44,9 @@ impl Journal {
                 view.tail.push(hash);
                 return Ok(view.size());
             }
+        }
+        let bundle = {
+            let view = self.view();
             let hashes = [&view.tail[..], &[hash]].concat();
             let events = view.partial.iter().chain([&event]);
             Bundle::from_events(view.tree.bundles(), events, hashes)

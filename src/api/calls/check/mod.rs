@@ -8,6 +8,7 @@ mod respond;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message as _;
 use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
@@ -26,7 +27,7 @@ use refrain_telemetry::traces;
 use tokio::time::Instant;
 use tonic::Status;
 
-use self::request::{BatchRef, CheckFields};
+use self::request::{BatchRef, CheckFields, Wiped};
 use crate::{
     Api, Call, convert, limits,
     status::{Failure, Input},
@@ -139,16 +140,20 @@ impl Api {
 
     /// Like [`Self::batch_check`], but takes and returns encoded messages without copying their
     /// fields.
-    pub async fn batch_check_encoded(&self, call: Call, request: &[u8]) -> Result<Vec<u8>, Status> {
-        let Some(batch) = BatchRef::decode(request) else {
+    pub async fn batch_check_encoded(&self, call: Call, request: Bytes) -> Result<Vec<u8>, Status> {
+        // The request contains raw identifiers, so it is wiped before the call waits for a quorum.
+        let request = Wiped(request.into());
+        let Some(batch) = BatchRef::decode(&request.0) else {
             // The generated decoder produces the error for an invalid request.
-            let response = self.batch_check(call, RawCodec::decode_request(request)?);
+            let response = self.batch_check(call, RawCodec::decode_request(&request.0)?);
+            drop(request);
             return Ok(Box::pin(response).await?.encode_to_vec());
         };
         let mut encoded =
             Vec::with_capacity(admit_batch(&call, batch.items().len())? * RESULT_BYTES);
         let checks = self.parse_runs(&call, batch.items());
         drop(batch);
+        drop(request);
         let emit = |result: Result<&CheckResponse, ItemError>| {
             respond::write_item(&mut Writer(&mut encoded), result);
         };
@@ -264,7 +269,7 @@ impl Api {
     }
 }
 
-/// Checks the size of a batch, charges it to the caller's rate limit and returns it.
+/// Checks the size of a batch and charges it to the caller's rate limit. Returns the item count.
 fn admit_batch(call: &Call, items: usize) -> Result<usize, Failure> {
     match items {
         0 => Err(Input::BatchEmpty.into()),

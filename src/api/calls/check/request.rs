@@ -7,7 +7,7 @@ use refrain_proto::v1::CheckRequest;
 
 use crate::limits;
 
-/// The size of a short encoded check, in bytes.
+/// Estimated size of an encoded check in bytes, used to preallocate.
 const ITEM_BYTES: usize = 40;
 
 /// The fields of a [`CheckRequest`], except for its identifiers.
@@ -67,6 +67,18 @@ impl<'a> From<&'a CheckRequest> for CheckFields<'a> {
             want_stamp: *want_stamp,
             region,
         }
+    }
+}
+
+/// An encoded request that is overwritten when dropped. `Zeroizing` would write one byte at a time,
+/// and would also overwrite the spare capacity of the transport's buffer.
+pub struct Wiped(pub Vec<u8>);
+
+impl Drop for Wiped {
+    fn drop(&mut self) {
+        self.0.fill(0);
+        // Keeps the compiler from removing the writes to memory that is about to be freed.
+        std::hint::black_box(&self.0);
     }
 }
 

@@ -103,7 +103,7 @@ impl<V: Clone> CompactMap<V> {
         if entries.is_empty() {
             return;
         }
-        // Allocate the exact size, because the allocator may not release what a vector shrinks by.
+        // Allocate the exact size, because the allocator may not release excess capacity.
         let mut all = Vec::with_capacity(self.len + entries.len());
         all.extend(self.iter().map(|(key, value)| (*key, value.clone())));
         all.extend(entries);
