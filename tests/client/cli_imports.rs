@@ -217,13 +217,15 @@ fn interrupted_import_resumes_with_same_command() {
     );
     let csv = Csv::new(text);
     // The progress query and the first batch succeed. The second batch is applied, but its response
-    // is lost.
+    // is lost. The third is in flight at that time and is not applied.
+    node.model().import_stalls_at = Some(2_000);
     let lost = error_status(Code::Internal, "MADE_UP", "unknown");
     node.fail([Fault::None, Fault::None, Fault::ApplyThenFail(lost)]);
     let failed = csv.import(&node, "");
     assert_eq!(status(&failed), 1, "{}", stderr(&failed));
     assert!(stderr(&failed).contains("run the same command again"));
     assert!(csv.sidecar().exists());
+    node.model().import_stalls_at = None;
 
     let changed = std::fs::read_to_string(csv.path()).unwrap();
     std::fs::write(csv.path(), format!("{changed}more@example.com,sale\n")).unwrap();

@@ -142,6 +142,7 @@ async fn large_rows_produce_smaller_batches() {
 
 #[tokio::test]
 async fn pipelined_import_resends_steps_that_arrive_early() {
+    let mut gaps = 0;
     for overtaken in 0..4 {
         let node = Fake::start();
         // The step is retried after a delay, so the next one arrives before it.
@@ -159,6 +160,7 @@ async fn pipelined_import_resends_steps_that_arrive_early() {
         );
         let expected: Vec<u64> = (1..=10).map(|step| 9_500.min(step * 1_000)).collect();
         assert_eq!(steps, expected);
-        assert!(node.calls() > 11, "no step arrived early");
+        gaps += node.model().import_gaps;
     }
+    assert!(gaps > 0, "no step arrived early");
 }

@@ -27,6 +27,10 @@ pub struct Model {
     /// If set, import responses have `gates_pending` set, and `GetImport` hangs until the node has
     /// received this many rows.
     pub gates_pending_until: Option<u64>,
+    /// The first row of an import step that is always rejected as arriving early.
+    pub import_stalls_at: Option<u64>,
+    /// The number of import steps that arrived early.
+    pub import_gaps: u32,
     /// If set, `GetImport` returns this error after waiting for the gates.
     pub gate_wait_error: Option<tonic::Status>,
     /// Names of the lists specified in opt-in requests.
@@ -140,9 +144,6 @@ impl Model {
         response: &mut refrain::proto::v1::ImportOptOutsResponse,
     ) -> Result<(), Status> {
         let next = self.imports.get(import_id).copied().unwrap_or_default();
-        if first_row > next {
-            return Err(error_status(Code::InvalidArgument, "IMPORT_GAP", "unknown"));
-        }
         for (row, number) in rows.iter().zip(first_row..) {
             response.rows += 1;
             if number < next {

@@ -242,6 +242,18 @@ impl PreferenceService for Api {
                 None => {}
             }
         }
+        // A step that arrives early does not consume a queued fault, so that the faults apply to
+        // the steps in order.
+        if let Some(first) = rows.first() {
+            let mut model = self.0.model.lock().unwrap();
+            let next_row = model.imports.get(&header.import_id).copied();
+            if first.first_row > next_row.unwrap_or_default()
+                || Some(first.first_row) == model.import_stalls_at
+            {
+                model.import_gaps += 1;
+                return Err(error_status(Code::InvalidArgument, "IMPORT_GAP", "unknown"));
+            }
+        }
         self.response(|model| {
             let mut response = ImportOptOutsResponse {
                 gates_pending: model.gates_pending_until.is_some(),
