@@ -10,7 +10,12 @@ use refrain_proof::{
 };
 use sha2::{Digest, Sha256};
 
-use super::{error::JournalError, frontier::Entry, path};
+use super::{
+    checksums::{self, Checksums},
+    error::JournalError,
+    frontier::Entry,
+    path,
+};
 use crate::{envelope::Envelope, files::Files};
 
 /// Maximum size of a leaf in bytes.
@@ -103,6 +108,12 @@ impl Bundle {
     /// Returns the SHA-256 digest of the encoded evidence, or `None` if the bundle has no evidence.
     pub(super) fn evidence_digest(&self) -> Option<Hash> {
         (!self.evidence.is_empty()).then(|| Sha256::digest(&self.evidence).into())
+    }
+
+    /// Returns the checksum of the bundle's files. `digests` must belong to this bundle.
+    pub(super) fn checksum(&self, digests: &BundleDigests) -> u32 {
+        let files = [&self.entries, self.hashes.as_flattened(), &self.evidence];
+        checksums::checksum(digests, files)
     }
 
     /// Returns the path and contents of each of the bundle's files.
@@ -216,21 +227,37 @@ impl BundleDigests {
     /// Reads and verifies a bundle's entries and evidence.
     pub(super) fn read(&self, files: &dyn Files, number: u64) -> Result<Bundle, JournalError> {
         let entries = read(files, path::entries(number))?;
-        let evidence = match self.evidence {
-            Some(_) => read(files, path::evidence(number))?,
-            None => Bytes::new(),
-        };
-        Bundle::verify(number, entries, evidence, self)
+        Bundle::verify(number, entries, self.read_evidence(files, number)?, self)
     }
 
-    /// Verifies all files of a bundle.
-    pub(super) fn check(&self, files: &dyn Files, number: u64) -> Result<(), JournalError> {
-        let bundle = self.read(files, number)?;
-        let path = path::tile(0, number);
-        if read(files, path.clone())? == bundle.hashes.as_flattened() {
-            return Ok(());
+    fn read_evidence(&self, files: &dyn Files, number: u64) -> Result<Bytes, JournalError> {
+        match self.evidence {
+            Some(_) => read(files, path::evidence(number)),
+            None => Ok(Bytes::new()),
+        }
+    }
+
+    /// Verifies all files of a bundle and returns their checksum. The events are hashed only if
+    /// the checksum is not in `known`.
+    pub(super) fn check(
+        &self,
+        files: &dyn Files,
+        number: u64,
+        known: &Checksums,
+    ) -> Result<u32, JournalError> {
+        let entries = read(files, path::entries(number))?;
+        let tile = read(files, path::tile(0, number))?;
+        let evidence = self.read_evidence(files, number)?;
+        let checksum = checksums::checksum(self, [&entries, &tile, &evidence]);
+        if known.matches(number, checksum)
+            || tile
+                == Bundle::verify(number, entries, evidence, self)?
+                    .hashes
+                    .as_flattened()
+        {
+            return Ok(checksum);
         }
         let reason = "the hashes in the file do not match the corresponding journal entries";
-        Err(JournalError::damaged(path, reason))
+        Err(JournalError::damaged(path::tile(0, number), reason))
     }
 }

@@ -20,6 +20,7 @@
 
 mod append;
 mod bundle;
+mod checksums;
 mod completion;
 mod error;
 mod frontier;
@@ -35,12 +36,13 @@ mod tree;
 use std::{
     collections::BTreeMap,
     mem,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use self::{
     bundle::BundleDigests,
+    checksums::Checksums,
     ranges::RangeSet,
     recent::RecentBundles,
     tree::{Tree, WIDTH, bundles_under},
@@ -77,6 +79,7 @@ struct View {
     evidence: BTreeMap<u64, Hash>,
     /// The full bundles whose files have been written.
     complete: RangeSet,
+    checksums: Checksums,
     /// Files written since the last sync.
     unsynced: Vec<PathBuf>,
     recent: RecentBundles,
@@ -134,8 +137,9 @@ impl View {
 
     /// Marks a bundle as complete and queues its files for the next sync. The files must already be
     /// written and verified.
-    fn mark_complete(&mut self, bundle: u64) {
+    fn mark_complete(&mut self, bundle: u64, checksum: u32) {
         self.complete.insert(bundle);
+        self.checksums.set(bundle, checksum);
         let [entries, tile, evidence] = path::of_bundle(bundle);
         self.unsynced.extend([entries, tile]);
         if self.evidence.contains_key(&bundle) {
@@ -222,6 +226,8 @@ impl Journal {
         };
         let synced = self.files.sync(&unsynced).and_then(|()| {
             if *recorded != complete {
+                let checksums = self.view().checksums.encode();
+                (self.files).write_durably(Path::new(path::CHECKSUM_FILE), &checksums)?;
                 completion::save(&*self.files, &complete)?;
                 *recorded = complete;
             }

@@ -10,6 +10,7 @@ use std::{
 use super::{
     Journal, JournalError, JournalFrontier, View,
     bundle::BundleDigests,
+    checksums::Checksums,
     completion, lock, path,
     ranges::RangeSet,
     recent::RecentBundles,
@@ -28,15 +29,19 @@ impl Journal {
     /// Opens the journal at the latest snapshot's frontier, or at [`JournalFrontier::default`] if
     /// there is no snapshot yet. The caller then replays the Raft log with [`Journal::append`].
     ///
-    /// All bundles up to the frontier are read and verified in parallel. Each core verifies at
-    /// least a million events per second if the disk keeps up. A damaged or absent bundle is an
-    /// error if the completion file lists it. Otherwise, the bundle is treated as
+    /// All bundles up to the frontier are read and verified in parallel. A damaged or absent bundle
+    /// is an error if the completion file lists it. Otherwise, the bundle is treated as
     /// [missing](Journal::missing_bundles). Files beyond the frontier are ignored here, because
     /// replay will verify or replace them.
     pub fn open(files: Arc<dyn Files>, frontier: &JournalFrontier) -> Result<Self, JournalError> {
         let tree = Tree::new(&frontier.bundle_roots);
         let recorded = load_completion(&*files, frontier)?;
-        let found = find_intact_bundles(&*files, frontier, 0, &recorded)?;
+        let mut checksums = Checksums::load(&*files)?;
+        let mut found = find_intact_bundles(&*files, frontier, 0, &recorded, &checksums)?;
+        for &(bundle, checksum) in &found {
+            checksums.set(bundle, checksum);
+        }
+        found.retain(|&(bundle, _)| !recorded.contains(bundle));
         check_tiles(&*files, &tree, &recorded)?;
         let journal = Self {
             files,
@@ -48,6 +53,7 @@ impl Journal {
                 tree,
                 evidence: frontier.evidence.clone(),
                 complete: recorded,
+                checksums,
                 unsynced: Vec::new(),
                 recent: RecentBundles::default(),
                 stopped: None,
@@ -71,8 +77,8 @@ impl Journal {
             check_prefix(&view, frontier)?;
             view.tree.bundles()
         };
-        let found =
-            find_intact_bundles(&*self.files, frontier, local_bundles, &RangeSet::default())?;
+        let (recorded, known) = Default::default();
+        let found = find_intact_bundles(&*self.files, frontier, local_bundles, &recorded, &known)?;
         {
             let mut view = self.view_mut();
             view.tree = Tree::new(&frontier.bundle_roots);
@@ -86,14 +92,14 @@ impl Journal {
 
     /// Durably adds bundles to the completion file, which lists the bundles that this node has
     /// stored. The bundles must already be on disk and verified.
-    fn adopt(&self, found: &[u64]) -> Result<(), JournalError> {
+    fn adopt(&self, found: &[(u64, u32)]) -> Result<(), JournalError> {
         if found.is_empty() {
             return Ok(());
         }
         {
             let _writing = lock(&self.writing);
             let mut found = found.iter();
-            found.try_for_each(|&bundle| self.mark_complete(bundle))?;
+            found.try_for_each(|&(bundle, checksum)| self.mark_complete(bundle, checksum))?;
         }
         self.sync().map(drop)
     }
@@ -121,14 +127,15 @@ fn load_completion(
     Ok(recorded)
 }
 
-/// Verifies all bundles from number `from` onward. Returns the numbers of the intact bundles that
-/// are not listed in `recorded`. Fails if a bundle listed in `recorded` is damaged.
+/// Verifies all bundles from number `from` onward. Returns the number and checksum of each intact
+/// bundle. Fails if a bundle listed in `recorded` is damaged.
 fn find_intact_bundles(
     files: &dyn Files,
     frontier: &JournalFrontier,
     from: u64,
     recorded: &RangeSet,
-) -> Result<Vec<u64>, JournalError> {
+    known: &Checksums,
+) -> Result<Vec<(u64, u32)>, JournalError> {
     let end = frontier.bundle_roots.len() as u64;
     let wanted_threads = end.saturating_sub(from) / BUNDLES_PER_THREAD + 1;
     let threads = wanted_threads.min(MAX_THREADS);
@@ -141,6 +148,7 @@ fn find_intact_bundles(
             start,
             end.min(start + per_thread),
             recorded,
+            known,
         )
     };
     if threads == 1 {
@@ -168,7 +176,8 @@ fn check_bundles(
     start: u64,
     end: u64,
     recorded: &RangeSet,
-) -> Result<Vec<u64>, JournalError> {
+    known: &Checksums,
+) -> Result<Vec<(u64, u32)>, JournalError> {
     let mut intact = Vec::new();
     let roots = (0..end).zip(&frontier.bundle_roots);
     for (bundle, &root) in roots.skip(as_index(start)) {
@@ -176,10 +185,10 @@ fn check_bundles(
             root,
             evidence: frontier.evidence.get(&bundle).copied(),
         };
-        match (expected.check(files, bundle), recorded.contains(bundle)) {
-            (Ok(()), true) | (Err(JournalError::Damaged(_)), false) => {}
-            (Ok(()), false) => intact.push(bundle),
-            (Err(error), _) => return Err(error),
+        match expected.check(files, bundle, known) {
+            Ok(checksum) => intact.push((bundle, checksum)),
+            Err(JournalError::Damaged(_)) if !recorded.contains(bundle) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(intact)

@@ -8,6 +8,9 @@ use refrain_proof::path::index;
 /// The file that records which bundles have been stored. See the `completion` module.
 pub(super) const COMPLETION_FILE: &str = "journal/complete";
 
+/// The file that caches a checksum of each bundle. See the `checksums` module.
+pub(super) const CHECKSUM_FILE: &str = "journal/checksums";
+
 /// Returns the path of a full hash tile.
 pub fn tile(level: u8, number: u64) -> PathBuf {
     format!("journal/tile/{level}/{}", index(number)).into()

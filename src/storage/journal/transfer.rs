@@ -94,7 +94,7 @@ impl Journal {
         }
         let needs_sync = {
             let _writing = lock(&self.writing);
-            self.mark_complete(number)?;
+            self.mark_complete(number, bundle.checksum(&expected))?;
             let view = self.view();
             let none_missing = view.complete.contains_range(0, view.tree.bundles());
             none_missing || view.unsynced.len() >= MAX_UNSYNCED_FILES
@@ -107,8 +107,8 @@ impl Journal {
 
     /// Marks a bundle as complete after its files have been written and verified. The caller must
     /// hold the `writing` lock.
-    pub(super) fn mark_complete(&self, number: u64) -> Result<(), JournalError> {
-        self.view_mut().mark_complete(number);
+    pub(super) fn mark_complete(&self, number: u64, checksum: u32) -> Result<(), JournalError> {
+        self.view_mut().mark_complete(number, checksum);
         self.write_tiles_above(number)
     }
 }

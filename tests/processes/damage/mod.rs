@@ -59,7 +59,7 @@ enum Expected {
 
 /// For each kind of file: a path pattern with at most one `*`, the expected outcome, and the
 /// rationale.
-const KINDS: [(&str, Expected, &str); 22] = [
+const KINDS: [(&str, Expected, &str); 23] = [
     (
         "identity",
         Expected::Reject("identity is damaged"),
@@ -111,6 +111,7 @@ const KINDS: [(&str, Expected, &str); 22] = [
         Expected::Reject("journal/complete is damaged"),
         "records how much of the journal was stored",
     ),
+    ("journal/checksums", Expected::Repair, "only a cache"),
     (
         "journal/tile/entries/*",
         Expected::Either("journal/tile/entries/"),
@@ -388,7 +389,9 @@ fn check_outcome(
         (StartOutcome::Recovered(output), Expected::Repair | Expected::Either(_)) => {
             let now = fs::read(damaged.join(file)).ok();
             let whole = fs::read(data.join(file)).ok();
-            if pattern.starts_with("journal/") && now != whole {
+            // The checksums are not rewritten until the next snapshot.
+            let is_cache = pattern == "journal/checksums";
+            if pattern.starts_with("journal/") && !is_cache && now != whole {
                 return wrong("the file was not repaired");
             }
             let key = |bytes: &[u8]| bytes.get(..64).map(<[u8]>::to_vec);

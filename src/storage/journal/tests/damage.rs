@@ -58,14 +58,26 @@ fn files_below(disk: &MemoryFiles, frontier: &JournalFrontier) -> Vec<PathBuf> {
         })
         .collect();
     let mut paths = disk.paths();
-    paths.retain(|path| !beyond.contains(path));
+    paths.retain(|path| !beyond.contains(path) && path != Path::new(path::CHECKSUM_FILE));
     paths
 }
 
 #[test]
 fn damage_below_frontier_fails_open_and_names_file() {
+    assert_damage_fails_open(true);
+}
+
+#[test]
+fn damage_fails_open_without_checksum_file() {
+    assert_damage_fails_open(false);
+}
+
+fn assert_damage_fails_open(has_checksums: bool) {
     let size = 3 * WIDTH + 100;
     let (disk, frontier) = prepared(size, size);
+    if !has_checksums {
+        disk.remove(Path::new(path::CHECKSUM_FILE)).unwrap();
+    }
     let paths = files_below(&disk, &frontier);
     assert_eq!(
         paths.len(),
@@ -95,12 +107,44 @@ fn damage_below_frontier_fails_open_and_names_file() {
 }
 
 #[test]
+fn damaged_checksum_file_is_rebuilt() {
+    let file = Path::new(path::CHECKSUM_FILE);
+    let (reference, _) = prepared(3 * WIDTH, 3 * WIDTH);
+    let (pristine, _) = prepared(2 * WIDTH, 2 * WIDTH);
+    for damaged in corruptions(&pristine.read(file).unwrap().unwrap()) {
+        let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
+        put(&disk, file, damaged.as_deref());
+        let journal = open(&disk, &frontier).unwrap();
+        fill(&journal, 3 * WIDTH);
+        journal.sync().unwrap();
+        assert_eq!(disk.read(file).unwrap(), reference.read(file).unwrap());
+    }
+}
+
+#[test]
+fn checksums_of_another_history_do_not_match() {
+    let (_, frontier) = prepared(WIDTH, WIDTH);
+    let (disk, other) = new_journal(0);
+    for revision in 1..=WIDTH {
+        other
+            .append(b"other", evidence(revision).as_deref())
+            .unwrap();
+    }
+    other.sync().unwrap();
+    let error = open(&disk, &frontier).err().unwrap();
+    assert!(
+        matches!(&error, JournalError::Damaged(DamagedFile { file, .. }) if *file == path::entries(0)),
+        "{error}"
+    );
+}
+
+#[test]
 fn damaged_upper_tile_fails_open() {
     let (disk, journal) = new_journal(256 * WIDTH);
     let frontier = journal.sync().unwrap();
     let tile = path::tile(1, 0);
     let original = disk.read(&tile).unwrap().unwrap();
-    // Test only a sample of the corruptions, because the entire journal is hashed each time it is
+    // Test only a sample of the corruptions, because the entire journal is read each time it is
     // opened.
     for damaged in corruptions(&original).into_iter().step_by(4) {
         put(&disk, &tile, damaged.as_deref());
@@ -121,7 +165,7 @@ fn damage_beyond_frontier_is_repaired_by_replay() {
     let (pristine, frontier) = prepared(WIDTH + 3, size);
     let covered = files_below(&pristine, &frontier);
     let mut beyond = pristine.paths();
-    beyond.retain(|path| !covered.contains(path));
+    beyond.retain(|path| !covered.contains(path) && path != Path::new(path::CHECKSUM_FILE));
     assert_eq!(
         beyond.len(),
         2 * 2 + 1,
