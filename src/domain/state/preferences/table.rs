@@ -1,7 +1,11 @@
 //! A compact copy-on-write map. There can be many millions of entries, and a standard hash table
 //! leaves up to half of its memory empty.
 
-use std::sync::Arc;
+use std::{
+    cmp::{Ordering, Reverse},
+    iter,
+    sync::Arc,
+};
 
 use hashbrown::HashMap;
 
@@ -20,6 +24,10 @@ const MIN_CHANGES: usize = 14;
 /// The average number of sorted entries per directory slot.
 const ENTRIES_PER_SLOT: usize = 2;
 
+/// The size of a page of the sorted array. A merge frees the old pages, and because they all have
+/// one size, the next merge reuses them. Whole arrays of growing sizes would fragment the heap.
+const PAGE_BYTES: usize = 16 << 10;
+
 /// The bits of a token's first 64 that select its shard. See `Records::shard_of`.
 const SHARD_BITS: u64 = 0x03ff << 48;
 
@@ -35,15 +43,13 @@ pub struct CompactMap<V> {
 
 #[derive(Debug, Clone)]
 struct Sorted<V> {
-    entries: Vec<(Key, V)>,
+    /// The entries. Every page but the last has `PAGE_ENTRIES` of them.
+    pages: Vec<Vec<(Key, V)>>,
     /// The index of the first entry in each of a number of equal key ranges, and then the length.
     directory: Vec<u32>,
     /// Whether all keys are in one shard, so that their shard bits do not distinguish them.
     is_one_shard: bool,
 }
-
-/// Consecutive unchanged entries, and the changed entry that follows them unless it was removed.
-type Run<'a, V> = (&'a [(Key, V)], Option<(&'a Key, &'a V)>);
 
 impl<V> Default for CompactMap<V> {
     fn default() -> Self {
@@ -65,7 +71,7 @@ impl<V: Clone> CompactMap<V> {
             return change.as_ref();
         }
         let sorted = self.sorted.as_ref()?;
-        Some(&sorted.entries[sorted.find(key)?].1)
+        Some(&sorted.entry(sorted.find(key)?).1)
     }
 
     pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
@@ -75,10 +81,10 @@ impl<V: Clone> CompactMap<V> {
         let at = self.sorted.as_ref()?.find(key)?;
         // If a clone shares the array, copy only this entry.
         if self.sorted.as_mut().and_then(Arc::get_mut).is_none() && !self.is_merge_due() {
-            let value = self.entries()[at].1.clone();
+            let value = self.sorted.as_ref()?.entry(at).1.clone();
             return self.changes.entry(*key).or_insert(Some(value)).as_mut();
         }
-        Some(&mut Arc::make_mut(self.sorted.as_mut()?).entries[at].1)
+        Some(&mut Arc::make_mut(self.sorted.as_mut()?).entry_mut(at).1)
     }
 
     /// Inserts a value and returns the previous value for the key.
@@ -100,44 +106,31 @@ impl<V: Clone> CompactMap<V> {
 
     /// Appends entries that are sorted and that follow all existing keys.
     pub fn extend(&mut self, entries: Vec<(Key, V)>) {
-        if entries.is_empty() {
-            return;
+        if !entries.is_empty() {
+            self.merge(entries);
         }
-        // Allocate the exact size, because the allocator may not release excess capacity.
-        let mut all = Vec::with_capacity(self.len + entries.len());
-        all.extend(self.iter().map(|(key, value)| (*key, value.clone())));
-        all.extend(entries);
-        self.replace(all);
     }
 
     /// Returns all entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
-        self.runs().flat_map(|(unchanged, changed)| {
-            let unchanged = unchanged.iter().map(|(key, value)| (key, value));
-            unchanged.chain(changed)
-        })
-    }
-
-    /// Splits the map, in key order, into runs of the array that are each followed by one change.
-    fn runs(&self) -> impl Iterator<Item = Run<'_, V>> {
         let mut changes: Vec<_> = self.changes.iter().collect();
-        changes.sort_unstable_by_key(|(key, _)| **key);
-        let mut rest = self.entries();
-        let changes = changes.into_iter().map(Some).chain([None]);
-        changes.map(move |change| {
-            let Some((key, value)) = change else {
-                return (rest, None);
-            };
-            let end = rest.iter().position(|(other, _)| other >= key);
-            let (before, after) = rest.split_at(end.unwrap_or(rest.len()));
-            let is_replaced = after.first().is_some_and(|(other, _)| other == key);
-            rest = &after[usize::from(is_replaced)..];
-            (before, value.as_ref().map(|value| (key, value)))
+        changes.sort_unstable_by_key(|(key, _)| Reverse(**key));
+        let pages = self.sorted.as_ref().map_or(&[][..], |sorted| &sorted.pages);
+        let mut sorted = pages.iter().flatten().peekable();
+        iter::from_fn(move || {
+            loop {
+                let next_change = changes.last().map(|(key, _)| *key);
+                let precedes = |(key, _): &&(Key, V)| next_change.is_none_or(|next| key < next);
+                if let Some((key, value)) = sorted.next_if(precedes) {
+                    return Some((key, value));
+                }
+                let (key, change) = changes.pop()?;
+                sorted.next_if(|(replaced, _)| replaced == key);
+                if let Some(value) = change {
+                    return Some((key, value));
+                }
+            }
         })
-    }
-
-    fn entries(&self) -> &[(Key, V)] {
-        self.sorted.as_ref().map_or(&[], |sorted| &sorted.entries)
     }
 
     fn is_merge_due(&self) -> bool {
@@ -150,20 +143,17 @@ impl<V: Clone> CompactMap<V> {
 
     fn change(&mut self, key: Key, value: Option<V>) {
         self.changes.insert(key, value);
-        if !self.is_merge_due() {
-            return;
+        if self.is_merge_due() {
+            self.merge(Vec::new());
         }
-        let mut merged = Vec::with_capacity(self.len);
-        for (unchanged, changed) in self.runs() {
-            merged.extend_from_slice(unchanged);
-            merged.extend(changed.map(|(key, value)| (*key, value.clone())));
-        }
-        self.replace(merged);
     }
 
-    fn replace(&mut self, entries: Vec<(Key, V)>) {
-        self.len = entries.len();
-        self.sorted = Some(Arc::new(Sorted::new(entries)));
+    /// Replaces the array with one that includes the changes, followed by `appended`.
+    fn merge(&mut self, appended: Vec<(Key, V)>) {
+        self.len += appended.len();
+        let entries = self.iter().map(|(key, value)| (*key, value.clone()));
+        let sorted = Sorted::new(entries.chain(appended), self.len);
+        self.sorted = Some(Arc::new(sorted));
         self.changes = HashMap::new();
     }
 
@@ -171,31 +161,48 @@ impl<V: Clone> CompactMap<V> {
     #[cfg(test)]
     pub fn bytes(&self) -> usize {
         let sorted = self.sorted.iter().map(|sorted| {
-            sorted.entries.capacity() * size_of::<(Key, V)>() + size_of_val(&*sorted.directory)
+            let capacity: usize = sorted.pages.iter().map(Vec::capacity).sum();
+            capacity * size_of::<(Key, V)>() + size_of_val(&*sorted.directory)
         });
         sorted.sum::<usize>() + self.changes.allocation_size()
     }
 }
 
 impl<V> Sorted<V> {
-    fn new(entries: Vec<(Key, V)>) -> Self {
-        let shard = |(key, _): &(Key, V)| key.leading_bits() & SHARD_BITS;
-        let first_shard = entries.first().map(shard);
+    const PAGE_ENTRIES: usize = PAGE_BYTES / size_of::<(Key, V)>();
+
+    /// Builds an array from `len` sorted entries.
+    fn new(mut entries: impl Iterator<Item = (Key, V)>, len: usize) -> Self {
+        let pages = (0..len).step_by(Self::PAGE_ENTRIES).map(|start| {
+            let count = Self::PAGE_ENTRIES.min(len - start);
+            let mut page = Vec::with_capacity(count);
+            page.extend(entries.by_ref().take(count));
+            page
+        });
+        let pages: Vec<_> = pages.collect();
+        let mut shards = (pages.iter().flatten()).map(|(key, _)| key.leading_bits() & SHARD_BITS);
+        let first_shard = shards.next();
         let mut sorted = Self {
-            directory: vec![0; entries.len() / ENTRIES_PER_SLOT + 2],
-            is_one_shard: entries
-                .iter()
-                .all(|entry| Some(shard(entry)) == first_shard),
-            entries,
+            directory: vec![0; len / ENTRIES_PER_SLOT + 2],
+            is_one_shard: shards.all(|shard| Some(shard) == first_shard),
+            pages: Vec::new(),
         };
-        for index in 0..sorted.entries.len() {
-            let slot = sorted.slot_of(&sorted.entries[index].0);
+        for (key, _) in pages.iter().flatten() {
+            let slot = sorted.slot_of(key);
             sorted.directory[slot + 1] += 1;
         }
         for slot in 1..sorted.directory.len() {
             sorted.directory[slot] += sorted.directory[slot - 1];
         }
-        sorted
+        Self { pages, ..sorted }
+    }
+
+    fn entry(&self, index: usize) -> &(Key, V) {
+        &self.pages[index / Self::PAGE_ENTRIES][index % Self::PAGE_ENTRIES]
+    }
+
+    fn entry_mut(&mut self, index: usize) -> &mut (Key, V) {
+        &mut self.pages[index / Self::PAGE_ENTRIES][index % Self::PAGE_ENTRIES]
     }
 
     /// Interpolates a key's directory slot. Tokens are uniformly distributed, so slots are small.
@@ -214,9 +221,16 @@ impl<V> Sorted<V> {
     /// tokens that all fall into one slot.
     fn find(&self, key: &Key) -> Option<usize> {
         let slot = self.slot_of(key);
-        let [start, end] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
-        let found = self.entries[start..end].binary_search_by(|(other, _)| other.cmp(key));
-        Some(start + found.ok()?)
+        let [mut start, mut end] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
+        while start < end {
+            let middle = start.midpoint(end);
+            match self.entry(middle).0.cmp(key) {
+                Ordering::Less => start = middle + 1,
+                Ordering::Equal => return Some(middle),
+                Ordering::Greater => end = middle,
+            }
+        }
+        None
     }
 }
 
@@ -247,7 +261,8 @@ mod tests {
             let (mut table, mut map) = (CompactMap::default(), BTreeMap::new());
             let mut clones = (table.clone(), map.clone());
             for (value, (n, action)) in changes.into_iter().enumerate() {
-                let key = spread_key(n, spread);
+                // Large values make the array span many pages.
+                let (key, value) = (spread_key(n, spread), [value; 64]);
                 match action {
                     0 => clones = (table.clone(), map.clone()),
                     1..8 => prop_assert_eq!(table.remove(&key), map.remove(&key)),
@@ -273,7 +288,7 @@ mod tests {
         for n in 1_000..1_150 {
             table.insert(spread_key(n, 1), n);
         }
-        assert!(std::ptr::eq(table.entries(), snapshot.entries()));
+        assert_eq!(Arc::strong_count(snapshot.sorted.as_ref().unwrap()), 2);
         drop(snapshot);
         table.insert(spread_key(1_150, 1), 0);
         assert!(table.changes.is_empty());
