@@ -98,9 +98,8 @@ async fn receive(
             correlation_id: request.correlation_id,
             // Parse the check before queuing it, so that the queue contains only hashed subject
             // tokens and never raw identifiers.
-            check: (api.parse_authorized_checks(&call, Vec::from_iter(request.check)))
-                .pop()
-                .unwrap_or_else(|| Err(Input::CheckRequired.into())),
+            check: (request.check.ok_or_else(|| Input::CheckRequired.into()))
+                .and_then(|check| api.parse_authorized_check(&call, check)),
             arrived_at: arrival.as_ref().map_or_else(Instant::now, ArrivalTime::get),
             permit,
         };

@@ -200,7 +200,20 @@ impl Api {
         Ok(Check { params, tokens })
     }
 
-    /// Parses and authorizes the checks of a batch or stream. An error fails only its own check.
+    /// Parses and authorizes one check of a stream.
+    pub fn parse_authorized_check(
+        &self,
+        call: &Call,
+        request: CheckRequest,
+    ) -> Result<Check, Failure> {
+        let check = self.parse_check(call, &(&request).into(), &request.identifiers);
+        convert::zeroize_identifiers(request.identifiers);
+        let check = check?;
+        (self.authority()).authorize(&call.caller, &check.need().into())?;
+        Ok(check)
+    }
+
+    /// Parses and authorizes the checks of a batch. An error fails only its own check.
     pub fn parse_authorized_checks(
         &self,
         call: &Call,
