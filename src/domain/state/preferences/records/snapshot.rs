@@ -1,0 +1,154 @@
+//! Writing the record table to a snapshot, and restoring it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use refrain_proto::persisted::UsageSection;
+
+use super::super::link_row::LINK_ROW_BYTES;
+use super::super::record::{
+    Key, REPEAT_BYTES, ROW_BYTES, Record, from_repeat_row, from_row, repeat_row, row,
+};
+use super::super::region_row::REGION_ROW_BYTES;
+use super::{FirstRecord, Records, Shard, has_extra};
+use crate::state::{State, snapshot::batches};
+use crate::{encoding::DecodeError, registry::PurposeId};
+
+/// The position of a record in snapshot order: shard, subject, slot.
+pub type RecordPosition = (usize, Key, (PurposeId, bool));
+
+impl Records {
+    pub fn sections(&self) -> impl Iterator<Item = Bytes> + '_ {
+        let rows = self.iter().map(|(key, record)| row(&key, &record));
+        batches(rows, |_| ROW_BYTES).map(|rows| rows.into_flattened().into())
+    }
+
+    /// Returns the snapshot sections that store when opt-outs were last repeated and when opt-ins
+    /// expire. The iterator is empty if there are no such timestamps.
+    pub fn repeat_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
+        let with_extra = self.select(has_extra);
+        let rows = with_extra.map(|(key, record)| repeat_row(&key, &record));
+        batches(rows, |_| REPEAT_BYTES).map(|repeats| UsageSection {
+            repeats: repeats.into_flattened().into(),
+            ..UsageSection::default()
+        })
+    }
+
+    pub fn restore_repeats(&mut self, rows: &[u8]) -> Result<(), DecodeError> {
+        let (rows, rest) = rows.as_chunks::<REPEAT_BYTES>();
+        let mut repeats = rows.iter().map(from_repeat_row);
+        let all_restored = repeats.all(|row| {
+            let Some((key, purpose, at)) = row else {
+                return false;
+            };
+            if self.repeat(&key, purpose, at) {
+                return true;
+            }
+            let existing = self.get(&key).at(purpose).copied();
+            let Some(mut expiring) = existing.filter(|record| record.valid_until().is_some())
+            else {
+                return false;
+            };
+            expiring.set_extra_time(at);
+            self.put(key, expiring);
+            true
+        });
+        if all_restored && rest.is_empty() {
+            Ok(())
+        } else {
+            Err(DecodeError::Damaged(
+                "a row for a repeated opt-out is malformed or has no matching preference record",
+            ))
+        }
+    }
+
+    /// Estimates the size of this table in a snapshot, in bytes.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let rows = self.len().saturating_mul(ROW_BYTES as u64);
+        let links = self
+            .shards
+            .iter()
+            .map(|shard| shard.links.len() as u64)
+            .sum::<u64>();
+        rows.saturating_add(self.extra_count().saturating_mul(REPEAT_BYTES as u64))
+            .saturating_add(links.saturating_mul(LINK_ROW_BYTES))
+            .saturating_add(self.regions_len().saturating_mul(REGION_ROW_BYTES))
+    }
+
+    /// Appends sorted records. They must come after all existing records in the order of
+    /// [`Self::iter`].
+    pub(super) fn extend(&mut self, records: &[(Key, Record)]) {
+        let mut rest = records;
+        while let Some((key, _)) = rest.first() {
+            let shard = self.shard_of(key);
+            let end = rest.partition_point(|(key, _)| self.shard_of(key) == shard);
+            let (in_shard, others) = rest.split_at(end);
+            Arc::make_mut(&mut self.shards[shard]).extend(in_shard);
+            rest = others;
+        }
+        for (key, record) in records {
+            self.update_totals(*key, *record, None);
+        }
+    }
+}
+
+impl State {
+    /// Restores records from a snapshot. They must be in the order of [`Records::iter`], and `last`
+    /// tracks the position of the previous record.
+    pub(crate) fn restore_records(
+        &mut self,
+        rows: &[u8],
+        last: &mut Option<RecordPosition>,
+    ) -> Result<(), DecodeError> {
+        let (rows, rest) = rows.as_chunks::<ROW_BYTES>();
+        if !rest.is_empty() {
+            return Err(DecodeError::Damaged("a preference record is truncated"));
+        }
+        let mut read = Vec::with_capacity(rows.len());
+        for row in rows {
+            let (key, record) =
+                from_row(row).ok_or(DecodeError::Damaged("a preference record is malformed"))?;
+            let position = Some((self.records.shard_of(&key), key, record.slot()));
+            let known = self.registry.name(record.purpose()).is_some()
+                && self.namespaces.name(key.namespace()).is_some()
+                && record.revision() <= self.revision;
+            if !known || position <= *last {
+                return Err(DecodeError::Damaged(
+                    "a preference record is out of order or has an unknown purpose, namespace or \
+                     revision",
+                ));
+            }
+            *last = position;
+            read.push((key, record));
+        }
+        self.records.extend(&read);
+        Ok(())
+    }
+}
+
+impl Shard {
+    /// Appends sorted records whose slots are all vacant.
+    fn extend(&mut self, records: &[(Key, Record)]) {
+        let (mut firsts, mut rests) = (Vec::new(), Vec::new());
+        for subject in records.chunk_by(|(one, _), (other, _)| one == other) {
+            let (key, record) = subject[0];
+            // The input is sorted, and no input record sorts before an existing record. Only the
+            // first subject in the input can therefore already be in the table.
+            if firsts.is_empty() && self.first.get(&key).is_some() {
+                for (key, record) in subject {
+                    self.put(*key, *record);
+                }
+                continue;
+            }
+            self.records += subject.len() as u64;
+            let rest: Vec<Record> = subject[1..].iter().map(|(_, record)| *record).collect();
+            let more = !rest.is_empty();
+            firsts.push((key, FirstRecord { record, more }));
+            if more {
+                rests.push((key, rest));
+            }
+        }
+        self.first.extend(firsts);
+        self.more.extend(rests);
+    }
+}
