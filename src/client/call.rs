@@ -131,6 +131,23 @@ impl Client {
         }
     }
 
+    /// Sends `message` to the preferred endpoint, without retries or failover.
+    pub(super) async fn call_once<S: Service, M: Clone, T>(
+        &self,
+        limit: Duration,
+        effect: Effect,
+        message: &M,
+        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
+    ) -> Result<T, Error> {
+        let (_, endpoint) = self.0.endpoints.preferred();
+        let response = attempt(endpoint, limit, message, &method).await;
+        response.map_err(|error| {
+            let mut attempts = Attempts::new(effect);
+            attempts.record(&endpoint.uri, &error);
+            attempts.failed(error)
+        })
+    }
+
     /// Forwards an HTTP request unchanged, without retries.
     ///
     /// Returns `None` if no response arrives. In that case, the client switches to another node for

@@ -232,10 +232,13 @@ impl Client {
         };
         let parts = [Part::Header(header.clone()), Part::Rows(rows)]
             .map(|part| ImportOptOutsRequest { part: Some(part) });
-        let send = |parts| {
-            self.call_with_timeouts(self.import_timeouts(), Effect::Write, parts, commit_rows)
+        let timeouts = self.import_timeouts();
+        let once = self.call_once(timeouts.attempt, Effect::Write, &parts, commit_rows);
+        let in_turn = async {
+            let call = self.call_with_timeouts(timeouts, Effect::Write, parts.clone(), commit_rows);
+            call.await
         };
-        let mut response = order.send(first_row, parts, send).await?;
+        let mut response = order.send(first_row, once, in_turn).await?;
         check_reached(response.next_row, next_row)?;
         let tag_rejection = |rejection: ImportRefusal| {
             let offset = usize::try_from(rejection.row.checked_sub(first_row)?).ok()?;

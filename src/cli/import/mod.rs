@@ -350,7 +350,8 @@ fn finish(
     }
     if unrecorded > 0 {
         lines.push(format!(
-            "  {} imported by an earlier run",
+            "  {} imported by an earlier run, whose result was lost; to see whether the cluster \
+             rejected any of them, import the file again",
             group_digits(unrecorded)
         ));
     }

@@ -17,7 +17,8 @@ use super::report::RowReport;
 
 const READ_AHEAD: usize = 2_000;
 
-/// Number of row hashes to keep. The client reads at most 1,000 rows beyond a committed step.
+/// Number of row hashes to keep. It must exceed 1,000, the most rows that the client reads beyond a
+/// committed step.
 const RECENT_HASHES: usize = 2_000;
 
 pub struct ImportOutcome {

@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use refrain_proto::v1::ImportOptOutsResponse;
 use tokio::sync::watch;
 
 use crate::Error;
@@ -11,9 +10,12 @@ use crate::Error;
 pub struct StepOrder {
     /// The first row that is not known to be committed.
     committed: watch::Sender<u64>,
-    /// Makes the next step wait for its turn. Otherwise, it would overtake the step that is being
-    /// resent, and so would every later step.
+    /// Set after `IMPORT_GAP`, to make the next step wait for its turn. That step would otherwise
+    /// overtake the step that is being resent, and so would every later step.
     was_overtaken: AtomicBool,
+    /// Set when an early step fails with a temporary error. All later steps then wait for their
+    /// turn, because two steps in flight may exceed the caller's rate limit or stream limit.
+    is_sequential: AtomicBool,
 }
 
 impl StepOrder {
@@ -21,6 +23,7 @@ impl StepOrder {
         Self {
             committed: watch::Sender::new(next_row),
             was_overtaken: AtomicBool::new(false),
+            is_sequential: AtomicBool::new(false),
         }
     }
 
@@ -29,26 +32,53 @@ impl StepOrder {
         self.committed.send_replace(next_row);
     }
 
-    /// Sends the step that begins at `first_row`. If the step arrives too early, sends it again
-    /// after the previous step.
-    pub async fn send<Q: Clone, F: Future<Output = Result<ImportOptOutsResponse, Error>>>(
+    /// Sends the step that begins at `first_row`. If the previous step is still in flight, tries
+    /// `once`, which must not retry. Otherwise, or if that attempt can be repeated, runs `in_turn`
+    /// after the previous step has committed.
+    pub async fn send<T>(
         &self,
         first_row: u64,
-        request: Q,
-        send: impl Fn(Q) -> F,
-    ) -> Result<ImportOptOutsResponse, Error> {
+        once: impl Future<Output = Result<T, Error>>,
+        in_turn: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
         let mut committed = self.committed.subscribe();
         let is_early = *committed.borrow() < first_row;
-        if is_early && !self.was_overtaken.swap(false, Ordering::Relaxed) {
-            match send(request.clone()).await {
-                Err(error) if error.reason() == "IMPORT_GAP" => {
-                    self.was_overtaken.store(true, Ordering::Relaxed);
-                }
+        if is_early
+            && !self.is_sequential.load(Ordering::Relaxed)
+            && !self.was_overtaken.swap(false, Ordering::Relaxed)
+        {
+            let flag = match once.await {
+                Err(error) if error.reason() == "IMPORT_GAP" => &self.was_overtaken,
+                Err(error) if error.is_temporary() => &self.is_sequential,
                 response => return response,
-            }
+            };
+            flag.store(true, Ordering::Relaxed);
         }
         // This cannot fail, because `self` owns the sender.
         drop(committed.wait_for(|row| *row >= first_row).await);
-        send(request).await
+        in_turn.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::ready, pin::pin, time::Duration};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn temporary_error_makes_all_later_steps_wait_for_their_turn() {
+        let order = StepOrder::new(0);
+        let early = order.send(1, ready(Ok("early")), ready(Ok("in turn")));
+        assert_eq!(early.now_or_never().unwrap().unwrap(), "early");
+        let timeout = Err(Error::timed_out(Duration::ZERO));
+        for (row, once) in (1..).zip([timeout, Ok("early"), Ok("early")]) {
+            let mut step = pin!(order.send(row, ready(once), ready(Ok("in turn"))));
+            assert!(step.as_mut().now_or_never().is_none());
+            order.commit(row);
+            assert_eq!(step.now_or_never().unwrap().unwrap(), "in turn");
+        }
     }
 }
