@@ -6,7 +6,7 @@ use refrain_proof::merkle::{leaf_hash, perfect_root};
 
 use super::{
     Journal, JournalError, MAX_LEAF,
-    bundle::{Bundle, BundleDigests, evidence_is_intact, leaf_hashes},
+    bundle::{Bundle, evidence_is_intact, leaf_hashes},
     frontier::Entry,
     lock, path,
     tree::{WIDTH, as_index},
@@ -74,18 +74,15 @@ impl Journal {
     fn finish_bundle(&self, bundle: Bundle) -> Result<Revision, JournalError> {
         write_over_leftovers(&*self.files, &bundle).map_err(|error| self.stop(error))?;
         let number = bundle.number;
-        let digests = BundleDigests {
-            root: perfect_root(&bundle.hashes),
-            evidence: bundle.evidence_digest(),
-        };
-        let checksum = bundle.checksum(&digests);
+        let root = perfect_root(&bundle.hashes);
+        let checksum = bundle.checksum(&root);
         let size = {
             let mut view = self.view_mut();
             view.partial.clear();
             view.tail.clear();
-            view.tree.push(digests.root);
-            view.evidence
-                .extend(digests.evidence.map(|digest| (number, digest)));
+            view.tree.push(root);
+            let digest = bundle.evidence_digest();
+            view.evidence.extend(digest.map(|digest| (number, digest)));
             view.mark_complete(number, checksum);
             view.recent.push(number, bundle.entries);
             view.size()

@@ -107,13 +107,12 @@ impl Bundle {
 
     /// Returns the SHA-256 digest of the encoded evidence, or `None` if the bundle has no evidence.
     pub(super) fn evidence_digest(&self) -> Option<Hash> {
-        (!self.evidence.is_empty()).then(|| Sha256::digest(&self.evidence).into())
+        evidence_digest(&self.evidence)
     }
 
-    /// Returns the checksum of the bundle's files. `digests` must belong to this bundle.
-    pub(super) fn checksum(&self, digests: &BundleDigests) -> u32 {
-        let files = [&self.entries, self.hashes.as_flattened(), &self.evidence];
-        checksums::checksum(digests, files)
+    /// Returns the checksum of the entries and hashes. `root` must be this bundle's Merkle root.
+    pub(super) fn checksum(&self, root: &Hash) -> u32 {
+        checksums::checksum(root, &self.entries, self.hashes.as_flattened())
     }
 
     /// Returns the path and contents of each of the bundle's files.
@@ -157,6 +156,10 @@ fn encode_evidence<'a>(events: impl Iterator<Item = &'a Entry>) -> Vec<u8> {
         return contents;
     }
     EVIDENCE.wrap(&contents)
+}
+
+fn evidence_digest(evidence: &[u8]) -> Option<Hash> {
+    (!evidence.is_empty()).then(|| Sha256::digest(evidence).into())
 }
 
 /// Returns whether an evidence file passes its checksum.
@@ -248,8 +251,8 @@ impl BundleDigests {
         let entries = read(files, path::entries(number))?;
         let tile = read(files, path::tile(0, number))?;
         let evidence = self.read_evidence(files, number)?;
-        let checksum = checksums::checksum(self, [&entries, &tile, &evidence]);
-        if known.matches(number, checksum)
+        let checksum = checksums::checksum(&self.root, &entries, &tile);
+        if (known.matches(number, checksum) && evidence_digest(&evidence) == self.evidence)
             || tile
                 == Bundle::verify(number, entries, evidence, self)?
                     .hashes

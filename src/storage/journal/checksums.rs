@@ -4,9 +4,11 @@
 //! The file is only a cache. A bundle without a matching checksum is verified against the Merkle
 //! root, so the file may be missing, damaged or outdated. Reads always use the Merkle root.
 
-use std::{io, path::Path};
+use std::path::Path;
 
-use super::{bundle::BundleDigests, path::CHECKSUM_FILE, tree::as_index};
+use refrain_proof::merkle::Hash;
+
+use super::{path::CHECKSUM_FILE, tree::as_index};
 use crate::{envelope::Envelope, files::Files};
 
 const ENVELOPE: Envelope = Envelope {
@@ -18,23 +20,31 @@ const ENVELOPE: Envelope = Envelope {
 const UNKNOWN: u32 = 0;
 
 /// Checksums by bundle number.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Checksums(Vec<u32>);
 
 impl Checksums {
-    /// Loads the checksums. A missing or damaged file yields none.
-    pub(super) fn load(files: &dyn Files) -> io::Result<Self> {
-        let bytes = files.read(Path::new(CHECKSUM_FILE))?.unwrap_or_default();
+    /// Loads the checksums. A missing, unreadable or damaged file yields none.
+    pub(super) fn load(files: &dyn Files) -> Self {
+        let bytes = files
+            .read(Path::new(CHECKSUM_FILE))
+            .unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read the journal's checksums; hashing every event");
+                None
+            });
+        let bytes = bytes.unwrap_or_default();
         let (checksums, _) = ENVELOPE.unwrap(&bytes).unwrap_or_default().as_chunks();
-        Ok(Self(
-            checksums.iter().copied().map(u32::from_be_bytes).collect(),
-        ))
+        Self(checksums.iter().copied().map(u32::from_be_bytes).collect())
     }
 
-    /// Encodes one big-endian u32 per bundle, wrapped in an envelope.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    /// Saves one big-endian u32 per bundle, wrapped in an envelope. A failure only slows down the
+    /// next startup.
+    pub(super) fn save(&self, files: &dyn Files) {
         let checksums = self.0.iter().flat_map(|checksum| checksum.to_be_bytes());
-        ENVELOPE.wrap(&checksums.collect::<Vec<_>>())
+        let bytes = ENVELOPE.wrap(&checksums.collect::<Vec<_>>());
+        if let Err(error) = files.write_durably(Path::new(CHECKSUM_FILE), &bytes) {
+            tracing::warn!(%error, "cannot save the journal's checksums");
+        }
     }
 
     pub(super) fn matches(&self, bundle: u64, checksum: u32) -> bool {
@@ -50,13 +60,11 @@ impl Checksums {
     }
 }
 
-/// Computes the checksum of a bundle's entries, hash tile and evidence. It includes the expected
-/// digests, so that a checksum from a different history does not match.
-pub(super) fn checksum(expected: &BundleDigests, files: [&[u8]; 3]) -> u32 {
-    let digests = [expected.root, expected.evidence.unwrap_or_default()];
-    let start = crc32c::crc32c(digests.as_flattened());
-    files.into_iter().fold(start, |crc, file| {
-        let crc = crc32c::crc32c_append(crc, &(file.len() as u64).to_be_bytes());
-        crc32c::crc32c_append(crc, file)
-    })
+/// Computes the checksum of a bundle's entries and hash tile. It includes the bundle's expected
+/// root, so that a checksum from a different history does not match.
+pub(super) fn checksum(root: &Hash, entries: &[u8], tile: &[u8]) -> u32 {
+    let length = (entries.len() as u64).to_be_bytes();
+    [root, &length[..], entries, tile]
+        .into_iter()
+        .fold(0, crc32c::crc32c_append)
 }

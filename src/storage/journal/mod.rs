@@ -36,7 +36,7 @@ mod tree;
 use std::{
     collections::BTreeMap,
     mem,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
@@ -226,8 +226,8 @@ impl Journal {
         };
         let synced = self.files.sync(&unsynced).and_then(|()| {
             if *recorded != complete {
-                let checksums = self.view().checksums.encode();
-                (self.files).write_durably(Path::new(path::CHECKSUM_FILE), &checksums)?;
+                let checksums = self.view().checksums.clone();
+                checksums.save(&*self.files);
                 completion::save(&*self.files, &complete)?;
                 *recorded = complete;
             }

@@ -36,10 +36,14 @@ impl Journal {
     pub fn open(files: Arc<dyn Files>, frontier: &JournalFrontier) -> Result<Self, JournalError> {
         let tree = Tree::new(&frontier.bundle_roots);
         let recorded = load_completion(&*files, frontier)?;
-        let mut checksums = Checksums::load(&*files)?;
-        let mut found = find_intact_bundles(&*files, frontier, 0, &recorded, &checksums)?;
+        let known = Checksums::load(&*files);
+        let mut found = find_intact_bundles(&*files, frontier, 0, &recorded, &known)?;
+        let mut checksums = known.clone();
         for &(bundle, checksum) in &found {
             checksums.set(bundle, checksum);
+        }
+        if checksums != known {
+            checksums.save(&*files);
         }
         found.retain(|&(bundle, _)| !recorded.contains(bundle));
         check_tiles(&*files, &tree, &recorded)?;

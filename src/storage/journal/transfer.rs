@@ -94,7 +94,7 @@ impl Journal {
         }
         let needs_sync = {
             let _writing = lock(&self.writing);
-            self.mark_complete(number, bundle.checksum(&expected))?;
+            self.mark_complete(number, bundle.checksum(&expected.root))?;
             let view = self.view();
             let none_missing = view.complete.contains_range(0, view.tree.bundles());
             none_missing || view.unsynced.len() >= MAX_UNSYNCED_FILES

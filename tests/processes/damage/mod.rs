@@ -389,7 +389,7 @@ fn check_outcome(
         (StartOutcome::Recovered(output), Expected::Repair | Expected::Either(_)) => {
             let now = fs::read(damaged.join(file)).ok();
             let whole = fs::read(data.join(file)).ok();
-            // The checksums are not rewritten until the next snapshot.
+            // Rebuilt checksums may cover fewer bundles than the original file.
             let is_cache = pattern == "journal/checksums";
             if pattern.starts_with("journal/") && !is_cache && now != whole {
                 return wrong("the file was not repaired");

@@ -1,5 +1,6 @@
 //! Corruption tests. Damage to any journal file must be either reported or repaired by replay.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::{
@@ -109,16 +110,17 @@ fn assert_damage_fails_open(has_checksums: bool) {
 #[test]
 fn damaged_checksum_file_is_rebuilt() {
     let file = Path::new(path::CHECKSUM_FILE);
-    let (reference, _) = prepared(3 * WIDTH, 3 * WIDTH);
-    let (pristine, _) = prepared(2 * WIDTH, 2 * WIDTH);
-    for damaged in corruptions(&pristine.read(file).unwrap().unwrap()) {
-        let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
+    let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
+    let original = disk.read(file).unwrap().unwrap();
+    for damaged in corruptions(&original) {
         put(&disk, file, damaged.as_deref());
-        let journal = open(&disk, &frontier).unwrap();
-        fill(&journal, 3 * WIDTH);
-        journal.sync().unwrap();
-        assert_eq!(disk.read(file).unwrap(), reference.read(file).unwrap());
+        open(&disk, &frontier).unwrap();
+        assert_eq!(disk.read(file).unwrap().unwrap(), original);
     }
+    disk.fail(move |_, path| (path == file).then_some(ErrorKind::Other));
+    let journal = open(&disk, &frontier).unwrap();
+    fill(&journal, 3 * WIDTH);
+    journal.sync().unwrap();
 }
 
 #[test]
