@@ -189,6 +189,12 @@ impl Error {
         error
     }
 
+    /// Records that an earlier attempt may have been applied.
+    pub(super) fn with_unknown_outcome(mut self) -> Self {
+        self.0.outcome = Outcome::Unknown;
+        self
+    }
+
     pub(super) fn timed_out(limit: Duration) -> Self {
         let message = format!("no response within {} ms", limit.as_millis());
         Self::no_response(Code::DeadlineExceeded, reason::CLIENT_DEADLINE, message)

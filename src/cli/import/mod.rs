@@ -350,8 +350,8 @@ fn finish(
     }
     if unrecorded > 0 {
         lines.push(format!(
-            "  {} imported by an earlier run, whose result was lost; to see whether the cluster \
-             rejected any of them, import the file again",
+            "  {} imported by an earlier run or attempt; to list any rejected rows among them, \
+             import the same input again without --import-id",
             group_digits(unrecorded)
         ));
     }

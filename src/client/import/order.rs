@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 
-use crate::Error;
+use crate::error::{Error, Outcome};
 
 pub struct StepOrder {
     /// The first row that is not known to be committed.
@@ -33,8 +33,8 @@ impl StepOrder {
     }
 
     /// Sends the step that begins at `first_row`. If the previous step is still in flight, tries
-    /// `once`, which must not retry. Otherwise, or if that attempt can be repeated, runs `in_turn`
-    /// after the previous step has committed.
+    /// `once`, which must not retry. Otherwise, or if `once` fails with `IMPORT_GAP` or a temporary
+    /// error, runs `in_turn` after the previous step has committed.
     pub async fn send<T>(
         &self,
         first_row: u64,
@@ -43,20 +43,28 @@ impl StepOrder {
     ) -> Result<T, Error> {
         let mut committed = self.committed.subscribe();
         let is_early = *committed.borrow() < first_row;
+        let mut may_be_applied = false;
         if is_early
             && !self.is_sequential.load(Ordering::Relaxed)
             && !self.was_overtaken.swap(false, Ordering::Relaxed)
         {
             let flag = match once.await {
                 Err(error) if error.reason() == "IMPORT_GAP" => &self.was_overtaken,
-                Err(error) if error.is_temporary() => &self.is_sequential,
+                Err(error) if error.is_temporary() => {
+                    may_be_applied = error.outcome() == Outcome::Unknown;
+                    &self.is_sequential
+                }
                 response => return response,
             };
             flag.store(true, Ordering::Relaxed);
         }
         // This cannot fail, because `self` owns the sender.
         drop(committed.wait_for(|row| *row >= first_row).await);
-        in_turn.await
+        let response = in_turn.await;
+        if may_be_applied {
+            return response.map_err(Error::with_unknown_outcome);
+        }
+        response
     }
 }
 
