@@ -285,6 +285,10 @@ impl PreferenceService for Api {
             Some((next_row, until)) if next_row < until => pending().await,
             Some((next_row, _)) => {
                 let error = self.0.model.lock().unwrap().gate_wait_error.clone();
+                // An early error would end the import before the step that is meant to fail.
+                if error.is_some() && !self.0.faults.lock().unwrap().is_empty() {
+                    return pending().await;
+                }
                 return error.map_or(Ok(Response::new(GetImportResponse { next_row })), Err);
             }
             None => {}
