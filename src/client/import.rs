@@ -238,7 +238,9 @@ impl Client {
             let call = self.call_with_timeouts(timeouts, Effect::Write, parts.clone(), commit_rows);
             call.await
         };
-        let mut response = order.send(first_row, once, in_turn).await?;
+        let mut response = order
+            .send(first_row, Box::pin(once), Box::pin(in_turn))
+            .await?;
         check_reached(response.next_row, next_row)?;
         let tag_rejection = |rejection: ImportRefusal| {
             let offset = usize::try_from(rejection.row.checked_sub(first_row)?).ok()?;
