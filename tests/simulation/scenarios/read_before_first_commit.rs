@@ -4,15 +4,13 @@
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use super::harness::{
-    TIMEOUT, check, find_leader, id, leader_term, others, partition, revision, run_scenario, set,
-};
+use super::harness::{TIMEOUT, check, find_leader, id, others, partition, run_scenario, set};
 use crate::invariants::history::{Change, Outcome};
-use crate::operator::{form, wait_until};
-use crate::world::name;
+use crate::operator::{form, status, wait_until};
+use crate::world::{channel, name};
 
 #[test]
 fn read_on_new_leader_waits_for_first_commit() {
@@ -35,32 +33,30 @@ fn read_on_new_leader_waits_for_first_commit() {
         sleep(Duration::from_millis(100)).await;
         turmoil::partition_oneway(name(old), name(new));
         let done = change.await.unwrap().unwrap();
-        let Outcome::Done {
-            revision: written, ..
-        } = done
-        else {
-            panic!("{done:?}");
-        };
+        assert!(matches!(done, Outcome::Done { .. }), "{done:?}");
         partition(old, [new]);
+        control.slow_disk(another, Duration::from_millis(400)).await;
         control.crash(old).await;
 
-        // The new leader can reach a quorum immediately, but its slow disk delays committing the
+        // The new leader can reach a quorum immediately, but the slow disks delay committing the
         // first entry of its term.
-        wait_until("the follower becomes the leader", TIMEOUT, || {
-            leader_term(new)
+        //
+        // A status call waits for the crashed node until its deadline, so the deadline must be much
+        // shorter than that delay.
+        wait_until("the follower becomes the leader", TIMEOUT, || async {
+            let status = status(channel(new), Duration::from_millis(50)).await.ok()?;
+            (status.answered_by == status.leader_id).then_some(())
         })
         .await;
-        control.slow_disk(new, Duration::from_secs(1)).await;
-        let before = revision(new).await;
-        assert!(
-            before < written,
-            "the new leader has already applied the write: it is at revision {before}, the write \
-             is at {written}"
-        );
+        let started = Instant::now();
         let (one, two) = tokio::join!(check(new, "s1"), check(another, "s1"));
         for result in [one, two] {
             assert_eq!(result.unwrap(), Decision::Deny);
         }
+        assert!(
+            started.elapsed() > Duration::from_millis(100),
+            "the checks arrived after the first commit, so the scenario tested nothing"
+        );
     });
 }
 
