@@ -33,7 +33,12 @@ fn read_on_new_leader_waits_for_first_commit() {
         sleep(Duration::from_millis(100)).await;
         turmoil::partition_oneway(name(old), name(new));
         let done = change.await.unwrap().unwrap();
-        assert!(matches!(done, Outcome::Done { .. }), "{done:?}");
+        let Outcome::Done {
+            revision: written, ..
+        } = done
+        else {
+            panic!("{done:?}");
+        };
         partition(old, [new]);
         control.slow_disk(another, Duration::from_millis(400)).await;
         control.crash(old).await;
@@ -43,11 +48,18 @@ fn read_on_new_leader_waits_for_first_commit() {
         //
         // A status call waits for the crashed node until its deadline, so the deadline must be much
         // shorter than that delay.
-        wait_until("the follower becomes the leader", TIMEOUT, || async {
+        let before = wait_until("the follower becomes the leader", TIMEOUT, || async {
             let status = status(channel(new), Duration::from_millis(50)).await.ok()?;
-            (status.answered_by == status.leader_id).then_some(())
+            let mut members = status.members.iter();
+            let own = members.find(|member| member.node_id == status.answered_by)?;
+            (status.answered_by == status.leader_id).then_some(own.revision)
         })
         .await;
+        assert!(
+            before < written,
+            "the new leader has already applied the write: it is at revision {before}, the write \
+             is at {written}"
+        );
         let started = Instant::now();
         let (one, two) = tokio::join!(check(new, "s1"), check(another, "s1"));
         for result in [one, two] {
