@@ -254,9 +254,10 @@ impl State {
             let view = self.identifier_view(namespace, tokens, merged, evaluated_at);
             let denies = self.denies_by_default(namespace, tokens, query.region, purpose);
             // An ALLOW is valid only until the earliest expiry among the subject's opt-ins. Include
-            // the opt-ins for all purposes, even descendant purposes, because the expiry of any
-            // opt-in could change the decision.
-            let ends = view.own.iter().filter_map(Record::valid_until);
+            // the opt-ins for all purposes, even descendant purposes, and those in the parent
+            // namespace, because the expiry of any opt-in could change the decision.
+            let records = view.own.iter().chain(view.inherited.iter());
+            let ends = records.filter_map(Record::valid_until);
             holds_until = holds_until
                 .into_iter()
                 .chain(ends)

@@ -142,6 +142,27 @@ fn parent_opt_out_applies_to_child_namespaces() {
 }
 
 #[test]
+fn allow_in_child_ends_with_consent_in_parent() {
+    let mut harness = company();
+    let mut send = |change, purpose, valid_for_days| {
+        harness.now += 1_000;
+        let set = SetPreference {
+            namespace: namespace("company"),
+            valid_for_days,
+            ..harness.preference(change, &[101], &[purpose])
+        };
+        harness.send(Body::SetPreference(set)).unwrap();
+    };
+    send(Change::OptOut, "marketing", 0);
+    send(Change::OptIn, "marketing.email", 1);
+    let verdict = decide(&harness.state, "brand", &[full_token(1)], "marketing.email").unwrap();
+    assert_eq!(
+        (verdict.decision, verdict.holds_until),
+        (Decision::Allow, Some(Millis(harness.now + 86_400_000)))
+    );
+}
+
+#[test]
 fn link_in_child_applies_to_parent() {
     let mut harness = company();
     let both = SetPreference {
