@@ -31,6 +31,24 @@ impl Millis {
     }
 }
 
+const UNITS: [(&str, u64); 6] = [
+    ("ms", 1),
+    ("s", 1_000),
+    ("m", 60_000),
+    ("h", 3_600_000),
+    ("d", 24 * 3_600_000),
+    ("w", 7 * 24 * 3_600_000),
+];
+
+/// Parses a duration such as `90m` and returns it in milliseconds. The unit must be one of `units`.
+pub fn duration_ms(text: &str, units: &[&str]) -> Option<u64> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = text.get(digits.len()..)?;
+    let known = UNITS.iter().filter(|(name, _)| units.contains(name));
+    let (_, length) = known.into_iter().find(|(name, _)| *name == unit)?;
+    digits.parse::<u64>().ok()?.checked_mul(*length)
+}
+
 /// Parses an RFC 3339 timestamp. Unlike the `Timestamp` parser, this rejects a bare date or a time
 /// without a UTC offset, because both are ambiguous.
 pub fn moment(text: &str) -> Option<Timestamp> {

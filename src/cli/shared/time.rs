@@ -5,29 +5,11 @@ use std::time::Duration;
 use prost_types::Timestamp;
 use refrain::clock::{self, Clock as _, Millis, SystemClock};
 
-const UNITS: [(&str, u64); 6] = [
-    ("ms", 1),
-    ("s", 1_000),
-    ("m", 60_000),
-    ("h", 3_600_000),
-    ("d", 24 * 3_600_000),
-    ("w", 7 * 24 * 3_600_000),
-];
-
-/// Parses a duration such as `90m` and returns it in milliseconds. The unit must be one of `units`.
-fn milliseconds(text: &str, units: &[&str]) -> Option<u64> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = text.get(digits.len()..)?;
-    let known = UNITS.iter().filter(|(name, _)| units.contains(name));
-    let (_, length) = known.into_iter().find(|(name, _)| *name == unit)?;
-    digits.parse::<u64>().ok()?.checked_mul(*length)
-}
-
 /// Parses a timeout such as `500ms`, `5s` or `2m`. A bare number means seconds.
 pub fn parse_timeout(text: &str) -> Result<Duration, String> {
     let bare = text.ends_with(|c: char| c.is_ascii_digit());
     let text = if bare { &format!("{text}s") } else { text };
-    match milliseconds(text, &["ms", "s", "m"]) {
+    match clock::duration_ms(text, &["ms", "s", "m"]) {
         Some(time @ 1..=3_600_000) => Ok(Duration::from_millis(time)),
         _ => Err("expected a duration from 1ms to 60m, such as 500ms, 5s or 2m".to_owned()),
     }
@@ -36,7 +18,7 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
 /// Parses the duration of an override, such as `30m`, `2h` or `1d`. Accepts up to 366 days,
 /// although the cluster enforces a lower limit.
 pub fn parse_override_duration(text: &str) -> Result<Duration, String> {
-    match milliseconds(text, &["m", "h", "d"]) {
+    match clock::duration_ms(text, &["m", "h", "d"]) {
         Some(time @ 1..=31_622_400_000) => Ok(Duration::from_millis(time)),
         _ => Err("expected a duration from 1m to 366d, such as 30m or 2h".to_owned()),
     }
@@ -62,7 +44,7 @@ pub fn parse_since(text: &str) -> Result<Timestamp, String> {
 }
 
 fn parse_past_time(text: &str, now: Millis) -> Option<Timestamp> {
-    if let Some(ago) = milliseconds(text, &["s", "m", "h", "d", "w"]) {
+    if let Some(ago) = clock::duration_ms(text, &["s", "m", "h", "d", "w"]) {
         let at = now.0.checked_sub(ago)?;
         return Some(Timestamp {
             seconds: i64::try_from(at / 1_000).ok()?,
