@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use protox::prost::Message as _;
 
 /// The public API. Its descriptors are also used for server reflection.
-const PUBLIC_PREFIXES: [&str; 14] = [
+const PUBLIC_PREFIXES: [&str; 15] = [
     "refrain/v1/types.proto",
     "refrain/v1/leaf.proto",
     "refrain/v1/journal.proto",
@@ -22,6 +22,7 @@ const PUBLIC_PREFIXES: [&str; 14] = [
     "refrain/v1/cluster.proto",
     "refrain/v1/backup.proto",
     "refrain/v1/gate.proto",
+    "refrain/v1/sync.proto",
 ];
 
 /// The standard gRPC health check. Only the client is generated; the server implementation comes

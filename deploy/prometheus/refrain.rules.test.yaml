@@ -89,6 +89,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="RefrainOptOutsKept",instance="b"}', value: 1}
 
+  - name: connector is unhealthy on every node
+    interval: 15s
+    input_series:
+      - {series: 'up{job="refrain",instance="a"}', values: '1x40'}
+      - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x40'}
+      - {series: 'refrain_connector_healthy{job="refrain",instance="a",connector="crm"}', values: '0x40'}
+      - {series: 'refrain_connector_healthy{job="refrain",instance="a",connector="mail"}', values: '1x40'}
+      - {series: 'refrain_connector_healthy{job="refrain",instance="b",connector="mail"}', values: '0x40'}
+    promql_expr_test:
+      - expr: count by (alertname, connector) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RefrainConnectorUnhealthy",connector="crm"}', value: 1}
+
   - name: node is running but not ready
     interval: 15s
     input_series:

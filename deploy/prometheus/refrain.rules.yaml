@@ -193,6 +193,17 @@ groups:
             The node reports that it is ready, but calls are failing. Failed checks count as
             denials.
 
+      - alert: RefrainConnectorUnhealthy
+        # A node that is cut off has outdated reports, so one healthy report is enough.
+        expr: >-
+          max by (connector) (refrain_connector_healthy{job="refrain"}) == 0
+          and on () max(refrain_ready{job="refrain"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The connector {{ $labels.connector }} is failing, lagging or down
+          description: Its rows may be hidden or its mail deferred. Run `refrain sync status`.
+
       - alert: RefrainViolations
         expr: >-
           max by (job, kind) (refrain_violations{job="refrain"})

@@ -23,6 +23,7 @@ use refrain_proto::v1::{
     preference_service_server::{PreferenceService, PreferenceServiceServer},
     registry_service_server::{RegistryService, RegistryServiceServer},
     stamp_service_server::{StampService, StampServiceServer},
+    sync_service_server::{SyncService, SyncServiceServer},
     watch_service_server::{WatchService, WatchServiceServer},
 };
 use tonic::{
@@ -67,7 +68,7 @@ macro_rules! service {
 /// for health checks.
 macro_rules! serve {
     ($($server:ident),+ $(,)?) => {
-        pub const SERVICES: [&str; 12] = [$(<$server<Api> as NamedService>::NAME),+];
+        pub const SERVICES: [&str; 13] = [$(<$server<Api> as NamedService>::NAME),+];
 
         pub fn add_services(api: &Api, routes: &mut RoutesBuilder) {
             $(routes.add_service(
@@ -148,6 +149,7 @@ serve! {
     ClusterServiceServer,
     BackupServiceServer,
     GateServiceServer,
+    SyncServiceServer,
 }
 
 impl Api {
@@ -351,6 +353,13 @@ service! { GateService {
         let chunks = Self::get_gate_snapshot(self, call, request).await?;
         Ok(Response::new(chunks.map(Ok).boxed()))
     }
+} }
+
+service! { SyncService {
+    check_audience(CheckAudienceRequest) -> CheckAudienceResponse;
+    report_connector(ReportConnectorRequest) -> ReportConnectorResponse;
+    list_connectors(ListConnectorsRequest) -> ListConnectorsResponse;
+    remove_connector(RemoveConnectorRequest) -> RemoveConnectorResponse;
 } }
 
 service! { JournalService {

@@ -2,6 +2,7 @@
 //! before they reach consensus.
 
 mod administration;
+mod connectors;
 mod gates;
 mod keys;
 
@@ -26,8 +27,8 @@ use tracing::Instrument as _;
 
 pub use self::{administration::Administration, keys::StampKeys};
 pub use refrain_consensus::{
-    AckLevel, AddStage, AdminError, Health, Member, NodeStats, ReplacedOptOut, Role, Signer,
-    Unavailable, WriteError,
+    AckLevel, AddStage, AdminError, ConnectorError, Health, Member, NodeStats, ReplacedOptOut,
+    Role, Signer, Unavailable, WriteError,
 };
 
 /// Error returned by a read or a write.

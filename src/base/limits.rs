@@ -424,3 +424,10 @@ pub const LEASE_MS_RANGE: std::ops::RangeInclusive<u32> = 200..=30_000;
 /// Maximum number of calling services that a gate reports in one lease renewal. Further services
 /// are omitted from the output of `refrain services`.
 pub const MAX_GATE_SERVICES: usize = 64;
+
+// Connectors
+
+/// Maximum number of connectors whose reports a node holds.
+pub const MAX_CONNECTORS: usize = 128;
+/// Maximum length of the error in a connector's report, in bytes. Longer errors are truncated.
+pub const MAX_CONNECTOR_ERROR_BYTES: usize = 512;

@@ -51,6 +51,7 @@ services!(
     v1::preference_service_client::PreferenceServiceClient<Channel>,
     v1::registry_service_client::RegistryServiceClient<Channel>,
     v1::stamp_service_client::StampServiceClient<Channel>,
+    v1::sync_service_client::SyncServiceClient<Channel>,
     v1::watch_service_client::WatchServiceClient<Channel>,
 );
 

@@ -40,6 +40,7 @@ mod registry;
 mod settings;
 pub mod stamps;
 mod stream;
+mod sync;
 mod watch;
 
 use std::sync::{

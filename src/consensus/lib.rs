@@ -49,6 +49,7 @@ use tokio::task::JoinSet;
 
 pub use self::core::{
     Core, Parts, SettingsFn,
+    connectors::ConnectorError,
     drift::{NodeSettings, drift},
     usage::Usage,
 };

@@ -144,3 +144,8 @@ pub const EXPORTED_KEYS: usize = 4_096;
 /// Period during which a single audit event covers a principal's exports of evidence keys, in
 /// milliseconds. An export after this period records a new event.
 pub const EXPORT_RECORD_MS: u64 = 60 * 60 * 1_000;
+
+// Connectors
+
+/// Time for which a node remembers that a connector was removed, in milliseconds.
+pub const CONNECTOR_TOMBSTONE_MS: u64 = 24 * 3_600_000;

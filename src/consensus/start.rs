@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::core::{
     Core, Parts,
     clocks::Clocks,
+    connectors::ConnectorTable,
     keyring::Keyring,
     keys::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret},
     leader_contact::LeaderContact,
@@ -196,6 +197,7 @@ impl Consensus {
             leases: watch::Sender::default(),
             usage: Usage::new(incarnation),
             violations: ViolationBuffer::new(incarnation),
+            connectors: ConnectorTable::default(),
             report_cache: Arc::new(ReportCache::new(
                 crate::limits::MAX_RETAINED_REPORT_BYTES,
                 parts.clock.now(),

@@ -46,6 +46,7 @@ mod stamp_subject;
 mod stop;
 mod stream;
 mod support;
+mod sync;
 mod tokens;
 mod transport;
 mod two_person_approval;

@@ -23,7 +23,7 @@ use super::{
 /// Methods grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough, and an empty list means that the method is public. The test fails if a method is missing
 /// from this table.
-const CALLS: [(&[Permission], &[&str]); 16] = [
+const CALLS: [(&[Permission], &[&str]); 17] = [
     (&[Permission::Report], &["MonitorService/ReportProcessing"]),
     (
         &[],
@@ -44,6 +44,7 @@ const CALLS: [(&[Permission], &[&str]); 16] = [
             "RegistryService/ListPurposes",
             "RegistryService/ListNamespaces",
             "StampService/Verify",
+            "SyncService/CheckAudience",
         ],
     ),
     (
@@ -69,7 +70,14 @@ const CALLS: [(&[Permission], &[&str]); 16] = [
             "PreferenceService/ListImports",
         ],
     ),
-    (&[Permission::Watch], &["WatchService/Watch"]),
+    (
+        &[Permission::Watch],
+        &["WatchService/Watch", "SyncService/ReportConnector"],
+    ),
+    (
+        &[Permission::Watch, Permission::Cluster],
+        &["SyncService/ListConnectors", "SyncService/RemoveConnector"],
+    ),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
     (
         &[Permission::Gate],

@@ -14,6 +14,7 @@ impl Api {
         let mut page = MetricsPage::with_meters(&self.parts().meters);
         add_gauges(&mut page, &readings);
         add_labeled(&mut page, &readings);
+        add_connectors(&mut page, &readings.connectors);
         page.text().map_err(|error| {
             tracing::error!(%error, "cannot encode the metrics page");
             Failure::Panicked
@@ -144,6 +145,39 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
             let name = without_prefix(kind.as_str_name(), "ANOMALY_KIND_");
             (name.to_lowercase(), count(found))
         }),
+    );
+}
+
+fn add_connectors(page: &mut MetricsPage, connectors: &[v1::Connector]) {
+    let values = |read: fn(&v1::Connector, &v1::ConnectorStatus) -> Option<f64>| {
+        connectors.iter().filter_map(move |connector| {
+            let status = connector.status.as_ref()?;
+            Some((status.name.clone(), read(connector, status)?))
+        })
+    };
+    page.gauges(
+        "connector_healthy",
+        "Whether the connector has no current error and its lag is within its limit",
+        "connector",
+        values(|connector, _| Some(flag(connector.healthy))),
+    );
+    page.gauges(
+        "connector_lag_seconds",
+        "Age of the newest cluster state that the connector's target is known to reflect",
+        "connector",
+        values(|_, status| Some(count(status.lag_ms?) / 1_000.0)),
+    );
+    page.gauges(
+        "connector_full_run_timestamp_seconds",
+        "End of the connector's last full run, in seconds since the Unix epoch",
+        "connector",
+        values(|_, status| Some(count(status.last_full_run_at?.seconds.max(0)))),
+    );
+    page.gauges(
+        "connector_errors",
+        "Number of errors since the connector started",
+        "connector",
+        values(|_, status| Some(count(status.errors))),
     );
 }
 

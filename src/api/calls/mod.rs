@@ -23,6 +23,7 @@ pub mod registry;
 pub mod reports;
 mod set_preferences;
 mod stamps;
+mod sync;
 mod watch;
 
 use refrain_domain::{Namespace, PurposeName, Rejection, ServiceName, State};

@@ -76,6 +76,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"PreferenceService/GetTokens"
         | b"RegistryService/ListPurposes"
         | b"RegistryService/ListNamespaces"
+        | b"SyncService/CheckAudience"
         | b"StampService/Verify" => &[Check],
         b"PreferenceService/SetOptOut"
         | b"PreferenceService/LinkIdentifiers"
@@ -89,7 +90,8 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"PreferenceService/ListImports" => &[Import],
         b"PreferenceService/EraseEvidence" => &[Erase],
         b"PreferenceService/ReadEvidence" => &[Evidence],
-        b"WatchService/Watch" => &[Watch],
+        b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],
+        b"SyncService/ListConnectors" | b"SyncService/RemoveConnector" => &[Watch, Cluster],
         b"MonitorService/ReportProcessing" => &[Report],
         b"BackupService/GetState"
         | b"BackupService/GetEvents"

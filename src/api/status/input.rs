@@ -27,6 +27,15 @@ failures! {
             ("the heartbeat interval must be {} to {} ms, or 0 for the default of {} ms",
              limits::MIN_WATCH_HEARTBEAT_MS, limits::MAX_WATCH_HEARTBEAT_MS,
              limits::DEFAULT_WATCH_HEARTBEAT_MS);
+        ConnectorInvalid "CONNECTOR_INVALID"
+            ("the connector's name and kind must each have 1 to {} characters from a-z, A-Z, 0-9, \
+              `.`, `_` and `-`", limits::MAX_SERVICE_BYTES);
+        ConnectorNameTaken "CONNECTOR_NAME_TAKEN"
+            ("another principal has reported a connector with this name; choose another name, or \
+              remove that connector");
+        TooManyConnectors "TOO_MANY_CONNECTORS"
+            ("the cluster already tracks {} connectors; remove one that is out of use",
+             limits::MAX_CONNECTORS);
         TooManyFilters "TOO_MANY_FILTERS"
             ("too many filters; specify at most {0} namespaces, {0} purposes and {0} subject \
                  tokens", limits::MAX_WATCH_FILTERS);

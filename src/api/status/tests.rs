@@ -199,13 +199,16 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 44] = [
+const INPUTS: [Input; 47] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,
     Input::CheckRequired,
     Input::PageSizeInvalid,
     Input::HeartbeatInvalid,
+    Input::ConnectorInvalid,
+    Input::ConnectorNameTaken,
+    Input::TooManyConnectors,
     Input::TooManyFilters,
     Input::SnapshotFromRevision,
     Input::ImportHeaderRequired,

@@ -76,6 +76,9 @@ impl Core {
             self.is_from(*id, &node).then_some((node, read_at))
         });
         let results = join_all(requests).await;
+        for (node, _) in results.iter().flatten() {
+            self.connectors.merge(&node.connectors);
+        }
         let replies = results
             .iter()
             .map(|reply| reply.as_ref().map(|(node, _)| node));

@@ -2,6 +2,7 @@
 //! its view of the cluster.
 
 pub mod clocks;
+pub mod connectors;
 pub mod describe;
 pub mod drift;
 pub mod keyring;
@@ -114,6 +115,7 @@ pub struct Core {
     pub(super) leader_contact: LeaderContact,
     pub(super) clocks: Clocks,
     pub(super) peer_table: PeerTable,
+    pub(super) connectors: connectors::ConnectorTable,
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,
@@ -135,6 +137,11 @@ impl Core {
 
     pub fn cluster_id(&self) -> Option<[u8; 16]> {
         self.peers.cluster_id()
+    }
+
+    /// Returns the connectors' reports, and the current time to use with them.
+    pub fn connectors(&self) -> (&connectors::ConnectorTable, Millis) {
+        (&self.connectors, self.now())
     }
 
     pub(super) fn now(&self) -> Millis {

@@ -2,6 +2,7 @@
 
 use openraft::async_runtime::WatchReceiver as _;
 use refrain_domain::{Millis, Revision, State};
+use refrain_proto::v1::Connector;
 use refrain_storage::space::ACCEPT_FROM;
 
 use super::waits_for_upgrade;
@@ -55,6 +56,8 @@ pub struct NodeStats {
     pub violations: [u64; 6],
     /// Total number of anomalies ever detected, by kind.
     pub anomalies: [u64; 6],
+    /// The last report of each connector.
+    pub connectors: Vec<Connector>,
 }
 
 impl Core {
@@ -120,6 +123,7 @@ impl Core {
             subjects,
             violations,
             anomalies,
+            connectors: self.connectors.list(now),
         }
     }
 }

@@ -7,6 +7,7 @@ mod members;
 mod monitor;
 mod preferences;
 mod proof;
+mod sync;
 
 use std::collections::BTreeSet;
 
@@ -149,6 +150,7 @@ async fn every_grpc_method_works_through_followers() {
     administration::registry(&fixture).await;
     administration::two_person_approval(&fixture).await;
     gates::registration_requires_tls(&fixture).await;
+    sync::connector_reports_spread(&fixture).await;
     members::membership_changes(&fixture).await;
 
     let followers = [near, far].map(|index| fixture.trio.nodes[index].client.clone());

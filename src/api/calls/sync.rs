@@ -1,0 +1,145 @@
+//! `SyncService`: audience checks and the connectors' reports.
+
+use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_authority::{ConnectorError, check_not_ahead};
+use refrain_domain::{
+    CheckPlan, DecisionQuery, IdentifierType, PurposeName, Rejection, ServiceName, SubjectToken,
+    Token,
+};
+use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
+
+use crate::{
+    Api, Call, convert, limits,
+    status::{Failure, Input},
+};
+
+impl Api {
+    pub async fn check_audience(
+        &self,
+        call: Call,
+        request: v1::CheckAudienceRequest,
+    ) -> Result<v1::CheckAudienceResponse, Failure> {
+        if request.identifiers.len() > limits::MAX_BATCH_ITEMS {
+            return Err(Input::BatchTooLarge.into());
+        }
+        call.charge_items(request.identifiers.len())?;
+        let namespace = convert::namespace(&request.namespace)?;
+        let purpose = PurposeName::parse(&request.purpose)?;
+        let service = ServiceName::parse(&request.service)?;
+        let region = convert::region(&request.region)?;
+        let need = Requirement::within(Permission::Check, &namespace, AccessScope::One(&purpose));
+
+        // Tokens depend on the namespace's settings. Results are stored, so they must not be
+        // computed from the settings of a lagging node. A later change is seen by the caller's
+        // watch.
+        self.read(&call, need, |_, _| Ok(())).await?;
+        let parent = self.authority().parent(&namespace);
+        let subjects: Vec<_> = (request.identifiers.chunks(1))
+            .map(|identifier| self.tokenize(&namespace, parent.as_ref(), identifier))
+            .collect();
+        convert::zeroize_identifiers(request.identifiers);
+        let placeholder = [SubjectToken {
+            above: parent.as_ref().map(|(index, _)| {
+                let mut above = [0; 18];
+                above[..2].copy_from_slice(&index.to_be_bytes());
+                above
+            }),
+            ..SubjectToken::new(
+                IdentifierType::parse("account")?,
+                Token::from_bytes([0; 18]),
+            )
+        }];
+
+        // Overrides never apply to a check without a service.
+        let no_service = ServiceName::none();
+        let read = self.read(&call, need, |state, at| {
+            check_not_ahead(state, request.schema_version, 0)?;
+            let plan = state.plan_check(&DecisionQuery {
+                namespace: &namespace,
+                tokens: &placeholder,
+                purpose: &purpose,
+                service: &no_service,
+                schema_version: request.schema_version,
+                min_revision: 0,
+                at,
+                region,
+            })?;
+            let results = subjects.iter().map(|tokens| decide(&plan, tokens));
+            Ok(v1::CheckAudienceResponse {
+                results: results.collect(),
+                revision: state.revision(),
+                cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
+                parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
+            })
+        });
+        let read = read.await;
+        self.record_usage(&service, request.schema_version, &read);
+        read
+    }
+
+    #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]
+    pub async fn report_connector(
+        &self,
+        call: Call,
+        request: v1::ReportConnectorRequest,
+    ) -> Result<v1::ReportConnectorResponse, Failure> {
+        let mut status = request.status.unwrap_or_default();
+        let is_valid = |name: &str| ServiceName::parse(name).is_ok_and(|name| !name.is_none());
+        if !is_valid(&status.name) || !is_valid(&status.kind) {
+            return Err(Input::ConnectorInvalid.into());
+        }
+        let mut fitting = (0..=limits::MAX_CONNECTOR_ERROR_BYTES).rev();
+        let end = fitting.find(|end| status.error.is_char_boundary(*end));
+        status.error = status.error[..end.unwrap_or(0)].to_owned();
+        match self.authority().report_connector(&call.caller, status)? {
+            Ok(()) => Ok(v1::ReportConnectorResponse {}),
+            Err(ConnectorError::NameTaken) => Err(Input::ConnectorNameTaken.into()),
+            Err(ConnectorError::TableFull) => Err(Input::TooManyConnectors.into()),
+        }
+    }
+
+    #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]
+    pub async fn list_connectors(
+        &self,
+        call: Call,
+        _: v1::ListConnectorsRequest,
+    ) -> Result<v1::ListConnectorsResponse, Failure> {
+        let connectors = self.authority().connectors(&call.caller)?;
+        Ok(v1::ListConnectorsResponse { connectors })
+    }
+
+    #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]
+    pub async fn remove_connector(
+        &self,
+        call: Call,
+        request: v1::RemoveConnectorRequest,
+    ) -> Result<v1::RemoveConnectorResponse, Failure> {
+        let removed = (self.authority()).remove_connector(&call.caller, &request.name)?;
+        Ok(v1::RemoveConnectorResponse { removed })
+    }
+}
+
+/// Decides for one identifier. An invalid identifier is denied without a reason.
+fn decide(plan: &CheckPlan<'_>, tokens: &Result<Vec<SubjectToken>, Rejection>) -> AudienceDecision {
+    let tokens = tokens.as_deref().unwrap_or_default();
+    let Ok(verdict) = plan.decide(tokens) else {
+        return AudienceDecision {
+            decision: Decision::Deny.into(),
+            ..AudienceDecision::default()
+        };
+    };
+    let mut bytes = Vec::new();
+    for subject in tokens {
+        bytes.extend(subject.token.bytes);
+        bytes.extend(subject.above.iter().flat_map(|above| &above[2..]));
+    }
+    let remaining = |until: refrain_domain::Millis| until.0.saturating_sub(verdict.evaluated_at.0);
+    let mut response = CheckResponse::default();
+    verdict.fill_response(&mut response);
+    AudienceDecision {
+        decision: response.decision,
+        reason: response.reason,
+        tokens: bytes,
+        valid_for_ms: verdict.holds_until.map_or(0, |end| remaining(end).max(1)),
+    }
+}

@@ -1,0 +1,52 @@
+//! Calls for connectors, which enforce decisions in other systems.
+
+use refrain_proto::v1::{self, sync_service_client::SyncServiceClient};
+
+use super::{
+    Client,
+    error::{Effect, Error, Outcome},
+};
+
+impl Client {
+    /// Decides one purpose for up to 1,000 identifiers, ignoring overrides. Each result includes
+    /// the subject tokens whose events can change it.
+    pub async fn check_audience(
+        &self,
+        mut request: v1::CheckAudienceRequest,
+    ) -> Result<v1::CheckAudienceResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        self.set_service(&mut request.service, &mut request.schema_version);
+        let (count, method) = (request.identifiers.len(), SyncServiceClient::check_audience);
+        let response = self.call(Effect::Read, request, method).await?;
+        if response.results.len() != count {
+            return Err(Error::invalid_response(
+                Outcome::NotApplied,
+                "the number of results does not match the number of identifiers",
+            ));
+        }
+        Ok(response)
+    }
+
+    /// Reports the status of a connector.
+    pub async fn report_connector(&self, status: v1::ConnectorStatus) -> Result<(), Error> {
+        let request = v1::ReportConnectorRequest {
+            status: Some(status),
+        };
+        let method = SyncServiceClient::report_connector;
+        self.call(Effect::Write, request, method).await.map(drop)
+    }
+
+    /// Lists the last report of each connector that the caller may see.
+    pub async fn connectors(&self) -> Result<v1::ListConnectorsResponse, Error> {
+        let method = SyncServiceClient::list_connectors;
+        let request = v1::ListConnectorsRequest {};
+        self.call(Effect::Read, request, method).await
+    }
+
+    /// Removes the report of a decommissioned connector. Returns whether there was one.
+    pub async fn remove_connector(&self, name: impl Into<String>) -> Result<bool, Error> {
+        let request = v1::RemoveConnectorRequest { name: name.into() };
+        let method = SyncServiceClient::remove_connector;
+        Ok(self.call(Effect::Write, request, method).await?.removed)
+    }
+}

@@ -1,0 +1,187 @@
+//! The last report of each connector. Reports are held in memory and spread between members with
+//! the replies to status polls, where the newest report wins.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use refrain_base::limits::MAX_CONNECTORS;
+use refrain_domain::Millis;
+use refrain_proto::peer::ConnectorReport;
+use refrain_proto::v1::{Connector, ConnectorStatus};
+
+use crate::limits::CONNECTOR_TOMBSTONE_MS;
+
+/// The reason that a report was not recorded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectorError {
+    /// Another principal has reported a connector with this name.
+    NameTaken,
+    TableFull,
+}
+
+/// Connector reports by name. A report without a status is a tombstone, which keeps other members
+/// from copying a removed report back.
+#[derive(Default)]
+pub struct ConnectorTable(Mutex<Reports>);
+
+type Reports = BTreeMap<String, ConnectorReport>;
+
+impl ConnectorTable {
+    pub fn report(
+        &self,
+        principal: &str,
+        status: ConnectorStatus,
+        now: Millis,
+    ) -> Result<(), ConnectorError> {
+        let mut reports = self.reports();
+        let previous = reports.get(&status.name);
+        if previous.is_some_and(|report| report.status.is_some() && report.principal != principal) {
+            return Err(ConnectorError::NameTaken);
+        }
+        let report = ConnectorReport {
+            name: status.name.clone(),
+            principal: principal.to_owned(),
+            at_ms: previous.map_or(now.0, |previous| after(previous, now)),
+            status: Some(status),
+        };
+        insert(&mut reports, report)
+            .then_some(())
+            .ok_or(ConnectorError::TableFull)
+    }
+
+    /// Removes a connector, if it belongs to `owner` or `owner` is `None`.
+    pub fn remove(&self, name: &str, owner: Option<&str>, now: Millis) -> bool {
+        let mut reports = self.reports();
+        let report = reports.get_mut(name).filter(|report| {
+            report.status.is_some() && owner.is_none_or(|owner| report.principal == owner)
+        });
+        let Some(report) = report else {
+            return false;
+        };
+        report.at_ms = after(report, now);
+        report.status = None;
+        true
+    }
+
+    /// Lists the connectors, with the time since each report added to its lag.
+    pub fn list(&self, now: Millis) -> Vec<Connector> {
+        let describe = |report: &ConnectorReport| {
+            let mut status = report.status.clone()?;
+            let age = now.0.saturating_sub(report.at_ms);
+            status.lag_ms = status.lag_ms.map(|lag| lag.saturating_add(age));
+            let is_current = status.lag_ms.is_some_and(|lag| lag <= status.max_lag_ms);
+            Some(Connector {
+                healthy: is_current && status.error.is_empty(),
+                status: Some(status),
+                principal: report.principal.clone(),
+                reported_at: Some(Millis(report.at_ms).timestamp()),
+            })
+        };
+        self.reports().values().filter_map(describe).collect()
+    }
+
+    /// Returns the reports to send to another member, and drops expired tombstones.
+    pub fn export(&self, now: Millis) -> Vec<ConnectorReport> {
+        let mut reports = self.reports();
+        reports.retain(|_, report| {
+            report.status.is_some() || now.0.saturating_sub(report.at_ms) < CONNECTOR_TOMBSTONE_MS
+        });
+        reports.values().cloned().collect()
+    }
+
+    /// Copies the reports of another member that are newer than this node's.
+    pub fn merge(&self, others: &[ConnectorReport]) {
+        let mut reports = self.reports();
+        for other in others {
+            let own = reports.get(&other.name);
+            if own.is_none_or(|own| own.at_ms < other.at_ms) {
+                // If the table is full, the report is offered again with the next poll.
+                insert(&mut reports, other.clone());
+            }
+        }
+    }
+
+    fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns a time that supersedes `previous`, even if this node's clock is behind.
+fn after(previous: &ConnectorReport, now: Millis) -> u64 {
+    now.0.max(previous.at_ms.saturating_add(1))
+}
+
+/// Inserts a report, evicting a tombstone if necessary. Returns `false` if the table is full.
+fn insert(reports: &mut Reports, report: ConnectorReport) -> bool {
+    if reports.len() >= MAX_CONNECTORS && !reports.contains_key(&report.name) {
+        let tombstones = reports.values().filter(|report| report.status.is_none());
+        let Some(oldest) = tombstones.min_by_key(|report| report.at_ms) else {
+            return false;
+        };
+        let name = oldest.name.clone();
+        reports.remove(&name);
+    }
+    reports.insert(report.name.clone(), report);
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn status(name: &str) -> ConnectorStatus {
+        ConnectorStatus {
+            name: name.to_owned(),
+            lag_ms: Some(100),
+            max_lag_ms: 1_000,
+            ..ConnectorStatus::default()
+        }
+    }
+
+    #[test]
+    fn silent_connector_becomes_unhealthy() {
+        let table = ConnectorTable::default();
+        table.report("sync", status("a"), Millis(5_000)).unwrap();
+        assert!(table.list(Millis(5_900))[0].healthy);
+        let late = table.list(Millis(5_901)).remove(0);
+        assert!(!late.healthy);
+        assert_eq!(late.status.unwrap().lag_ms, Some(1_001));
+    }
+
+    #[test]
+    fn removal_spreads_despite_a_slow_clock() {
+        let [one, other] = [(); 2].map(|()| ConnectorTable::default());
+        one.report("sync", status("a"), Millis(5_000)).unwrap();
+        other.merge(&one.export(Millis(5_000)));
+        assert!(other.remove("a", None, Millis(4_000)));
+        other.merge(&one.export(Millis(5_000)));
+        one.merge(&other.export(Millis(5_000)));
+        assert_eq!(one.list(Millis(5_000)), []);
+        assert_eq!(other.list(Millis(5_000)), []);
+    }
+
+    #[test]
+    fn name_belongs_to_its_principal_until_removed() {
+        let (table, now) = (ConnectorTable::default(), Millis(1));
+        table.report("sync", status("a"), now).unwrap();
+        let taken = table.report("other", status("a"), now);
+        assert_eq!(taken, Err(ConnectorError::NameTaken));
+        assert!(!table.remove("a", Some("other"), now));
+        assert!(table.remove("a", Some("sync"), now));
+        table.report("other", status("a"), now).unwrap();
+    }
+
+    #[test]
+    fn full_table_accepts_a_new_name_after_a_removal() {
+        let (table, now) = (ConnectorTable::default(), Millis(1));
+        for number in 0..MAX_CONNECTORS {
+            let name = number.to_string();
+            table.report("sync", status(&name), now).unwrap();
+        }
+        let full = table.report("sync", status("new"), now);
+        assert_eq!(full, Err(ConnectorError::TableFull));
+        table.report("sync", status("0"), now).unwrap();
+        assert!(table.remove("0", None, now));
+        table.report("sync", status("new"), now).unwrap();
+    }
+}

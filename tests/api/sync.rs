@@ -1,0 +1,97 @@
+//! `SyncService`: audience checks and connector reports.
+
+use refrain::proto::v1::{
+    self, CheckAudienceRequest, ConnectorStatus, Decision, GetTokensRequest, Reason,
+    identifier::Form, sync_service_client::SyncServiceClient,
+};
+use tonic::Code;
+
+use super::parent_namespace::add_company_and_brand;
+use super::support::{Node, assert_rejected, email};
+
+fn audience(namespace: &str, purpose: &str, addresses: &[&str]) -> CheckAudienceRequest {
+    CheckAudienceRequest {
+        namespace: namespace.to_owned(),
+        purpose: purpose.to_owned(),
+        identifiers: addresses.iter().copied().map(email).collect(),
+        ..Default::default()
+    }
+}
+
+#[tokio::test]
+async fn audience_check_decides_each_identifier_separately() {
+    let node = Node::start().await;
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let revision = node.opt_out("ada@example.com", "sale").await.revision;
+    let addresses = [
+        "Ada@example.com",
+        "grace@example.com",
+        "",
+        "ada@example.com",
+    ];
+    let response = sync.check_audience(audience("", "sale", &addresses)).await;
+    let response = response.unwrap().into_inner();
+    let results = response.results.iter();
+    let decisions: Vec<_> = results.map(|one| (one.decision(), one.reason())).collect();
+    assert_eq!(
+        decisions,
+        [
+            (Decision::Deny, Reason::OptedOut),
+            (Decision::Allow, Reason::DefaultAllow),
+            (Decision::Deny, Reason::Unspecified),
+            (Decision::Deny, Reason::OptedOut),
+        ]
+    );
+    assert!(response.revision >= revision);
+    assert_eq!(response.cluster_id.len(), 32);
+
+    let unknown = sync.check_audience(audience("", "sael", &[])).await;
+    assert_rejected(unknown, Code::NotFound, "PURPOSE_UNKNOWN");
+    let large = audience("", "sale", &["ada@example.com"; 1_001]);
+    let large = sync.check_audience(large).await;
+    assert_rejected(large, Code::InvalidArgument, "BATCH_TOO_LARGE");
+}
+
+#[tokio::test]
+async fn audience_check_returns_tokens_of_namespace_and_parent() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    let mut expected = String::new();
+    for namespace in ["brand", "company"] {
+        let request = GetTokensRequest {
+            namespace: namespace.to_owned(),
+            identifiers: vec![email("ada@example.com")],
+        };
+        let response = node.preferences().get_tokens(request).await.unwrap();
+        let Some(Form::Token(token)) = response.into_inner().tokens.remove(0).form else {
+            panic!("expected a token");
+        };
+        expected += &token[2..34];
+    }
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let request = audience("brand", "sale", &["ada@example.com"]);
+    let response = sync.check_audience(request).await.unwrap().into_inner();
+    assert_eq!(response.parent_namespace, "company");
+    assert_eq!(hex::encode(&response.results[0].tokens), expected);
+}
+
+#[tokio::test]
+async fn connector_report_is_validated_and_truncated() {
+    let node = Node::start().await;
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let report = |name: &str| v1::ReportConnectorRequest {
+        status: Some(ConnectorStatus {
+            name: name.to_owned(),
+            kind: "postgres".to_owned(),
+            error: "€".repeat(1_000),
+            ..Default::default()
+        }),
+    };
+    let invalid = sync.report_connector(report("a\"b")).await;
+    assert_rejected(invalid, Code::InvalidArgument, "CONNECTOR_INVALID");
+    sync.report_connector(report("crm")).await.unwrap();
+    let listed = sync.list_connectors(v1::ListConnectorsRequest {}).await;
+    let connector = listed.unwrap().into_inner().connectors.remove(0);
+    assert!(!connector.healthy);
+    assert_eq!(connector.status.unwrap().error, "€".repeat(170));
+}
