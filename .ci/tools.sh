@@ -59,6 +59,11 @@ have_browser() { apt_install chromium && chromium --version; }
 
 have_redis() { apt_install redis-server && redis-server --version; }
 
+have_postgres() { apt_install postgresql && compgen -G "/usr/lib/postgresql/*/bin/postgres"; }
+
+# Postfix runs only as root.
+have_postfix() { ((EUID == 0)) && apt_install postfix && [[ -x /usr/lib/postfix/sbin/master ]]; }
+
 # Envoy comes with the Python packages.
 have_balancers() {
     apt_install haproxy nginx-light caddy

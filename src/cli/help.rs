@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 8] = [
         "check opt-out opt-in preferences history identifiers evidence link page-link",
     ),
     ("Lists", "import imports scrub drop"),
-    ("Enforcement", "gate gates relay stamp watch"),
+    ("Enforcement", "gate gates relay sync stamp watch"),
     (
         "Purposes and approvals",
         "purpose namespace schema services changes override",

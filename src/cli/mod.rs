@@ -2,8 +2,9 @@
 //!
 //! Commands are grouped by topic: `preferences` for a single person, `registry` for the cluster's
 //! rules, `monitor` for events and violations, `proof` for receipts and the journal, and `cluster`
-//! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `bench` and `demo`
-//! each have their own module. Common flags, contexts, output and error handling are in `shared`.
+//! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `sync`, `bench` and
+//! `demo` each have their own module. Common flags, contexts, output and error handling are in
+//! `shared`.
 
 mod backup;
 mod bench;
@@ -21,6 +22,7 @@ mod registry;
 mod relay;
 mod scrub;
 mod shared;
+mod sync;
 
 use std::{ffi::OsString, future::Future, io::Write as _, process::ExitCode};
 
@@ -64,6 +66,7 @@ enum Command {
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Client(Box<ClientCommand>),
+    Sync(sync::SyncArgs),
     Verify(verify::VerifyArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -254,6 +257,7 @@ impl Cli {
                     }
                 })
             }
+            Command::Sync(args) => block_on(Box::pin(args.run(client, output, on_command_line))),
             Command::Verify(args) => {
                 if args.uses_network() {
                     client.resolve(on_command_line)?;

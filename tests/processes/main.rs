@@ -46,5 +46,6 @@ mod spool;
 mod sso;
 #[allow(dead_code, reason = "other test binaries use the rest")]
 mod support;
+mod sync;
 mod traces;
 mod upgrade;

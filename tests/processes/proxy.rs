@@ -1,10 +1,9 @@
 //! Runs a real proxy with an example configuration from `deploy`, changing only the ports.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::skip::skip;
+use crate::{skip::skip, support::free_port};
 
 /// The access token for proxies that read it from `REFRAIN_TOKEN`.
 pub const TOKEN: &str = "proxy";
@@ -20,12 +19,6 @@ impl Drop for Proxy {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
-}
-
-/// Returns a port that is currently free. Another process may claim it before it is used.
-fn free_port() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().port().to_string()
 }
 
 impl Proxy {

@@ -23,6 +23,13 @@ pub const REFRAIN: &str = env!("CARGO_BIN_EXE_refrain");
 /// Upper bound for any wait in a test. It detects hangs and is not a performance requirement.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Returns a port for a server that cannot be started on port 0. Another process may claim it
+/// before it is used.
+pub fn free_port() -> u16 {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.local_addr().unwrap().port()
+}
+
 /// Returns an HTTP client that follows redirects.
 pub fn http_client() -> reqwest::Client {
     let builder = refrain::net::http::plaintext().unwrap();
@@ -323,7 +330,12 @@ impl Node {
 
 /// Writes a key file that contains the hex value `byte` repeated 32 times. The file has mode 0600.
 pub fn write_key(path: &Path, byte: &str) {
-    std::fs::write(path, byte.repeat(32)).unwrap();
+    write_secret(path, &byte.repeat(32));
+}
+
+/// Writes a file with mode 0600.
+pub fn write_secret(path: &Path, content: &str) {
+    std::fs::write(path, content).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 

@@ -1,0 +1,147 @@
+//! Measures how the time and memory of a Postgres mirror scale with the number of rows.
+//!
+//! `cargo bench --bench sync [-- ROWS...]` starts three nodes and a Postgres server for each size.
+//! Each row has an account ID and an email address, and every tenth person has opted out. The
+//! default sizes are 1 and 10 million, which need about 15 minutes and 10 GB of disk space.
+
+#![allow(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "the harness is shared with the tests, which use the remaining items"
+)]
+
+#[path = "../tests/processes/sync/connector.rs"]
+mod connector;
+#[path = "../tests/processes/sync/database.rs"]
+mod database;
+#[path = "../tests/processes/skip.rs"]
+mod skip;
+#[path = "../tests/processes/support.rs"]
+mod support;
+
+use std::fs::{self, File};
+use std::io::{BufWriter, Write as _};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use tokio_postgres::{Client, NoTls};
+
+use self::connector::Connector;
+use self::database::Database;
+use self::support::{Cluster, expect};
+
+const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Number of opt-outs whose delay is measured.
+const OPT_OUTS: i64 = 20;
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    // Ignore the `--bench` flag that `cargo bench` passes to the binary.
+    let arguments = std::env::args().skip(1).filter(|one| one != "--bench");
+    let sizes = arguments.map(|one| one.parse().context("expected a number of rows"));
+    let mut sizes = sizes.collect::<anyhow::Result<Vec<i64>>>()?;
+    if sizes.is_empty() {
+        sizes = vec![1_000_000, 10_000_000];
+    }
+    println!("| Rows | First run | Run after a restart | Peak memory | Slowest opt-out |");
+    println!("| --- | --- | --- | --- | --- |");
+    for rows in sizes {
+        ensure!(rows >= 10 * OPT_OUTS, "{rows} rows are too few");
+        measure(rows).await?;
+    }
+    Ok(())
+}
+
+async fn measure(rows: i64) -> anyhow::Result<()> {
+    let database = Database::start().context("PostgreSQL is required")?;
+    let cluster = Cluster::start(3, &[]).await;
+    let mut connector = prepare(&database, &cluster, rows)?;
+    let url = format!("postgres://postgres@127.0.0.1:{}/postgres", database.port);
+    let (client, connection) = tokio_postgres::connect(&url, NoTls).await?;
+    tokio::spawn(connection);
+
+    let first = run(&client, &mut connector).await?;
+    let count = "SELECT count(*) FROM refrain.people WHERE NOT opted_out";
+    let allowed: i64 = client.query_one(count, &[]).await?.get(0);
+    ensure!(allowed == rows - rows / 10, "{allowed} rows are allowed");
+
+    let mut slowest = Duration::ZERO;
+    for person in (1..).step_by(10).take(usize::try_from(OPT_OUTS)?) {
+        let email = format!("--email=person{person}@example.com");
+        expect(&cluster.nodes[0].run(&["opt-out", "--all", &email]), 0);
+        let query = format!("SELECT opted_out FROM refrain.people WHERE id = {person}");
+        slowest = slowest.max(until(&client, &query, Duration::from_millis(1)).await?);
+    }
+    let mut memory = peak_megabytes(&connector)?;
+
+    connector.kill();
+    let again = run(&client, &mut connector).await?;
+    memory = memory.max(peak_megabytes(&connector)?);
+    println!("| {rows} | {first:.1?} | {again:.1?} | {memory} MB | {slowest:.0?} |");
+    Ok(())
+}
+
+/// Creates the rows and the opt-outs, and applies the connector's setup script.
+fn prepare(database: &Database, cluster: &Cluster, rows: i64) -> anyhow::Result<Connector> {
+    let config = format!(
+        "[postgres.people]
+        url = 'postgres://sync@127.0.0.1:{}/postgres'
+        purpose = 'analytics'
+        table = 'customers'
+        readers = ['postgres']
+        columns = {{ id = 'account', email = 'email' }}",
+        database.port
+    );
+    let connector = Connector::new(&cluster.nodes, &config);
+    let create = format!(
+        "CREATE TABLE customers AS SELECT id, 'person' || id || '@example.com' AS email
+        FROM generate_series(1, {rows}) AS id;
+        ALTER TABLE customers ADD PRIMARY KEY (id);
+        VACUUM ANALYZE customers;
+        CHECKPOINT;"
+    );
+    database.sql("postgres", &(create + &expect(&connector.run(&["sql"]), 0)));
+    database.configure("fsync = on");
+    database.restart();
+
+    let list = connector.path("opt-outs.csv");
+    let mut file = BufWriter::new(File::create(&list)?);
+    writeln!(file, "email")?;
+    for person in 1..=rows / 10 {
+        writeln!(file, "person{person}0@example.com")?;
+    }
+    file.flush()?;
+    let import = ["import", &list.to_string_lossy(), "--purpose=analytics"];
+    expect(&cluster.nodes[0].run(&import), 0);
+    Ok(connector)
+}
+
+/// Starts the connector and returns the time until the mirror is fresh.
+async fn run(client: &Client, connector: &mut Connector) -> anyhow::Result<Duration> {
+    let expire =
+        "UPDATE refrain_internal.people_status SET fresh_until = '-infinity', writer = NULL";
+    client.execute(expire, &[]).await?;
+    connector.start();
+    let is_fresh = "SELECT fresh_until > now() FROM refrain_internal.people_status";
+    let time = until(client, is_fresh, Duration::from_millis(100)).await;
+    time.with_context(|| connector.log())
+}
+
+/// Returns the time until `query` returns true.
+async fn until(client: &Client, query: &str, interval: Duration) -> anyhow::Result<Duration> {
+    let started = Instant::now();
+    while !client.query_one(query, &[]).await?.get::<_, bool>(0) {
+        ensure!(started.elapsed() < RUN_TIMEOUT, "timed out: {query}");
+        tokio::time::sleep(interval).await;
+    }
+    Ok(started.elapsed())
+}
+
+fn peak_megabytes(connector: &Connector) -> anyhow::Result<u64> {
+    let child = connector.child.as_ref().context("no connector")?;
+    let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let kib = line.and_then(|line| line.split_whitespace().next());
+    Ok(kib.context("VmHWM is missing")?.parse::<u64>()? * 1_024 / 1_000_000)
+}

@@ -1,0 +1,239 @@
+//! Connections to Postgres: TLS, streamed queries, and errors that contain no data.
+
+use std::{
+    fs, io,
+    net::IpAddr,
+    path::PathBuf,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use anyhow::{Context as _, Result, anyhow};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
+use refrain_net::tls::Trust;
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::timeout,
+};
+use tokio_postgres::{
+    Client, Config, Error, NoTls, Row, Socket,
+    config::{Host, SslMode},
+    error::SqlState,
+    tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream},
+};
+use tokio_rustls::TlsConnector;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{limits, target::Batches};
+
+/// The SQLSTATE classes whose messages describe the server or the session instead of a value.
+const SAFE_ERROR_CLASSES: [&str; 7] = ["08", "25", "28", "3D", "53", "55", "57"];
+
+pub struct Database {
+    pub url: String,
+    pub password_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
+}
+
+/// A connection that closes when it is dropped.
+pub struct Connection {
+    pub client: Client,
+    _task: AbortOnDropHandle<Result<(), Error>>,
+}
+
+impl Database {
+    fn config(&self) -> Result<Config> {
+        // The certificate is always verified, so `verify-full` means the same as `require`.
+        let url = self.url.replace("sslmode=verify-full", "sslmode=require");
+        // The parser's error may quote the URL.
+        url.parse().map_err(|_| {
+            anyhow!(
+                "`url` is invalid; expected postgres://USER@HOST:PORT/DATABASE, optionally with \
+                 ?sslmode=require or ?sslmode=disable"
+            )
+        })
+    }
+
+    pub fn user(&self) -> Result<String> {
+        let user = self.config()?.get_user().map(str::to_owned);
+        user.context("`url` must name the connector's role: postgres://USER@HOST/DATABASE")
+    }
+
+    /// Connects, reading the password and the CA file anew so that they can be rotated.
+    pub async fn connect(&self) -> Result<Connection> {
+        let mut config = self.config()?;
+        config.application_name("refrain sync");
+        config.connect_timeout(limits::DATABASE_TIMEOUT / 3);
+        config.keepalives_idle(limits::DATABASE_TIMEOUT);
+        let read = |path: &PathBuf| {
+            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        if let Some(path) = &self.password_file {
+            config.password(read(path)?.trim_end_matches(['\r', '\n']));
+        }
+        let is_local = config.get_hosts().iter().all(is_local)
+            && config.get_hostaddrs().iter().all(IpAddr::is_loopback);
+        let is_plaintext = match config.get_ssl_mode() {
+            SslMode::Disable => true,
+            SslMode::Prefer => is_local && self.ca_file.is_none(),
+            _ => false,
+        };
+        let connect = async {
+            let (client, task) = if is_plaintext {
+                let (client, connection) = config.connect(NoTls).await.map_err(describe)?;
+                (client, tokio::spawn(connection))
+            } else {
+                let authorities = self.ca_file.as_ref().map(read).transpose()?;
+                let trust = Trust {
+                    authorities: authorities.unwrap_or_default().into_bytes(),
+                    identity: None,
+                };
+                let tls = Tls(trust.config("postgresql")?, String::new());
+                let connected = config.ssl_mode(SslMode::Require).connect(tls).await;
+                let (client, connection) = connected.map_err(describe)?;
+                (client, tokio::spawn(connection))
+            };
+            let _task = AbortOnDropHandle::new(task);
+            Ok(Connection { client, _task })
+        };
+        bounded(connect)
+            .await
+            .context("cannot connect to the database")
+    }
+
+    /// Runs a read-only query on a new connection, and converts its rows with `convert`.
+    pub fn read<T: Send + 'static>(
+        self,
+        query: String,
+        convert: impl Fn(&Row, &mut Vec<T>) -> Result<(), Error> + Send + 'static,
+    ) -> Batches<T> {
+        let start = async move {
+            let connection = self.connect().await?;
+            let client = &connection.client;
+            client
+                .batch_execute("BEGIN READ ONLY")
+                .await
+                .map_err(redact)?;
+            let statement = client.prepare(&query).await.map_err(describe)?;
+            let rows = client
+                .query_raw(&statement, [""; 0])
+                .await
+                .map_err(redact)?;
+            anyhow::Ok(rows.chunks(limits::STEP_IDENTIFIERS).map(move |rows| {
+                // The stream owns the connection.
+                let _ = &connection;
+                let mut batch = Vec::with_capacity(rows.len());
+                for row in rows {
+                    convert(&row.map_err(redact)?, &mut batch).map_err(redact)?;
+                }
+                Ok(batch)
+            }))
+        };
+        stream::once(start).try_flatten().boxed()
+    }
+}
+
+fn is_local(host: &Host) -> bool {
+    match host {
+        Host::Tcp(name) => {
+            name == "localhost" || name.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        }
+        Host::Unix(_) => true,
+    }
+}
+
+/// Limits the duration of a database operation.
+pub async fn bounded<T>(operation: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = timeout(limits::DATABASE_TIMEOUT, operation).await;
+    result.map_err(|_| anyhow!("the database did not respond in time"))?
+}
+
+/// Converts the error of an operation that involves no row data.
+pub fn describe(error: Error) -> anyhow::Error {
+    match error.as_db_error() {
+        Some(error) => anyhow!("{} (SQLSTATE {})", error.message(), error.code().code()),
+        None => error.into(),
+    }
+}
+
+/// Converts an error whose message could quote an identifier.
+pub fn redact(error: Error) -> anyhow::Error {
+    let is_safe = |state: &SqlState| {
+        *state == SqlState::INSUFFICIENT_PRIVILEGE
+            || (SAFE_ERROR_CLASSES.iter()).any(|class| state.code().starts_with(class))
+    };
+    match error.code() {
+        Some(state) if !is_safe(state) => anyhow!(
+            "the database returned SQLSTATE {}; see its log for the message, which may contain \
+             personal data",
+            state.code()
+        ),
+        _ => describe(error),
+    }
+}
+
+/// A rustls connector and the host name that it verifies.
+struct Tls(Arc<ClientConfig>, String);
+
+struct Encrypted(tokio_rustls::client::TlsStream<Socket>);
+
+impl MakeTlsConnect<Socket> for Tls {
+    type Stream = Encrypted;
+    type TlsConnect = Self;
+    type Error = io::Error;
+
+    fn make_tls_connect(&mut self, host: &str) -> io::Result<Self> {
+        Ok(Self(Arc::clone(&self.0), host.to_owned()))
+    }
+}
+
+impl TlsConnect<Socket> for Tls {
+    type Stream = Encrypted;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Encrypted>>;
+
+    fn connect(self, socket: Socket) -> Self::Future {
+        let connect = async move {
+            let host = ServerName::try_from(self.1).map_err(io::Error::other)?;
+            let stream = TlsConnector::from(self.0).connect(host, socket).await;
+            stream.map(Encrypted)
+        };
+        connect.boxed()
+    }
+}
+
+impl TlsStream for Encrypted {
+    fn channel_binding(&self) -> ChannelBinding {
+        ChannelBinding::none()
+    }
+}
+
+impl AsyncRead for Encrypted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Encrypted {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
+}
