@@ -90,7 +90,8 @@ impl Api {
         }
         let mut fitting = (0..=limits::MAX_CONNECTOR_ERROR_BYTES).rev();
         let end = fitting.find(|end| status.error.is_char_boundary(*end));
-        status.error = status.error[..end.unwrap_or(0)].to_owned();
+        status.error.truncate(end.unwrap_or(0));
+        status.error.shrink_to_fit();
         match self.authority().report_connector(&call.caller, status)? {
             Ok(()) => Ok(v1::ReportConnectorResponse {}),
             Err(ConnectorError::NameTaken) => Err(Input::ConnectorNameTaken.into()),

@@ -41,7 +41,8 @@ impl ConnectorTable {
         let report = ConnectorReport {
             name: status.name.clone(),
             principal: principal.to_owned(),
-            at_ms: previous.map_or(now.0, |previous| after(previous, now)),
+            at_ms: now.0,
+            version: previous.map_or(now.0, |previous| after(previous, now)),
             status: Some(status),
         };
         insert(&mut reports, report)
@@ -58,7 +59,7 @@ impl ConnectorTable {
         let Some(report) = report else {
             return false;
         };
-        report.at_ms = after(report, now);
+        (report.at_ms, report.version) = (now.0, after(report, now));
         report.status = None;
         true
     }
@@ -67,7 +68,8 @@ impl ConnectorTable {
     pub fn list(&self, now: Millis) -> Vec<Connector> {
         let describe = |report: &ConnectorReport| {
             let mut status = report.status.clone()?;
-            let age = now.0.saturating_sub(report.at_ms);
+            // A report from a node with a fast clock must not look recent until that time arrives.
+            let age = now.0.abs_diff(report.at_ms);
             status.lag_ms = status.lag_ms.map(|lag| lag.saturating_add(age));
             let is_current = status.lag_ms.is_some_and(|lag| lag <= status.max_lag_ms);
             Some(Connector {
@@ -94,7 +96,7 @@ impl ConnectorTable {
         let mut reports = self.reports();
         for other in others {
             let own = reports.get(&other.name);
-            if own.is_none_or(|own| own.at_ms < other.at_ms) {
+            if own.is_none_or(|own| own.version < other.version) {
                 // If the table is full, the report is offered again with the next poll.
                 insert(&mut reports, other.clone());
             }
@@ -106,9 +108,9 @@ impl ConnectorTable {
     }
 }
 
-/// Returns a time that supersedes `previous`, even if this node's clock is behind.
+/// Returns a version that supersedes `previous`, even if this node's clock is behind.
 fn after(previous: &ConnectorReport, now: Millis) -> u64 {
-    now.0.max(previous.at_ms.saturating_add(1))
+    now.0.max(previous.version.saturating_add(1))
 }
 
 /// Inserts a report, evicting a tombstone if necessary. Returns `false` if the table is full.
@@ -146,6 +148,16 @@ mod tests {
         let late = table.list(Millis(5_901)).remove(0);
         assert!(!late.healthy);
         assert_eq!(late.status.unwrap().lag_ms, Some(1_001));
+    }
+
+    #[test]
+    fn report_from_a_fast_clock_does_not_keep_a_silent_connector_healthy() {
+        let table = ConnectorTable::default();
+        table.report("sync", status("a"), Millis(90_000)).unwrap();
+        assert!(!table.list(Millis(5_000))[0].healthy);
+        table.report("sync", status("a"), Millis(5_000)).unwrap();
+        assert!(table.list(Millis(5_900))[0].healthy);
+        assert!(!table.list(Millis(5_901))[0].healthy);
     }
 
     #[test]

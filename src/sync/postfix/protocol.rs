@@ -57,7 +57,7 @@ impl Request {
             match &line[..separator] {
                 b"request" => is_policy_request = value == b"smtpd_access_policy",
                 b"protocol_state" => {
-                    request.is_about_recipient = matches!(value, b"RCPT" | b"VRFY")
+                    request.is_about_recipient = matches!(value, b"RCPT" | b"VRFY");
                 }
                 b"recipient" => request.recipient = String::from_utf8(value.to_vec()).ok(),
                 b"sender" => request.sender = text(),

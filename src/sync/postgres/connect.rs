@@ -95,8 +95,10 @@ impl Database {
                 let (client, connection) = connected.map_err(describe)?;
                 (client, tokio::spawn(connection))
             };
-            let _task = AbortOnDropHandle::new(task);
-            Ok(Connection { client, _task })
+            Ok(Connection {
+                client,
+                _task: AbortOnDropHandle::new(task),
+            })
         };
         bounded(connect)
             .await

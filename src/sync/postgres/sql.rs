@@ -183,7 +183,7 @@ GRANT SELECT ON {view}, {allowed} TO {readers};"
     fn row_security(&self, name: &str, role: &str, condition: &str) -> Result<String> {
         let source = self.source().1;
         let table = format!("{}::regclass", literal(&source));
-        // A connector's name cannot contain a colon, so the names of two connectors' policies differ.
+        // Connector names contain no colon, so two connectors never share a policy name.
         let [policy, guard, audience_policy] =
             ["", ":guard", ":audience"].map(|suffix| quote(&format!("refrain:{name}{suffix}")));
         let mut sql = format!(
@@ -220,9 +220,24 @@ DROP POLICY IF EXISTS {audience_policy} ON {source};
     CREATE POLICY refrain_unrestricted ON {source} USING (true);
   END IF;"
         ));
+        let roles = self.restricted_roles.iter().map(|role| literal(role));
+        let check_children = do_block(&format!(
+            "DECLARE exposed record; BEGIN
+    FOR exposed IN WITH RECURSIVE children (child) AS (
+      SELECT inhrelid FROM pg_inherits WHERE inhparent = {table}
+      UNION SELECT inhrelid FROM pg_inherits JOIN children ON inhparent = child
+    ) SELECT reader, child::regclass FROM children, unnest(ARRAY[{}]) AS reader
+    WHERE has_any_column_privilege(reader, child, 'SELECT') LOOP
+      RAISE 'revoke the access of % to %, which bypasses the policy', exposed.reader, exposed.child;
+    END LOOP;
+  END;",
+            roles.collect::<Vec<_>>().join(", ")
+        ));
         writeln!(
             sql,
-            "-- Enables row security. The policy refrain_unrestricted preserves the access of other
+            "-- Policies do not apply to queries that name a partition or a child table.
+{check_children}
+-- Enables row security. The policy refrain_unrestricted preserves the access of other
 -- roles. Drop it before you add a permissive policy, which would otherwise have no effect.
 {enable}
 GRANT SELECT ON {allowed} TO {roles};

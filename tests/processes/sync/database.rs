@@ -5,7 +5,7 @@ use std::{
     io::Write as _,
     os::unix::{fs::chown, process::CommandExt as _},
     path::PathBuf,
-    process::{Command, Stdio},
+    process::{Command, Output, Stdio},
 };
 
 use tempfile::TempDir;
@@ -80,6 +80,11 @@ impl Database {
 
     /// Runs a script as `role` and returns its rows, separated by spaces.
     pub fn sql(&self, role: &str, script: &str) -> String {
+        let output = expect(&self.psql(role, script), 0);
+        output.trim_end().replace('\n', " ")
+    }
+
+    pub fn psql(&self, role: &str, script: &str) -> Output {
         let args = format!(
             "-XqtA -v ON_ERROR_STOP=1 -h 127.0.0.1 -p {} -U {role} postgres",
             self.port
@@ -94,8 +99,7 @@ impl Database {
             .unwrap()
             .write_all(script.as_bytes())
             .unwrap();
-        let output = expect(&psql.wait_with_output().unwrap(), 0);
-        output.trim_end().replace('\n', " ")
+        psql.wait_with_output().unwrap()
     }
 
     fn give_to_server(&self, name: &str) {

@@ -259,6 +259,22 @@ fn cascading_migration_keeps_rows_hidden() {
 }
 
 #[test]
+fn script_rejects_a_restricted_role_that_can_read_a_child_table() {
+    let Some(database) = Database::start() else {
+        return;
+    };
+    let script = expect(&set_up(&database, &[], "").run(&["sql"]), 0);
+    let children = "CREATE TABLE eu () INHERITS (customers); CREATE TABLE fr () INHERITS (eu);";
+    database.sql("postgres", &format!("{children}{script}"));
+    database.sql("postgres", "GRANT SELECT (email) ON fr TO analyst");
+    let error = String::from_utf8(database.psql("postgres", &script).stderr).unwrap();
+    assert!(
+        error.contains("revoke the access of analyst to fr"),
+        "{error}"
+    );
+}
+
+#[test]
 fn script_disables_row_security_once_no_policy_needs_it() {
     let Some(database) = Database::start() else {
         return;
