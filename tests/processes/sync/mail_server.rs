@@ -60,7 +60,7 @@ impl MailServer {
         let (sender, delivered) = mpsc::channel();
         std::thread::spawn(move || {
             sink.incoming()
-                .for_each(|one| receive(&one.unwrap(), &sender))
+                .for_each(|one| receive(&one.unwrap(), &sender));
         });
 
         let dir = tempfile::tempdir().unwrap();
