@@ -2,7 +2,7 @@
 //!
 //! `cargo bench --bench sync [-- ROWS...]` starts three nodes and a Postgres server for each size.
 //! Each row has an account ID and an email address, and every tenth person has opted out. The
-//! default sizes are 1 and 10 million, which need about 15 minutes and 10 GB of disk space.
+//! default sizes are 1 and 10 million, which take about 9 minutes on two cores.
 
 #![allow(
     dead_code,
