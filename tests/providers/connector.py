@@ -1,0 +1,93 @@
+"""A `refrain sync` process with its configuration and state directory."""
+
+import json
+import re
+
+from cluster import PURPOSE
+from support import SENSITIVE, fetch, kill, run, spawn, wait_until
+
+
+def toml(value):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f'"{key}" = {toml(item)}' for key, item in value.items()) + "}"
+    return json.dumps(value)
+
+
+class Connector:
+    """Runs one provider's connector. A setting of `None` is omitted, and an audience list becomes a file."""
+
+    def __init__(self, directory, cluster, fake, name=None, **settings):
+        self.directory, self.cluster, self.fake, self.name = directory, cluster, fake, name or fake.kind
+        self.config, self.log, self.state = directory / "sync.toml", directory / "sync.log", directory / "state"
+        self.process = self.address = None
+        directory.mkdir()
+        self.log.touch()
+        defaults = {"purpose": PURPOSE, "fallback_purposes": ["marketing"], "requests_per_second": 1000}
+        if fake.kind != "webhook":
+            defaults |= {"api_url": fake.url, "poll": "1s"}
+        lines = [f'state_dir = "{self.state}"', "[cluster]"]
+        lines += [f"endpoints = {toml([f'http://{address}' for address in cluster.addresses])}", "[webhooks]"]
+        lines += ['listen = "127.0.0.1:0"', f'public_url = "{fake.public_url}"', f"[{fake.kind}.{self.name}]"]
+        for key, value in (defaults | fake.settings() | settings).items():
+            if value is None:
+                continue
+            if key.endswith("_file"):
+                value = self.write(key, value + "\n")
+            elif key == "audience" and isinstance(value, list):
+                value = {"file": self.write("audience.csv", "\n".join(["email", *value, ""]))}
+            lines.append(f"{key} = {toml(value)}")
+        self.write(self.config.name, "\n".join(lines))
+
+    def write(self, name, text):
+        temporary = self.directory / "temporary"
+        temporary.touch(0o600)
+        temporary.write_text(text)
+        return str(temporary.replace(self.directory / name))
+
+    def start(self):
+        offset = len(self.log.read_text())
+        self.process = spawn(self.log, "sync", "--config", self.config)
+
+        def listening():
+            assert self.process.poll() is None, self.log.read_text()
+            return re.search(r"listening on (127\.0\.0\.1:\d+)\D", self.log.read_text()[offset:])
+
+        self.address = wait_until(listening, "the connector listens")[1]
+        return self
+
+    def kill(self):
+        if self.process:
+            kill(self.process)
+            self.process = None
+
+    def run(self, *args, check=True):
+        result = run("sync", *args, "--config", self.config)
+        with self.log.open("a") as log:
+            log.write(result.stderr + ("" if "--show-identifiers" in args else result.stdout))
+        assert result.returncode == 0 or not check, result.stderr
+        return result
+
+    def once(self):
+        return json.loads(self.run("--once", "-o", "json").stdout)
+
+    def planned(self):
+        """Returns the (action, identifier) pairs of a dry run."""
+        lines = self.run("--dry-run", "--show-identifiers", "-o", "json").stdout.splitlines()
+        return {(row["action"], row["identifier"]) for row in map(json.loads, lines) if "action" in row}
+
+    def status(self):
+        reports = json.loads(self.run("status", "-o", "json", check=False).stdout)["connectors"]
+        return next((report["status"] for report in reports if report["status"]["name"] == self.name), {})
+
+    def request(self, hook, method="POST"):
+        return fetch(self.address, method, f"/{self.name}{hook.query}", hook.body.encode(), hook.headers)
+
+    def deliver(self, hook):
+        return self.request(hook)[0]
+
+    def leaks(self):
+        status = run("sync", "status", "--config", self.config, "-o", "json").stdout
+        texts = {"log": self.log.read_text(), "status": status, "metrics": self.cluster.metrics()}
+        for path in filter(lambda path: path.is_file(), self.state.rglob("*")):
+            texts[path.name] = path.name + path.read_text("latin-1")
+        return [(source, value) for source, text in texts.items() for value in SENSITIVE if value in text]
