@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use refrain_domain::{
-    Body, ChangeKind, ImportChunk, ImportRow, Namespace, ProposedChange, PurposeName, Registry,
-    Rejection, SchemaFloor, Signal,
+    Body, ChangeKind, ImportRow, Namespace, ProposedChange, PurposeName, Registry, Rejection,
+    SchemaFloor, Signal,
 };
 
 use super::{
@@ -84,7 +84,10 @@ fn requirements(body: &Body) -> Requirements<'_> {
             Requirement::within(OptOut, &report.namespace, AccessScope::All)
         }
         Body::ImportChunk(chunk) => {
-            return Requirements::for_each(Import, &chunk.namespace, purposes_of(chunk));
+            return Requirements::for_each(Import, &chunk.namespace, purposes_of(&chunk.rows));
+        }
+        Body::AppendRows(append) => {
+            return Requirements::for_each(Import, &append.namespace, purposes_of(&append.rows));
         }
         Body::PutPurpose(put) => purpose(&put.purpose.name),
         Body::RemovePurpose(remove) => purpose(&remove.purpose),
@@ -195,9 +198,9 @@ fn permission(kind: ChangeKind) -> Permission {
     }
 }
 
-/// Returns the distinct purposes of the rows in an import chunk.
-fn purposes_of(chunk: &ImportChunk) -> HashSet<&PurposeName> {
-    let rows = chunk.rows.iter();
+/// Returns the distinct purposes of the rows.
+fn purposes_of(rows: &[ImportRow]) -> HashSet<&PurposeName> {
+    let rows = rows.iter();
     rows.flat_map(|row| match row {
         ImportRow::OptOut { purposes, .. } => &purposes[..],
         ImportRow::Refused => &[],

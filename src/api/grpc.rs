@@ -357,6 +357,7 @@ service! { GateService {
 
 service! { SyncService {
     check_audience(CheckAudienceRequest) -> CheckAudienceResponse;
+    append_opt_outs(AppendOptOutsRequest) -> AppendOptOutsResponse;
     report_connector(ReportConnectorRequest) -> ReportConnectorResponse;
     list_connectors(ListConnectorsRequest) -> ListConnectorsResponse;
     remove_connector(RemoveConnectorRequest) -> RemoveConnectorResponse;

@@ -27,6 +27,17 @@ impl Client {
         Ok(response)
     }
 
+    /// Appends up to 1,000 opt-outs to a named list. Each counts from the time in its row, so the
+    /// call is safe to repeat.
+    pub async fn append_opt_outs(
+        &self,
+        mut request: v1::AppendOptOutsRequest,
+    ) -> Result<v1::AppendOptOutsResponse, Error> {
+        self.set_namespace(&mut request.namespace);
+        let method = SyncServiceClient::append_opt_outs;
+        self.call(Effect::Write, request, method).await
+    }
+
     /// Reports the status of a connector.
     pub async fn report_connector(&self, status: v1::ConnectorStatus) -> Result<(), Error> {
         let request = v1::ReportConnectorRequest {

@@ -99,6 +99,7 @@ pub fn opt_outs(command: &Command, mut new_request_id: impl FnMut() -> RequestId
             schema_version: 0,
             ..report.clone()
         })],
+        Body::AppendRows(_) => vec![command.body.clone()],
         Body::ImportChunk(chunk) => {
             let rows = chunk.rows.iter().filter_map(|row| match row {
                 ImportRow::OptOut {

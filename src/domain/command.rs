@@ -54,7 +54,11 @@ pub use proposal::EncodedProposal;
 ///    parent namespace are also linked in its children. Idempotency keys may be opaque strings.
 ///    Nodes replicate and export evidence keys.
 /// 10. The Raft log uses a write-ahead ring. Commands are applied as at level 9.
-pub const FEATURE_LEVEL: u32 = 10;
+/// 11. Rows can be appended to a list without an import (`state/append.rs`).
+pub const FEATURE_LEVEL: u32 = 11;
+
+/// The first feature level at which rows can be appended to a list.
+const APPEND_LEVEL: u32 = 11;
 
 /// The first feature level at which an opt-out covers linked identifiers and related purposes.
 pub const PERSON_WIDE_OPT_OUTS_LEVEL: u32 = 3;
@@ -169,6 +173,7 @@ pub enum Body {
     ReadEvidence(ReadEvidence),
     ChangeGates(ChangeGates),
     ExportEvidenceKeys(ExportEvidenceKeys),
+    AppendRows(AppendRows),
 }
 
 impl Body {
@@ -206,6 +211,7 @@ impl Body {
         match self {
             _ if self.opaque_key().is_some() => DURABLE_PROOF,
             Self::ExportEvidenceKeys(_) => DURABLE_PROOF,
+            Self::AppendRows(_) => APPEND_LEVEL,
             Self::ChangeGates(_) => GATES,
             Self::ReadEvidence(_) => 7,
             Self::Propose(propose) if !propose.reason.is_empty() => 7,
@@ -423,6 +429,16 @@ pub struct ImportChunk {
     pub list: Option<ListName>,
 }
 
+/// Rows that are appended to a list without belonging to an import. They cannot be undone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AppendRows {
+    pub namespace: Namespace,
+    pub list: ListName,
+    pub rows: Vec<ImportRow>,
+    /// Whether existing entries of the list keep their time.
+    pub keep_times: bool,
+}
+
 /// A command that cleans up after imports have been undone, by removing the records that those
 /// imports added to a list. Each command handles one batch of identifiers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -578,38 +594,51 @@ impl Create {
     }
 }
 
-impl ImportChunk {
-    /// Splits the chunk into smaller chunks that each fit in one log entry.
-    pub fn split(self) -> Vec<Self> {
-        let mut parts: Vec<Self> = Vec::new();
+impl ImportRow {
+    /// Splits rows into groups that each fit in one log entry.
+    pub fn split(rows: Vec<Self>) -> Vec<Vec<Self>> {
+        let mut parts: Vec<Vec<Self>> = Vec::new();
         let (mut bytes, mut message) = (usize::MAX, Vec::new());
-        for (row, number) in self.rows.into_iter().zip(self.first_row..) {
+        for row in rows {
             message.clear();
             encoding::direct::write_row(&row, &mut message);
             // Protobuf framing adds one byte for the tag and at most five for the length.
             let size = message.len() + 6;
-            let full = |part: &Self| {
-                part.rows.len() >= limits::MAX_IMPORT_CHUNK_ROWS
+            let full = |part: &[Self]| {
+                part.len() >= limits::MAX_IMPORT_CHUNK_ROWS
                     || bytes.saturating_add(size) > limits::MAX_IMPORT_CHUNK_BYTES
             };
             match parts.last_mut() {
                 Some(part) if !full(part) => {
                     bytes += size;
-                    part.rows.push(row);
+                    part.push(row);
                 }
                 _ => {
                     bytes = size;
-                    parts.push(Self {
-                        import_id: self.import_id,
-                        namespace: self.namespace.clone(),
-                        schema_version: self.schema_version,
-                        first_row: number,
-                        rows: vec![row],
-                        list: self.list.clone(),
-                    });
+                    parts.push(vec![row]);
                 }
             }
         }
         parts
+    }
+}
+
+impl ImportChunk {
+    /// Splits the chunk into smaller chunks that each fit in one log entry.
+    pub fn split(self) -> Vec<Self> {
+        let mut next_row = self.first_row;
+        let parts = ImportRow::split(self.rows).into_iter().map(|rows| {
+            let first_row = next_row;
+            next_row += rows.len() as u64;
+            Self {
+                import_id: self.import_id,
+                namespace: self.namespace.clone(),
+                schema_version: self.schema_version,
+                first_row,
+                rows,
+                list: self.list.clone(),
+            }
+        });
+        parts.collect()
     }
 }

@@ -50,10 +50,11 @@ pub use change::{
     Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
-    AddNamespace, Body, Change, Command, ConfigureNamespace, Create, DatePurposes, Decision,
-    EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, Proposal,
-    PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose, RenamePurpose,
-    ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal, TokensByNamespace,
+    AddNamespace, AppendRows, Body, Change, Command, ConfigureNamespace, Create, DatePurposes,
+    Decision, EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers,
+    Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose,
+    RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
+    TokensByNamespace,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};

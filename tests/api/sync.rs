@@ -53,6 +53,44 @@ async fn audience_check_decides_each_identifier_separately() {
 }
 
 #[tokio::test]
+async fn append_reports_rejected_rows_across_log_entries_and_adds_no_import() {
+    let node = Node::start().await;
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let row = |number| v1::ImportRow {
+        identifiers: (0..4)
+            .filter(|_| number != 998)
+            .map(|copy| email(&format!("{copy}.{number}@example.com")))
+            .collect(),
+        purposes: vec![if number == 997 { "sael" } else { "sale" }.to_owned()],
+        expressed_at: None,
+    };
+    let mut request = v1::AppendOptOutsRequest {
+        rows: (0..1_000).map(row).collect(),
+        ..Default::default()
+    };
+    let unnamed = sync.append_opt_outs(request.clone()).await;
+    assert_rejected(unnamed, Code::InvalidArgument, "LIST_INVALID");
+    request.list = "provider".to_owned();
+    for changed in [998, 0] {
+        let response = sync.append_opt_outs(request.clone()).await.unwrap();
+        let response = response.into_inner();
+        let refusals = response.refusals.iter().map(|one| (one.row, &*one.reason));
+        assert_eq!(
+            refusals.collect::<Vec<_>>(),
+            [(997, "PURPOSE_UNKNOWN"), (998, "IDENTIFIERS_REQUIRED")]
+        );
+        assert_eq!(response.changed, changed);
+    }
+    let last = audience("", "sale", &["0.999@example.com"]);
+    let last = sync.check_audience(last).await.unwrap().into_inner();
+    assert_eq!(last.results[0].reason(), Reason::OptedOut);
+    let imports = v1::preference_service_client::PreferenceServiceClient::new(node.channel.clone())
+        .list_imports(v1::ListImportsRequest::default())
+        .await;
+    assert_eq!(imports.unwrap().into_inner().imports, []);
+}
+
+#[tokio::test]
 async fn audience_check_returns_tokens_of_namespace_and_parent() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;

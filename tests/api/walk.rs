@@ -68,6 +68,7 @@ const CALLS: [(&[Permission], &[&str]); 17] = [
             "PreferenceService/ImportOptOuts",
             "PreferenceService/GetImport",
             "PreferenceService/ListImports",
+            "SyncService/AppendOptOuts",
         ],
     ),
     (

@@ -128,6 +128,35 @@ impl Api {
         })
     }
 
+    /// Tokenizes a row for a namespace and its children.
+    pub(super) fn import_row(
+        &self,
+        namespace: &Namespace,
+        children: &[Namespace],
+        row: v1::ImportRow,
+    ) -> Result<ImportRow, Rejection> {
+        let country = self.authority().phone_country(namespace);
+        let identifiers = row.identifiers.into_iter();
+        // Suffix matching is only needed if the namespace has no default country for phone numbers.
+        let normalize = |id| {
+            if country.is_none() {
+                with_phone_suffix(id)
+            } else {
+                id
+            }
+        };
+        let identifiers: Vec<v1::Identifier> = identifiers.map(normalize).collect();
+        let children = self.tokens_in_namespaces(children.to_vec(), &identifiers);
+        Ok(ImportRow::OptOut {
+            tokens: self.writable_tokens(self.tokens(namespace, identifiers)?),
+            purposes: convert::purposes(&row.purposes)?,
+            // Ignore an invalid timestamp instead of rejecting the row, so that the opt-out is not
+            // lost. The row is then treated like one without a timestamp.
+            expressed_at: row.expressed_at.and_then(|at| convert::time(&at).ok()),
+            children,
+        })
+    }
+
     async fn next_row(
         &self,
         call: &Call,
@@ -147,6 +176,14 @@ impl Api {
             self.authority().await_gates(deadline).await?;
         }
         Ok(next_row)
+    }
+}
+
+pub(super) fn refusal((row, rejection): (u64, Rejection)) -> ImportRefusal {
+    ImportRefusal {
+        row,
+        reason: rejection.reason().to_owned(),
+        message: rejection.to_string(),
     }
 }
 
@@ -303,7 +340,8 @@ impl<'a> Import<'a> {
                 tokio::task::yield_now().await;
             }
             let number = self.first_row + self.rows.len() as u64;
-            let row = self.row(row).unwrap_or_else(|rejection| {
+            let row = self.api.import_row(&self.namespace, &self.children, row);
+            let row = row.unwrap_or_else(|rejection| {
                 self.rejected.push((number, rejection));
                 ImportRow::Refused
             });
@@ -313,29 +351,6 @@ impl<'a> Import<'a> {
             }
         }
         Ok(())
-    }
-
-    fn row(&self, row: v1::ImportRow) -> Result<ImportRow, Rejection> {
-        let country = self.api.authority().phone_country(&self.namespace);
-        let identifiers = row.identifiers.into_iter();
-        // Suffix matching is only needed if the namespace has no default country for phone numbers.
-        let normalize = |id| {
-            if country.is_none() {
-                with_phone_suffix(id)
-            } else {
-                id
-            }
-        };
-        let identifiers: Vec<v1::Identifier> = identifiers.map(normalize).collect();
-        let children = (self.api).tokens_in_namespaces(self.children.clone(), &identifiers);
-        Ok(ImportRow::OptOut {
-            tokens: (self.api).writable_tokens(self.api.tokens(&self.namespace, identifiers)?),
-            purposes: convert::purposes(&row.purposes)?,
-            // Ignore an invalid timestamp instead of rejecting the row, so that the opt-out is not
-            // lost. The row is then treated like one without a timestamp.
-            expressed_at: row.expressed_at.and_then(|at| convert::time(&at).ok()),
-            children,
-        })
     }
 
     /// Writes the buffered rows, split into chunks that each fit in a log entry.
@@ -426,12 +441,7 @@ impl<'a> Import<'a> {
         report.gates_pending = until == AckLevel::Committed;
         let remaining = limits::MAX_IMPORT_REJECTIONS - report.refusals.len();
         let reported = rejections.into_iter().take(remaining);
-        let reported = reported.map(|(row, rejection)| ImportRefusal {
-            row,
-            reason: rejection.reason().to_owned(),
-            message: rejection.to_string(),
-        });
-        report.refusals.extend(reported);
+        report.refusals.extend(reported.map(refusal));
         Ok(())
     }
 }

@@ -179,6 +179,24 @@ fn add_connectors(page: &mut MetricsPage, connectors: &[v1::Connector]) {
         "connector",
         values(|_, status| Some(count(status.errors))),
     );
+    page.gauges(
+        "connector_pending",
+        "Number of addresses that are waiting to be suppressed at the provider",
+        "connector",
+        values(|_, status| Some(count(status.pending))),
+    );
+    page.gauges(
+        "connector_drift",
+        "Number of addresses that the provider suppresses although Refrain allows them",
+        "connector",
+        values(|_, status| Some(count(status.drift))),
+    );
+    page.gauges(
+        "connector_to_review",
+        "Number of text messages that need a manual review",
+        "connector",
+        values(|_, status| Some(count(status.to_review))),
+    );
 }
 
 fn flag(flag: bool) -> f64 {

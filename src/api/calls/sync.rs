@@ -1,10 +1,10 @@
-//! `SyncService`: audience checks and the connectors' reports.
+//! `SyncService`: audience checks, appended opt-outs and the connectors' reports.
 
 use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_domain::{
-    CheckPlan, DecisionQuery, IdentifierType, PurposeName, Rejection, ServiceName, SubjectToken,
-    Token,
+    AppendRows, Body, CheckPlan, CommandOutcome, DecisionQuery, IdentifierType, ImportRow,
+    PurposeName, Rejection, ServiceName, SubjectToken, Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 
@@ -75,6 +75,65 @@ impl Api {
         let read = read.await;
         self.record_usage(&service, request.schema_version, &read);
         read
+    }
+
+    pub async fn append_opt_outs(
+        &self,
+        call: Call,
+        request: v1::AppendOptOutsRequest,
+    ) -> Result<v1::AppendOptOutsResponse, Failure> {
+        match request.rows.len() {
+            0 => return Err(Rejection::ImportRowsRequired.into()),
+            1..=limits::MAX_IMPORT_CHUNK_ROWS => call.charge_items(request.rows.len())?,
+            _ => return Err(Rejection::ImportChunkTooLarge.into()),
+        }
+        let namespace = convert::namespace(&request.namespace)?;
+        let list = convert::optional_list(&request.list)?.ok_or(Rejection::ListInvalid)?;
+        let children = self.authority().children(&namespace);
+        let (mut rows, mut rejected) = (Vec::new(), Vec::new());
+        for (number, row) in (0..).zip(request.rows) {
+            // Each row needs one HMAC for every combination of identifier and child namespace.
+            if !children.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            let row = self.import_row(&namespace, &children, row);
+            rows.push(row.unwrap_or_else(|rejection| {
+                rejected.push((number, rejection));
+                ImportRow::Refused
+            }));
+        }
+        let (mut response, mut first_row) = (v1::AppendOptOutsResponse::default(), 0);
+        for rows in ImportRow::split(rows) {
+            let body = Body::AppendRows(AppendRows {
+                namespace: namespace.clone(),
+                list: list.clone(),
+                rows,
+                keep_times: request.keep_times,
+            });
+            let write = (self.authority()).write(&call.caller, body, call.deadline.step());
+            let outcome = write.await.map_err(|error| match first_row {
+                0 => error.into(),
+                _ => Failure::Partial(Box::new(error.into()), "send all rows again"),
+            })?;
+            let CommandOutcome::Import {
+                changed,
+                refusals,
+                next_row,
+                revision,
+                ..
+            } = outcome
+            else {
+                return Err(Failure::Panicked);
+            };
+            let refusals = refusals.into_iter();
+            rejected.extend(refusals.map(|(row, rejection)| (first_row + row, rejection)));
+            first_row += next_row;
+            response.changed += changed;
+            response.revision = revision;
+        }
+        rejected.sort_by_key(|(row, _)| *row);
+        response.refusals = rejected.into_iter().map(super::import::refusal).collect();
+        Ok(response)
     }
 
     #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]

@@ -87,7 +87,8 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         b"PreferenceService/SetPreferences" => &[OptOut, OptIn],
         b"PreferenceService/ImportOptOuts"
         | b"PreferenceService/GetImport"
-        | b"PreferenceService/ListImports" => &[Import],
+        | b"PreferenceService/ListImports"
+        | b"SyncService/AppendOptOuts" => &[Import],
         b"PreferenceService/EraseEvidence" => &[Erase],
         b"PreferenceService/ReadEvidence" => &[Evidence],
         b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],

@@ -2,8 +2,8 @@
 //! applied.
 
 use super::{
-    Body, Create, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers, RecallLinks,
-    ReportSignal, SetPreference, Signal, TokensByNamespace,
+    Body, Create, FEATURE_LEVEL, ImportRow, LinkIdentifiers, RecallLinks, ReportSignal,
+    SetPreference, Signal, TokensByNamespace,
 };
 use crate::{
     evidence::SealedEvidence,
@@ -21,7 +21,8 @@ impl Body {
             Self::Create(create) => create.validate(),
             Self::SetPreference(set) => set.validate(),
             Self::ReportSignal(report) => report.validate(),
-            Self::ImportChunk(chunk) => chunk.validate(),
+            Self::ImportChunk(chunk) => check_rows(chunk.first_row, &chunk.rows),
+            Self::AppendRows(append) => check_rows(0, &append.rows),
             Self::PutPurpose(put) => put.purpose.validate(),
             Self::ConfigureNamespace(configure) => configure.settings().validate(),
             Self::SetSchemaFloor(set) => set.floor.validate(),
@@ -205,17 +206,15 @@ impl ReportSignal {
     }
 }
 
-impl ImportChunk {
-    fn validate(&self) -> Result<(), Rejection> {
-        if self.rows.is_empty() {
-            return Err(Rejection::ImportRowsRequired);
-        }
-        let last = self.first_row.checked_add(self.rows.len() as u64);
-        if self.rows.len() > limits::MAX_IMPORT_CHUNK_ROWS || last.is_none() {
-            return Err(Rejection::ImportChunkTooLarge);
-        }
-        Ok(())
+fn check_rows(first_row: u64, rows: &[ImportRow]) -> Result<(), Rejection> {
+    if rows.is_empty() {
+        return Err(Rejection::ImportRowsRequired);
     }
+    let last = first_row.checked_add(rows.len() as u64);
+    if rows.len() > limits::MAX_IMPORT_CHUNK_ROWS || last.is_none() {
+        return Err(Rejection::ImportChunkTooLarge);
+    }
+    Ok(())
 }
 
 impl ImportRow {

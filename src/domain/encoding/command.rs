@@ -19,7 +19,7 @@ one_of! {
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, RecallLinks,
         DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, EndUndone, ReadEvidence,
-        ChangeGates, ExportEvidenceKeys
+        ChangeGates, ExportEvidenceKeys, AppendRows
     }
 }
 required!(Body = persisted::Body);

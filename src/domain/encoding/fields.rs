@@ -16,8 +16,8 @@ use crate::{
         ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
     },
     command::{
-        AddNamespace, ConfigureNamespace, Create, DatePurposes, Decision, EndUndone, ImportChunk,
-        LinkIdentifiers, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace,
+        AddNamespace, AppendRows, ConfigureNamespace, Create, DatePurposes, Decision, EndUndone,
+        ImportChunk, LinkIdentifiers, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace,
         RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
     },
     erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
@@ -126,6 +126,7 @@ messages! {
     ImportChunk = persisted::ImportChunk {
         import_id, namespace, schema_version, first_row, rows, list
     }
+    AppendRows = persisted::AppendRows { namespace, list, rows, keep_times }
     EndUndone = persisted::EndUndone { namespace, list, tokens, after, to }
     PutPurpose = persisted::PutPurpose { request_id, purpose }
     DatePurposes = persisted::DatePurposes { purposes }

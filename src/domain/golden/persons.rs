@@ -93,6 +93,27 @@ fn expressed_at_matches_golden() {
 }
 
 #[test]
+fn appended_rows_match_golden() {
+    let mut driven = StateHarness::at_level(11);
+    let command = driven.command(Body::AppendRows(AppendRows {
+        namespace: Namespace::default_namespace(),
+        list: ListName::parse("provider").unwrap(),
+        rows: vec![ImportRow::OptOut {
+            tokens: subjects(&[2]),
+            purposes: names(&["sale"]),
+            expressed_at: Some(Millis(START - DAY)),
+            children: Vec::new(),
+        }],
+        keep_times: true,
+    }));
+    let encoded = command.encode();
+    assert_round_trip("command-append", &command, &encoded, Command::decode);
+    driven.apply(&command).unwrap();
+    let event = driven.events.last().unwrap();
+    assert_round_trip("leaf-append", event, &event.encode(), Event::decode);
+}
+
+#[test]
 fn partially_accepted_request_reply_matches_golden() {
     let mut driven = StateHarness::at_level(3);
     let reply = driven.opt_out(&[1], &["sale", "nosuch"]);

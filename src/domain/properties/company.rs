@@ -48,6 +48,8 @@ pub enum Step {
     Link(Target),
     Unlink(Target),
     Import(Target, &'static str, Option<u64>),
+    /// Appends to the list that imports use. The flag is `keep_times`.
+    Append(Target, &'static str, Option<u64>, bool),
     LeaveList(Target, &'static str),
     /// Undoes a recent import. The index counts backward from the latest import.
     Undo(usize),
@@ -74,6 +76,7 @@ impl Step {
             | Self::Link(target)
             | Self::Unlink(target)
             | Self::Import(target, ..)
+            | Self::Append(target, ..)
             | Self::LeaveList(target, _) => Some(target),
             _ => None,
         }
@@ -126,6 +129,8 @@ pub fn histories() -> impl Strategy<Value = Vec<Step>> {
         2 => target().prop_map(Step::Unlink),
         4 => (target(), purpose(), back())
             .prop_map(|(target, purpose, back)| Step::Import(target, purpose, back)),
+        2 => (target(), purpose(), back(), any::<bool>())
+            .prop_map(|(target, purpose, back, keep)| Step::Append(target, purpose, back, keep)),
         1 => (target(), purpose()).prop_map(|(target, purpose)| Step::LeaveList(target, purpose)),
         2 => (0..2_usize).prop_map(Step::Undo),
         7 => put.prop_map(|(
@@ -353,6 +358,17 @@ impl Company {
                 namespace,
                 tokens,
                 children,
+            }),
+            Step::Append(_, purpose, back, keep_times) => Body::AppendRows(AppendRows {
+                namespace,
+                list: ListName::parse("crm").unwrap(),
+                rows: vec![ImportRow::OptOut {
+                    tokens,
+                    purposes: names(&[purpose]),
+                    expressed_at: back.map(|back| Millis(now - back)),
+                    children,
+                }],
+                keep_times: *keep_times,
             }),
             Step::Import(_, purpose, back) => {
                 self.imports.push(UndoImport {

@@ -43,6 +43,7 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::Create(_)
         | Body::ReportSignal(_)
         | Body::ImportChunk(_)
+        | Body::AppendRows(_)
         | Body::PutPurpose(_)
         | Body::AddNamespace(_)
         | Body::ConfigureNamespace(_)

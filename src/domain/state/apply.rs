@@ -98,6 +98,7 @@ impl Apply<'_> {
             Body::SetPreference(set) => self.set_preference(set),
             Body::ReportSignal(report) => self.report_signal(report),
             Body::ImportChunk(chunk) => self.import(chunk),
+            Body::AppendRows(append) => self.append_rows(append),
             Body::PutPurpose(put) => self.put_purpose(put),
             Body::AddNamespace(add) => self.add_namespace(add),
             Body::ConfigureNamespace(configure) => self.configure_namespace(configure),

@@ -155,6 +155,7 @@ impl Apply<'_> {
                             tokens,
                             purposes: &opt_out,
                             stated_at: *expressed_at,
+                            keeps_time: false,
                             list,
                         };
                         self.import_list_row(&row, children, &mut plan)
@@ -242,7 +243,7 @@ impl Apply<'_> {
     }
 
     /// Applies one row of an imported list to the list's namespace and its child namespaces.
-    fn import_list_row(
+    pub(super) fn import_list_row(
         &mut self,
         row: &ListRow<'_>,
         children: &TokensByNamespace,

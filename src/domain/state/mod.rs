@@ -7,6 +7,7 @@
 //! hashed.
 
 mod anomalies;
+mod append;
 mod apply;
 mod approvals;
 mod cluster;

@@ -205,6 +205,7 @@ impl Model {
             | Body::ReportViolations(_)
             | Body::RewrapEvidence(_)
             | Body::ExportEvidenceKeys(_)
+            | Body::AppendRows(_)
             | Body::RotateWrappingKey(_)
             | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)

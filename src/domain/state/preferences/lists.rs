@@ -33,6 +33,8 @@ pub struct ListRow<'a> {
     pub purposes: &'a [PurposeId],
     /// The time of the opt-out, if the row specifies it.
     pub stated_at: Option<Millis>,
+    /// Whether an existing entry keeps its time even if `stated_at` is later.
+    pub keeps_time: bool,
     pub list: &'a ListRef,
 }
 
@@ -117,7 +119,7 @@ impl Apply<'_> {
         let records =
             |subject: &SubjectToken| state.records.get(&Key::new(row.partition, subject.token));
         let is_new = |subject: &SubjectToken, purpose: &PurposeId| {
-            records(subject).is_new_to_list(*purpose, stated_at)
+            records(subject).is_new_to_list(*purpose, stated_at.filter(|_| !row.keeps_time))
         };
         let new_purposes = row.purposes.iter();
         let new_purposes = new_purposes

@@ -88,6 +88,55 @@ fn allows(harness: &StateHarness, numbers: &[u8], purpose: &str) -> bool {
     harness.verdict(numbers, purpose).decision == Decision::Allow
 }
 
+/// Appends an opt-out of `sale`, stated `offset_s` seconds after `START`.
+fn append(harness: &mut StateHarness, number: u8, offset_s: u64, keep_times: bool) {
+    let append = AppendRows {
+        namespace: Namespace::default_namespace(),
+        list: list("provider"),
+        rows: vec![ImportRow::OptOut {
+            tokens: subjects(&[number]),
+            purposes: names(&["sale"]),
+            expressed_at: Some(Millis(START + offset_s * 1_000)),
+            children: Vec::new(),
+        }],
+        keep_times,
+    };
+    harness.send(Body::AppendRows(append)).unwrap();
+}
+
+#[test]
+fn appended_row_revokes_only_an_older_opt_in() {
+    let mut harness = StateHarness::new();
+    harness.now += 60_000;
+    harness.opt_in(&[1], &["sale"]).unwrap();
+    harness.now += DAY;
+    for (offset_s, keep_times, is_allowed) in [
+        (30, true, true),
+        (40, false, true),
+        (90, true, true),
+        (90, false, false),
+        (40, false, false),
+    ] {
+        append(&mut harness, 1, offset_s, keep_times);
+        assert_eq!(allows(&harness, &[1], "sale"), is_allowed, "{offset_s}");
+    }
+}
+
+#[test]
+fn appended_row_outlives_an_undone_import_of_its_list() {
+    let mut harness = StateHarness::new();
+    harness.now += DAY;
+    append(&mut harness, 1, 10, false);
+    let rows = [1, 2, 3, 4].map(|number| [number]);
+    let rows = rows.each_ref().map(|one| (&one[..], "sale", Some(20)));
+    let (import_id, _) = import(&mut harness, "provider", &rows);
+    append(&mut harness, 2, 10, true);
+    append(&mut harness, 3, 30, false);
+    undo(&mut harness, import_id);
+    let allowed = [1, 2, 3, 4].map(|number| allows(&harness, &[number], "sale"));
+    assert_eq!(allowed, [false, false, false, true]);
+}
+
 #[test]
 fn reimport_does_not_override_opt_in() {
     let mut harness = StateHarness::new();

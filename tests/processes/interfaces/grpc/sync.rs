@@ -25,6 +25,18 @@ pub async fn connector_reports_spread(fixture: &Fixture) {
     let checked = client(fixture.far).check_audience(audience).await.unwrap();
     assert!(checked.into_inner().revision >= before);
 
+    let append = v1::AppendOptOutsRequest {
+        list: "provider".to_owned(),
+        rows: vec![v1::ImportRow {
+            identifiers: vec![refrain::client::identifier::email("appended@example.com")],
+            purposes: vec!["sale".to_owned()],
+            expressed_at: None,
+        }],
+        ..Default::default()
+    };
+    let appended = client(fixture.far).append_opt_outs(append).await.unwrap();
+    assert_eq!(appended.into_inner().changed, 1);
+
     let name = "crm".to_owned();
     let status = Some(v1::ConnectorStatus {
         name: name.clone(),

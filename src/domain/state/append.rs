@@ -1,0 +1,66 @@
+//! Rows that are appended to a list outside of an import.
+//!
+//! The command needs no idempotency key, because a row changes the list only if it is newer than
+//! the existing entry.
+
+use super::apply::Apply;
+use super::preferences::ListRow;
+use crate::{
+    command::{AppendRows, ImportRow},
+    event::ListRef,
+    outcome::{CommandOutcome, Reply},
+};
+
+impl Apply<'_> {
+    pub fn append_rows(&mut self, append: &AppendRows) -> Reply {
+        let namespace = &append.namespace;
+        self.state.namespaces.id(namespace)?;
+        // Import number 0 makes an entry permanent, even if an import of the same list is undone.
+        let list = ListRef {
+            name: append.list.clone(),
+            import_id: None,
+            number: 0,
+        };
+        let (mut changed, mut unchanged, mut refusals, mut plan) = (0, 0, Vec::new(), None);
+        for (number, row) in (0..).zip(&append.rows) {
+            let ImportRow::OptOut {
+                tokens,
+                purposes,
+                expressed_at,
+                children,
+            } = row
+            else {
+                continue;
+            };
+            let purposes = row
+                .validate()
+                .and_then(|()| self.state.preferable(purposes));
+            let result = purposes.and_then(|purposes| {
+                let row = ListRow {
+                    event_id: self.command.event_id.derive(number),
+                    namespace,
+                    partition: self.ensure_list_partition(namespace, &list)?,
+                    tokens,
+                    purposes: &purposes,
+                    stated_at: *expressed_at,
+                    keeps_time: append.keep_times,
+                    list: &list,
+                };
+                self.import_list_row(&row, children, &mut plan)
+            });
+            match result {
+                Ok(recorded) if recorded.changed => changed += 1,
+                Ok(_) => unchanged += 1,
+                Err(rejection) => refusals.push((number, rejection)),
+            }
+        }
+        Ok(CommandOutcome::Import {
+            changed,
+            unchanged,
+            skipped: 0,
+            refusals,
+            next_row: append.rows.len() as u64,
+            revision: self.state.revision,
+        })
+    }
+}
