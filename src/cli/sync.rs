@@ -7,18 +7,18 @@ use std::{
 
 use clap::{Args, Subcommand};
 use refrain::proto::v1::{Connector, ConnectorStatus};
-use refrain_sync::{Change, Config, Summary};
+use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use super::shared::{
-    Bad, Bold, ClientArgs, CommandResult, Failure, Good, Output, Plain, Session, exit,
+    Bad, Bold, ClientArgs, CommandResult, Failure, Format, Good, Output, Plain, Session, exit,
     format_duration, group_digits, json, print_stderr, rfc3339, shutdown_signal,
 };
 
 const DEFAULT_CONFIG: &str = "refrain-sync.toml";
 
-/// Enforce opt-outs in PostgreSQL and Postfix
+/// Sync opt-outs with databases, mail servers and email or SMS providers
 ///
 /// Runs the connectors in the configuration file until it is stopped.
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ pub struct SyncArgs {
     )]
     config: PathBuf,
 
-    /// Bring each table up to date once, then exit
+    /// Bring each table and provider up to date once, then exit
     #[arg(long, conflicts_with = "dry_run")]
     once: bool,
 
@@ -63,6 +63,25 @@ enum SyncCommand {
     ///
     /// Exits with 2 if a connector is unhealthy.
     Status,
+    /// Let a provider connector continue a run that exceeds its share of the audience
+    ///
+    /// Run this command with the connector's configuration file and state directory.
+    Confirm {
+        /// Connector name
+        name: String,
+        /// Number of addresses to suppress, as shown by `refrain sync status`
+        count: u64,
+    },
+    /// List the IDs of text messages that may be opt-outs
+    ///
+    /// Look each message up at the provider, and record an opt-out if it is one.
+    Review {
+        /// Connector name
+        name: String,
+        /// Remove this message from the list
+        #[arg(long, value_name = "ID")]
+        dismiss: Option<String>,
+    },
     /// Remove a decommissioned connector from the status and the metrics
     Remove {
         /// Connector name
@@ -84,10 +103,13 @@ impl SyncArgs {
                 "--once and --dry-run cannot be used with a subcommand",
             ));
         }
-        if let Some(SyncCommand::Sql { name }) = &self.command {
-            let sql = load()?.sql(name.as_deref());
-            let sql = sql.map_err(|error| Failure::usage(format!("{error:#}")))?;
-            return output.show(&sql, json!({ "sql": sql }));
+        if let Some(
+            command @ (SyncCommand::Sql { .. }
+            | SyncCommand::Confirm { .. }
+            | SyncCommand::Review { .. }),
+        ) = &self.command
+        {
+            return run_offline(command, &load()?, &output);
         }
         // `status` and `remove` also work without a configuration file.
         let has_file = self.command.is_none()
@@ -122,17 +144,29 @@ impl SyncArgs {
     async fn run_connectors(&self, config: &Config, session: &Session) -> CommandResult {
         let builder = session.flags.long_lived_builder()?;
         let client = builder.service("refrain-sync").build()?;
-        let show = |name: &str, change: &Change| {
+        let show = |name: &str, difference: &Difference<'_>| {
             if !self.show_identifiers {
                 return Ok(());
             }
-            let line = session.output.line(json!({
-                "connector": name,
-                "identifier_type": change.key.kind,
-                "identifier": change.key.value,
-                "allowed": change.after.map(|outcome| outcome.allowed),
-                "reason": change.after.map(refrain_sync::Outcome::reason_name),
-            }));
+            let (key, mut line) = match difference {
+                Difference::Table(Change { key, after, .. }) => {
+                    let allowed = after.map(|outcome| outcome.allowed);
+                    let reason = after.map(refrain_sync::Outcome::reason_name);
+                    (key, json!({ "allowed": allowed, "reason": reason }))
+                }
+                Difference::Provider(key, action) => {
+                    let action = match action {
+                        Action::Import => "import",
+                        Action::Suppress => "suppress",
+                        Action::Drift => "drift",
+                    };
+                    (*key, json!({ "action": action }))
+                }
+            };
+            line["connector"] = name.into();
+            line["identifier_type"] = key.kind.as_str().into();
+            line["identifier"] = key.value.as_str().into();
+            let line = session.output.line(line);
             line.map_err(|failure| anyhow::anyhow!(failure.text()))
         };
         let summaries = if self.dry_run {
@@ -164,26 +198,97 @@ impl SyncArgs {
 
     fn show_summary(&self, summary: &Summary, output: &Output) -> CommandResult {
         let status = &summary.status;
+        let verb = |planned, done| if self.dry_run { planned } else { done };
+        let (changes, mut json) = match summary.counts {
+            Counts::Table {
+                allowed,
+                denied,
+                removed,
+            } => (
+                format!(
+                    "{} {} allowed, {} denied, {} removed",
+                    verb("would write", "wrote"),
+                    group_digits(allowed),
+                    group_digits(denied),
+                    group_digits(removed),
+                ),
+                json!({ "allowed": allowed, "denied": denied, "removed": removed }),
+            ),
+            Counts::Provider {
+                imported,
+                suppressed,
+            } => (
+                format!(
+                    "{} {}, {} {}; drift {}",
+                    verb("would import", "imported"),
+                    group_digits(imported),
+                    verb("would suppress", "suppressed"),
+                    group_digits(suppressed),
+                    group_digits(status.drift),
+                ),
+                json!({ "imported": imported, "suppressed": suppressed, "drift": status.drift }),
+            ),
+        };
+        json["connector"] = status.name.as_str().into();
+        json["identifiers"] = status.identifiers.into();
+        json["invalid"] = status.invalid_identifiers.into();
         let text = format!(
-            "{}: {} identifiers ({} invalid); {} {} allowed, {} denied, {} removed",
+            "{}: {} identifiers ({} invalid); {changes}",
             status.name,
             group_digits(status.identifiers),
             group_digits(status.invalid_identifiers),
-            if self.dry_run { "would write" } else { "wrote" },
-            group_digits(summary.allowed),
-            group_digits(summary.denied),
-            group_digits(summary.removed),
         );
-        let json = json!({
-            "connector": status.name,
-            "identifiers": status.identifiers,
-            "invalid": status.invalid_identifiers,
-            "allowed": summary.allowed,
-            "denied": summary.denied,
-            "removed": summary.removed,
-        });
         output.show(text, json)
     }
+}
+
+/// Runs a subcommand that needs no cluster.
+fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> CommandResult {
+    let usage = |error| Failure::usage(format!("{error:#}"));
+    let failed = |error| Failure::other(format!("{error:#}"));
+    match command {
+        SyncCommand::Sql { name } => {
+            let sql = config.sql(name.as_deref()).map_err(usage)?;
+            output.show(&sql, json!({ "sql": sql }))
+        }
+        SyncCommand::Confirm { name, count } => {
+            let directory = config.state_dir(name).map_err(usage)?;
+            directory.confirm(*count).map_err(failed)?;
+            let text = format!("{name} may suppress {} addresses.", group_digits(*count));
+            output.show(text, json!({ "connector": name, "confirmed": count }))
+        }
+        SyncCommand::Review { name, dismiss } => {
+            let directory = config.state_dir(name).map_err(usage)?;
+            if let Some(id) = dismiss {
+                if !directory.dismiss(id).map_err(failed)? {
+                    return Err(Failure::data(format!("`{id}` is not on the review list")));
+                }
+                return output.show(format_args!("Dismissed {id}."), json!({ "dismissed": id }));
+            }
+            let ids = directory.to_review().map_err(failed)?;
+            if ids.is_empty() && output.format == Format::Table {
+                print_stderr("No messages to review.");
+                return Ok(exit::OK);
+            }
+            output.show(ids.join("\n"), json!({ "messages": ids }))
+        }
+        SyncCommand::Status | SyncCommand::Remove { .. } => {
+            Err(Failure::usage("this command needs a cluster"))
+        }
+    }
+}
+
+/// Describes a healthy connector, with the counts that deserve a look.
+fn healthy(status: &ConnectorStatus) -> String {
+    let counts = [
+        (status.pending, "pending"),
+        (status.drift, "drifted"),
+        (status.to_review, "to review"),
+    ];
+    let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+    counts.fold("ok".to_owned(), |text, (count, label)| {
+        format!("{text}, {} {label}", group_digits(count))
+    })
 }
 
 async fn status(session: &Session) -> CommandResult {
@@ -214,7 +319,7 @@ async fn status(session: &Session) -> CommandResult {
                 }),
                 ("ERRORS", &|row| Plain.cell(group_digits(row.1.errors))),
                 ("STATUS", &|(connector, status)| match status.lag_ms {
-                    _ if connector.healthy => Good.cell("ok"),
+                    _ if connector.healthy => Good.cell(healthy(status)),
                     _ if !status.error.is_empty() => Bad.cell(&status.error),
                     None => Bad.cell("first run not finished"),
                     Some(_) => Bad.cell("stale"),

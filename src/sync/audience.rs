@@ -25,7 +25,7 @@ pub fn read_file(path: &Path) -> Batches<Key> {
             let _ = sender.blocking_send(Err(error));
         }
     });
-    ReceiverStream::new(receiver).boxed()
+    ReceiverStream::new(receiver).boxed_local()
 }
 
 fn read(path: &Path, send: impl Fn(Vec<Key>) -> bool) -> Result<()> {

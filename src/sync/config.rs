@@ -1,30 +1,90 @@
 //! The configuration file of `refrain sync`.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use refrain_base::clock::duration_ms;
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::Deserialize;
 
-use crate::{postfix::PostfixConfig, postgres::PostgresConfig};
+use crate::{
+    postfix::PostfixConfig,
+    postgres::PostgresConfig,
+    provider::{
+        generic::Generic, interface::Provider, mailchimp::Mailchimp, mailgun::Mailgun,
+        postmark::Postmark, sendgrid::SendGrid, ses::Ses, twilio::Twilio,
+    },
+    two_way::{
+        config::{ProviderConfig, Section},
+        operator::StateDir,
+    },
+    webhooks::WebhooksConfig,
+};
 
 /// Leaves room for the suffixes of table names within the 63 bytes that Postgres allows.
 const MAX_NAME_BYTES: usize = 40;
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct Config {
-    #[serde(default)]
     pub cluster: ClusterConfig,
-    #[serde(default)]
     pub(crate) postgres: BTreeMap<String, PostgresConfig>,
-    #[serde(default)]
     pub(crate) postfix: BTreeMap<String, PostfixConfig>,
+    pub(crate) providers: Vec<(String, ProviderConfig)>,
+    pub(crate) webhooks: Option<WebhooksConfig>,
+    state_dir: PathBuf,
+}
+
+type Sections<P> = BTreeMap<String, Section<P>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct File {
+    cluster: ClusterConfig,
+    state_dir: Option<PathBuf>,
+    webhooks: Option<WebhooksConfig>,
+    postgres: BTreeMap<String, PostgresConfig>,
+    postfix: BTreeMap<String, PostfixConfig>,
+    ses: Sections<Ses>,
+    sendgrid: Sections<SendGrid>,
+    mailgun: Sections<Mailgun>,
+    postmark: Sections<Postmark>,
+    mailchimp: Sections<Mailchimp>,
+    twilio: Sections<Twilio>,
+    webhook: Sections<Generic>,
+}
+
+impl File {
+    fn into_config(mut self, directory: &Path) -> Config {
+        fn erase<P: Provider + 'static>(
+            kind: &'static str,
+            sections: Sections<P>,
+            directory: &Path,
+        ) -> Vec<(String, ProviderConfig)> {
+            let convert = |(name, section)| (name, ProviderConfig::new(kind, section, directory));
+            sections.into_iter().map(convert).collect()
+        }
+        for Section { settings, provider } in self.webhook.values_mut() {
+            provider.subject = (settings.namespace.clone(), settings.purpose.clone());
+        }
+        let providers = [
+            erase("ses", self.ses, directory),
+            erase("sendgrid", self.sendgrid, directory),
+            erase("mailgun", self.mailgun, directory),
+            erase("postmark", self.postmark, directory),
+            erase("mailchimp", self.mailchimp, directory),
+            erase("twilio", self.twilio, directory),
+            erase("webhook", self.webhook, directory),
+        ];
+        Config {
+            cluster: self.cluster,
+            postgres: self.postgres,
+            postfix: self.postfix,
+            providers: providers.into_iter().flatten().collect(),
+            webhooks: self.webhooks,
+            state_dir: directory.join(self.state_dir.unwrap_or("refrain-sync-state".into())),
+        }
+    }
 }
 
 /// The connection to the cluster. Command-line flags take precedence.
@@ -48,27 +108,14 @@ impl Config {
 
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Self> {
         // The error's own text quotes the line, which may contain a password.
-        let mut config: Self = toml::from_str(text).map_err(|error| {
+        let file: File = toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start));
             let line = before.map_or(0, |before| before.matches('\n').count()) + 1;
             anyhow!("line {line}: {}", error.message())
         })?;
-        ensure!(
-            config.postgres.len() + config.postfix.len() > 0,
-            "no connector is configured; add a [postgres.NAME] or [postfix.NAME] section"
-        );
-        for name in config.postgres.keys().chain(config.postfix.keys()) {
-            let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
-            ensure!(
-                (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed),
-                "the connector name `{name}` must have 1 to {MAX_NAME_BYTES} characters from a-z, \
-                 0-9 and `_`"
-            );
-            ensure!(
-                !(config.postgres.contains_key(name) && config.postfix.contains_key(name)),
-                "two connectors are named `{name}`"
-            );
-        }
+        let mut config = file.into_config(directory);
+        config.check_names()?;
+        config.check_providers()?;
         let cluster = &mut config.cluster;
         let mut paths = vec![
             &mut cluster.token_file,
@@ -79,6 +126,10 @@ impl Config {
             (postgres.validate()).with_context(|| format!("[postgres.{name}]"))?;
             paths.extend(postgres.paths());
         }
+        if let Some(webhooks) = &mut config.webhooks {
+            webhooks.validate().context("[webhooks]")?;
+            paths.extend([&mut webhooks.cert_file, &mut webhooks.key_file]);
+        }
         for path in paths.into_iter().flatten() {
             *path = directory.join(&*path);
         }
@@ -86,6 +137,57 @@ impl Config {
             (postfix.validate()).with_context(|| format!("[postfix.{name}]"))?;
         }
         Ok(config)
+    }
+
+    fn check_names(&self) -> Result<()> {
+        let (providers, mut names) = (self.providers.iter(), BTreeSet::new());
+        let all = self.postgres.keys().chain(self.postfix.keys());
+        for name in all.chain(providers.map(|(name, _)| name)) {
+            let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
+            ensure!(
+                (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed),
+                "the connector name `{name}` must have 1 to {MAX_NAME_BYTES} characters from a-z, \
+                 0-9 and `_`"
+            );
+            ensure!(names.insert(name), "two connectors are named `{name}`");
+        }
+        ensure!(
+            !names.is_empty(),
+            "no connector is configured; add a section such as [postgres.NAME], [postfix.NAME] or \
+             [sendgrid.NAME]"
+        );
+        Ok(())
+    }
+
+    fn check_providers(&self) -> Result<()> {
+        let lacks_url = (self.webhooks.as_ref()).is_some_and(|hooks| hooks.public_url.is_none());
+        for (name, provider) in &self.providers {
+            let check = || {
+                ensure!(
+                    provider.kind != "twilio" || !lacks_url,
+                    "Twilio signs the webhook's URL; set `public_url` in [webhooks]"
+                );
+                ensure!(
+                    provider.kind != "webhook"
+                        || self.webhooks.is_some()
+                        || provider.settings.audience.is_some(),
+                    "add a [webhooks] section with the address to listen on"
+                );
+                provider.validate()?;
+                (self.providers.iter()).try_for_each(|(_, other)| provider.check_sibling(other))
+            };
+            check().with_context(|| format!("[{}.{name}]", provider.kind))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the state directory of a provider connector.
+    pub fn state_dir(&self, name: &str) -> Result<StateDir> {
+        ensure!(
+            self.providers.iter().any(|(other, _)| other == name),
+            "no provider connector is named `{name}`"
+        );
+        Ok(StateDir(self.state_dir.join(name)))
     }
 
     /// Returns the SQL script that prepares the database of a Postgres connector. The name may be
@@ -101,31 +203,14 @@ impl Config {
     }
 }
 
-pub fn default_namespace() -> String {
-    "default".to_owned()
-}
-
-pub fn seconds<const SECONDS: u64>() -> Duration {
-    Duration::from_secs(SECONDS)
-}
-
-/// Parses a duration such as `30s`, `5m` or `1h`.
-pub fn duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    let text = String::deserialize(deserializer)?;
-    match duration_ms(&text, &["s", "m", "h", "d"]) {
-        Some(millis @ 1..=604_800_000) => Ok(Duration::from_millis(millis)),
-        _ => Err(D::Error::custom(
-            "expected a duration from 1s to 7d, such as \"30s\", \"5m\" or \"1h\"",
-        )),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     const POSTGRES: &str = "[postgres.shop]\npurpose = 'sale'\ntable = 'customers'\n\
                             columns = { id = 'account' }\n";
+
+    const SENDGRID: &str = "[sendgrid.news]\npurpose = 'sale'\napi_key_file = 'key'\n";
 
     #[test]
     fn invalid_file_is_rejected_without_quoting_a_password() {
@@ -142,6 +227,22 @@ mod tests {
             (
                 "[postfix.mail]\npurpose = 'sale'\nlisten = '0.0.0.0:1'".to_owned(),
                 "allow_remote",
+            ),
+            (
+                format!("{SENDGRID}api_key = 'hunter2'"),
+                "unknown field `api_key`",
+            ),
+            (
+                format!("{SENDGRID}audience = 'hunter2'"),
+                "`audience` must be",
+            ),
+            (format!("{SENDGRID}audience.file = 'a'"), "password resets"),
+            (
+                format!(
+                    "{SENDGRID}group = 7\naudience.file = 'a'\n{}",
+                    SENDGRID.replace("news", "other")
+                ),
+                "another connector writes to `7`",
             ),
         ] {
             let error = Config::parse(&text, Path::new("")).err().unwrap();

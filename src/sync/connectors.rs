@@ -14,21 +14,37 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Config, Log, limits,
-    mirror::{Mirror, Settings, Stop},
+    mirror::{Mirror, Settings},
     postfix::PolicyService,
     postgres::{PostgresConfig, Table},
     status::Status,
     target::{Batches, Change, Key, Stored, Target},
+    two_way::{Action, Connector, Preview},
+    webhooks,
 };
 
 /// The result of a single run of one connector.
 pub struct Summary {
     pub status: ConnectorStatus,
-    /// The number of decisions that were written as allowed.
-    pub allowed: u64,
-    /// The number of decisions that were written as denied.
-    pub denied: u64,
-    pub removed: u64,
+    pub counts: Counts,
+}
+
+/// The changes that a single run made, or would make.
+pub enum Counts {
+    /// The numbers of decisions that were written as allowed, written as denied, and removed.
+    Table {
+        allowed: u64,
+        denied: u64,
+        removed: u64,
+    },
+    /// The numbers of opt-outs that were recorded from a provider and sent to it.
+    Provider { imported: u64, suppressed: u64 },
+}
+
+/// A difference that a dry run has found.
+pub enum Difference<'a> {
+    Table(&'a Change),
+    Provider(&'a Key, Action),
 }
 
 /// Runs all connectors until `stop` is canceled. Fails only if a connector cannot start. Other
@@ -39,7 +55,19 @@ pub async fn run(
     log: Log,
     stop: &CancellationToken,
 ) -> Result<()> {
+    let providers = open_providers(config, client, log, None)?;
     let mut connectors: Vec<LocalBoxFuture<'_, Result<()>>> = Vec::new();
+    for provider in &providers {
+        connectors.push(
+            stop.run_until_cancelled(provider.run())
+                .map(|_| Ok(()))
+                .boxed_local(),
+        );
+    }
+    if let Some(webhooks) = &config.webhooks {
+        let serve = stop.run_until_cancelled(webhooks::serve(webhooks, &providers, log));
+        connectors.push(serve.map(|result| result.unwrap_or(Ok(()))).boxed_local());
+    }
     for (name, postfix) in &config.postfix {
         let status = Status::new(name, "postfix", limits::POLICY_MAX_LAG, log);
         let connector = async move {
@@ -77,6 +105,28 @@ pub async fn run(
     try_join_all(connectors).await.map(drop)
 }
 
+fn open_providers<'a>(
+    config: &'a Config,
+    client: &'a Client,
+    log: Log,
+    dry_run: Option<Show<'a>>,
+) -> Result<Vec<Connector<'a>>> {
+    let open = config.providers.iter().map(|(name, provider)| {
+        let preview = dry_run.map(|show| -> Preview<'a> {
+            Box::new(move |key, action| show(name, &Difference::Provider(key, action)))
+        });
+        let connector = Connector::open(
+            (name, provider),
+            config.state_dir(name)?,
+            client,
+            log,
+            preview,
+        );
+        connector.with_context(|| name.clone())
+    });
+    open.collect()
+}
+
 /// Mirrors a table until an error occurs. Returns at once if another connector is writing it.
 async fn mirror_table(
     name: &str,
@@ -109,18 +159,15 @@ async fn mirror(
         full_run: config.full_run,
         once,
     };
-    while let Stop::Invalidated = Mirror::run(&settings, target).await? {
-        status.log("the namespace has changed; checking all identifiers again");
-    }
-    Ok(())
+    Mirror::run(&settings, target).await
 }
 
-/// Brings each table up to date once.
+/// Brings each table and provider up to date once.
 pub async fn run_once(config: &Config, client: &Client, log: Log) -> Result<Vec<Summary>> {
     let summaries = run_each(config, client, log, None).await?;
     for summary in &summaries {
         let report = client.report_connector(summary.status.clone()).await;
-        report.context("the table is up to date, but the report to the cluster failed")?;
+        report.context("the run has finished, but the report to the cluster failed")?;
     }
     Ok(summaries)
 }
@@ -135,7 +182,7 @@ pub async fn dry_run(
     run_each(config, client, log, Some(show)).await
 }
 
-type Show<'a> = &'a dyn Fn(&str, &Change) -> Result<()>;
+type Show<'a> = &'a dyn Fn(&str, &Difference<'_>) -> Result<()>;
 
 async fn run_each(
     config: &Config,
@@ -144,8 +191,8 @@ async fn run_each(
     dry_run: Option<Show<'_>>,
 ) -> Result<Vec<Summary>> {
     ensure!(
-        !config.postgres.is_empty(),
-        "a single run needs a [postgres.NAME] section"
+        config.postgres.len() + config.providers.len() > 0,
+        "a single run needs a database or provider connector"
     );
     let mut summaries = Vec::new();
     for (name, postgres) in &config.postgres {
@@ -156,31 +203,46 @@ async fn run_each(
                 dry_run.is_some() || table.lock().await?,
                 "another connector is writing this table"
             );
-            let summary = Summary {
-                status: status.report(),
-                allowed: 0,
-                denied: 0,
-                removed: 0,
-            };
             let mut counting = Counting {
+                name,
                 target: table,
                 dry_run,
-                summary,
+                counts: [0; 3],
             };
             mirror(postgres, client, &status, true, &mut counting).await?;
-            counting.summary.status = status.report();
-            Ok(counting.summary)
+            let [allowed, denied, removed] = counting.counts;
+            Ok(Summary {
+                status: status.report(),
+                counts: Counts::Table {
+                    allowed,
+                    denied,
+                    removed,
+                },
+            })
         };
         summaries.push(run.await.with_context(|| name.clone())?);
+    }
+    for provider in open_providers(config, client, log, dry_run)? {
+        let totals = Box::pin(provider.run_once()).await;
+        let totals = totals.with_context(|| provider.name.to_owned())?;
+        summaries.push(Summary {
+            status: provider.status.report(),
+            counts: Counts::Provider {
+                imported: totals.imported,
+                suppressed: totals.suppressed,
+            },
+        });
     }
     Ok(summaries)
 }
 
 /// Counts the changes to a target, and withholds them in a dry run.
 struct Counting<'a, T> {
+    name: &'a str,
     target: T,
     dry_run: Option<Show<'a>>,
-    summary: Summary,
+    /// The numbers of allowed, denied and removed identifiers.
+    counts: [u64; 3],
 }
 
 impl<T: Target> Target for Counting<'_, T> {
@@ -190,14 +252,14 @@ impl<T: Target> Target for Counting<'_, T> {
 
     async fn write(&mut self, changes: &[Change]) -> Result<()> {
         for change in changes {
-            *match change.after {
-                Some(outcome) if outcome.allowed => &mut self.summary.allowed,
-                Some(_) => &mut self.summary.denied,
-                None => &mut self.summary.removed,
-            } += 1;
+            self.counts[change
+                .after
+                .map_or(2, |outcome| usize::from(!outcome.allowed))] += 1;
         }
         match self.dry_run {
-            Some(show) => (changes.iter()).try_for_each(|one| show(&self.summary.status.name, one)),
+            Some(show) => {
+                (changes.iter()).try_for_each(|one| show(self.name, &Difference::Table(one)))
+            }
             None => self.target.write(changes).await,
         }
     }

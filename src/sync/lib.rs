@@ -2,7 +2,8 @@
 //!
 //! A mirror (`mirror`) reads an audience, checks it in batches and writes the difference to a
 //! target, such as a table in `postgres`. The `postfix` policy service checks each recipient
-//! instead. Every connector reports its `status` to the cluster.
+//! instead. A `two_way` connector exchanges opt-outs with an email or SMS `provider`, whose
+//! requests arrive through `webhooks`. Every connector reports its `status` to the cluster.
 
 mod audience;
 mod config;
@@ -11,12 +12,18 @@ mod limits;
 mod mirror;
 mod postfix;
 mod postgres;
+mod provider;
+mod setting;
 mod status;
 mod target;
+mod two_way;
+mod webhooks;
 
 pub use self::{
     config::{ClusterConfig, Config},
-    connectors::{Summary, dry_run, run, run_once},
+    connectors::{Counts, Difference, Summary, dry_run, run, run_once},
+    provider::twilio::twilio_signature,
     status::Log,
     target::{Change, Key, Outcome, Stored},
+    two_way::{Action, operator::StateDir},
 };

@@ -1,6 +1,6 @@
 //! A connector's status, which is logged when it changes and reported to the cluster.
 
-use std::{cell::RefCell, convert::Infallible, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, time::Duration};
 
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_client::Client;
@@ -19,7 +19,12 @@ pub struct Status {
 
 struct State {
     report: ConnectorStatus,
+    /// The current error of each activity.
+    errors: BTreeMap<&'static str, String>,
+    warned_at: Option<Instant>,
     verified_at: Option<Instant>,
+    /// The time since which changes have been waiting to be written.
+    backlog_since: Option<Instant>,
     is_standby: bool,
 }
 
@@ -33,7 +38,10 @@ impl Status {
         };
         let state = RefCell::new(State {
             report,
+            errors: BTreeMap::new(),
+            warned_at: None,
             verified_at: None,
+            backlog_since: None,
             is_standby: false,
         });
         Self { log, state }
@@ -43,22 +51,58 @@ impl Status {
         (self.log)(&format!("{}: {message}", self.state.borrow().report.name));
     }
 
-    /// Records an error, and logs it unless it repeats the current one.
+    /// Records an error of the connector's main activity.
     pub fn fail(&self, error: &anyhow::Error) {
-        let message = format!("{error:#}");
-        if self.state.borrow().report.error != message {
-            self.log(&format!("error: {message}"));
-        }
-        let report = &mut self.state.borrow_mut().report;
-        report.errors += 1;
-        report.error = message;
+        self.set_error("", Some(format!("{error:#}")));
     }
 
     pub fn recover(&self) {
-        let error = std::mem::take(&mut self.state.borrow_mut().report.error);
-        if !error.is_empty() {
-            self.log("recovered");
+        self.set_error("", None);
+    }
+
+    /// Records the latest result of a named activity.
+    pub fn set(&self, activity: &'static str, result: anyhow::Result<()>) {
+        let error = result.err().map(|error| format!("{activity}: {error:#}"));
+        self.set_error(activity, error);
+    }
+
+    /// Sets or clears an error, and logs it unless it repeats the current one.
+    fn set_error(&self, activity: &'static str, error: Option<String>) {
+        let mut state = self.state.borrow_mut();
+        let previous = state.errors.remove(activity);
+        state
+            .errors
+            .extend(error.clone().map(|error| (activity, error)));
+        state.report.errors += u64::from(error.is_some());
+        let is_healthy = state.errors.is_empty();
+        drop(state);
+        match error {
+            Some(error) if previous.as_ref() != Some(&error) => {
+                self.log(&format!("error: {error}"));
+            }
+            None if previous.is_some() && is_healthy => self.log("recovered"),
+            _ => {}
         }
+    }
+
+    /// Counts an error that does not affect the connector's health. Anyone can cause one, so the
+    /// log has a rate limit.
+    pub fn warn(&self, message: &str) {
+        let mut state = self.state.borrow_mut();
+        state.report.errors += 1;
+        if (state.warned_at).is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL) {
+            state.warned_at = Some(Instant::now());
+            drop(state);
+            self.log(&format!("warning: {message}"));
+        }
+    }
+
+    /// Sets the numbers of pending writes, drifted addresses and messages to review.
+    pub fn set_counts(&self, counts: [usize; 3], backlog_since: Option<Instant>) {
+        let state = &mut *self.state.borrow_mut();
+        let report = &mut state.report;
+        [report.pending, report.drift, report.to_review] = counts.map(|count| count as u64);
+        state.backlog_since = backlog_since;
     }
 
     /// Records that the target reflects the cluster's state at time `at`.
@@ -85,8 +129,11 @@ impl Status {
 
     pub fn report(&self) -> ConnectorStatus {
         let state = self.state.borrow();
+        let oldest = |at: Instant| state.backlog_since.map_or(at, |since| since.min(at));
+        let errors: Vec<_> = state.errors.values().map(String::as_str).collect();
         ConnectorStatus {
-            lag_ms: state.verified_at.map(|at| millis(at.elapsed())),
+            lag_ms: state.verified_at.map(|at| millis(oldest(at).elapsed())),
+            error: errors.join("; "),
             ..state.report.clone()
         }
     }

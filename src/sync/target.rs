@@ -3,13 +3,13 @@
 use std::time::SystemTime;
 
 use anyhow::Result;
-use futures::stream::BoxStream;
+use futures::stream::LocalBoxStream;
 use refrain_proto::v1::Reason;
 
 use crate::limits::MAX_IDENTIFIER_BYTES;
 
 /// A stream of batches. An error ends the stream.
-pub type Batches<T> = BoxStream<'static, Result<Vec<T>>>;
+pub type Batches<T> = LocalBoxStream<'static, Result<Vec<T>>>;
 
 /// An identifier, spelled exactly as in the audience. It has no `Debug` implementation, so that it
 /// cannot reach a log by accident.

@@ -51,7 +51,7 @@ pub struct Settings<'a> {
 }
 
 /// The reason that a mirror stopped without an error.
-pub enum Stop {
+enum Stop {
     /// The target is current, and `once` is set.
     Current,
     /// Subject tokens may have changed, so a new mirror must index them again.
@@ -81,7 +81,15 @@ pub struct Mirror<'a, T> {
 }
 
 impl<'a, T: Target> Mirror<'a, T> {
-    pub async fn run(settings: &'a Settings<'a>, target: &'a mut T) -> Result<Stop> {
+    /// Mirrors the audience until an error occurs, or until the target is current if `once` is set.
+    pub async fn run(settings: &Settings<'_>, target: &mut T) -> Result<()> {
+        while let Stop::Invalidated = Mirror::start(settings, target).await? {
+            (settings.status).log("the namespace has changed; checking all identifiers again");
+        }
+        Ok(())
+    }
+
+    async fn start(settings: &'a Settings<'a>, target: &'a mut T) -> Result<Stop> {
         let (client, request) = (settings.client, &settings.request);
         let start = client.check_audience(request.clone()).await?;
         let mut namespaces = vec![request.namespace.clone(), start.parent_namespace];

@@ -7,7 +7,7 @@ use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;
 
 use super::protocol::Request;
-use crate::config::{default_namespace, duration, seconds};
+use crate::setting::{default_namespace, duration, seconds};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -26,7 +26,10 @@ use tokio_postgres::{
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{limits, target::Batches};
+use crate::{
+    limits,
+    target::{Batches, Key},
+};
 
 /// The SQLSTATE classes whose messages describe the server or the session instead of a value.
 const SAFE_ERROR_CLASSES: [&str; 7] = ["08", "25", "28", "3D", "53", "55", "57"];
@@ -105,6 +108,18 @@ impl Database {
             .context("cannot connect to the database")
     }
 
+    /// Reads identifiers from a query that returns one text column for each of `kinds`.
+    pub fn read_keys(self, query: String, kinds: Vec<String>) -> Batches<Key> {
+        self.read(query, move |row, keys| {
+            for (column, kind) in kinds.iter().enumerate() {
+                let value: Option<String> = row.try_get(column)?;
+                let (kind, value) = (kind.clone(), value.filter(|value| !value.is_empty()));
+                keys.extend(value.map(|value| Key { kind, value }));
+            }
+            Ok(())
+        })
+    }
+
     /// Runs a read-only query on a new connection, and converts its rows with `convert`.
     pub fn read<T: Send + 'static>(
         self,
@@ -133,7 +148,7 @@ impl Database {
                 Ok(batch)
             }))
         };
-        stream::once(start).try_flatten().boxed()
+        stream::once(start).try_flatten().boxed_local()
     }
 }
 

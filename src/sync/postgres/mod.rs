@@ -11,11 +11,10 @@ use refrain_domain::{IdentifierType, Namespace, PurposeName};
 use refrain_proto::v1::CheckAudienceRequest;
 use serde::Deserialize;
 
-use self::connect::Database;
-pub use self::table::Table;
+pub use self::{connect::Database, table::Table};
 use crate::{
     audience,
-    config::{default_namespace, duration, seconds},
+    setting::{default_namespace, duration, seconds},
     target::{Batches, Key},
 };
 
@@ -103,16 +102,8 @@ impl PostgresConfig {
         if let Some(path) = &self.file {
             return audience::read_file(path);
         }
-        let kinds: Vec<String> = self.columns.values().cloned().collect();
-        self.database()
-            .read(self.audience_query(), move |row, keys| {
-                for (column, kind) in kinds.iter().enumerate() {
-                    let value: Option<String> = row.try_get(column)?;
-                    let (kind, value) = (kind.clone(), value.filter(|value| !value.is_empty()));
-                    keys.extend(value.map(|value| Key { kind, value }));
-                }
-                Ok(())
-            })
+        let kinds = self.columns.values().cloned().collect();
+        self.database().read_keys(self.audience_query(), kinds)
     }
 
     /// Describes the question that the stored decisions answer.

@@ -1,0 +1,126 @@
+//! The interface between the two-way connector and one provider.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Result, bail};
+use async_trait::async_trait;
+
+use super::{
+    api::{Api, Auth, Page},
+    event::{Event, Scope},
+    webhook::{Delivery, Rejection, Request, Response},
+};
+
+/// The way in which a provider lists its opt-outs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Polling {
+    /// There is no listing.
+    None,
+    /// A log of messages that can be read from a given time.
+    Log,
+    /// A suppression list that can only be read in full.
+    Full,
+    /// A suppression list that can also be read from a given time.
+    Incremental,
+}
+
+/// The properties of a configured provider.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
+pub struct Profile {
+    pub auth: Auth,
+    /// The scope that corresponds to the connector's purpose, and to which it writes.
+    pub scope: Scope,
+    pub polling: Polling,
+    pub identifier_type: String,
+    /// The maximum number of addresses in one write.
+    pub batch: usize,
+    pub requests_per_second: u32,
+    /// The largest difference between the time of a write and the time that the provider gives it.
+    pub echo_margin: Duration,
+    /// Whether the provider can list its own contacts as an audience.
+    pub has_contacts: bool,
+    /// Whether a write updates a contact, so that status 404 leaves nothing to suppress.
+    pub updates_contacts: bool,
+    /// Whether a poll also returns the suppressions of other scopes.
+    pub polls_all_scopes: bool,
+    /// Whether the provider tests the webhook's URL with a GET request.
+    pub accepts_probes: bool,
+    /// The files that must be readable at startup, other than the API key.
+    pub files: Vec<Option<PathBuf>>,
+}
+
+impl Default for Profile {
+    fn default() -> Self {
+        Self {
+            auth: Auth::None,
+            scope: Scope::Account,
+            polling: Polling::Incremental,
+            identifier_type: "email".to_owned(),
+            batch: 1,
+            requests_per_second: 10,
+            echo_margin: Duration::from_secs(5),
+            has_contacts: false,
+            updates_contacts: false,
+            polls_all_scopes: false,
+            accepts_probes: false,
+            files: Vec::new(),
+        }
+    }
+}
+
+/// The extent of a poll.
+#[derive(Clone, Copy)]
+pub struct Poll {
+    /// The start of the last successful poll, in milliseconds since the Unix epoch.
+    pub previous: Option<u64>,
+    /// Whether the result must contain every current suppression.
+    pub is_full: bool,
+}
+
+impl Poll {
+    /// Returns the time from which to read. It overlaps the previous poll, because rows can appear
+    /// late.
+    pub fn since(self) -> Option<u64> {
+        let previous = self.previous.filter(|_| !self.is_full);
+        previous.map(|time| time.saturating_sub(300_000))
+    }
+}
+
+#[async_trait(?Send)]
+pub trait Provider {
+    fn profile(&self) -> Profile;
+
+    /// Validates the settings. `writes` is set if the connector has an audience.
+    fn validate(&self, writes: bool) -> Result<()>;
+
+    /// Returns the default of `api_url`.
+    fn api_url(&self, api_key: &str) -> Result<String>;
+
+    /// Authenticates a webhook request and extracts its events.
+    async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection>;
+
+    /// Returns the response to a request whose events are durable.
+    async fn respond(&self, _: &Api, _: &Request) -> Result<Response> {
+        Ok(Response::text(200, "OK"))
+    }
+
+    async fn poll(&self, _: &Api, _: Poll) -> Result<Vec<Event>> {
+        bail!("this provider cannot be polled")
+    }
+
+    /// Reads one page of the provider's contacts.
+    async fn contacts(&self, _: &Api, _cursor: Option<String>) -> Result<Page<String>> {
+        bail!("this provider has no contacts")
+    }
+
+    /// Builds the request that suppresses 1 to [`Profile::batch`] addresses, without sending it.
+    /// Returns `None` if the provider has no such contact.
+    async fn prepare(&self, _: &Api, _addresses: &[String]) -> Result<Option<reqwest::Request>> {
+        bail!("this provider does not support writes")
+    }
+
+    /// Returns the addresses that a successful response confirms, or `None` for all of them.
+    fn confirmed(&self, _: &Response) -> Result<Option<Vec<String>>> {
+        Ok(None)
+    }
+}

@@ -1,0 +1,163 @@
+//! The `sendgrid` connector: the Event Webhook and the suppression API.
+
+use anyhow::{Context as _, Result, ensure};
+use async_trait::async_trait;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ParsedPublicKey};
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    api::{Api, Auth, next_offset, parse_json, rows, set_header, with_json},
+    event::{Event, Kind, Scope, text},
+    interface::{Poll, Profile, Provider},
+    webhook::{
+        BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, Response, require, unbase64,
+    },
+};
+
+#[derive(Deserialize)]
+pub struct SendGrid {
+    public_key: Option<String>,
+    group: Option<u64>,
+    subuser: Option<String>,
+    #[serde(default)]
+    account_wide: bool,
+}
+
+impl SendGrid {
+    fn on_behalf(&self, mut request: reqwest::Request) -> Result<reqwest::Request> {
+        if let Some(subuser) = &self.subuser {
+            set_header(&mut request, "on-behalf-of", subuser)?;
+        }
+        Ok(request)
+    }
+}
+
+fn parse_key(key: &str) -> Option<ParsedPublicKey> {
+    ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, unbase64(key)).ok()
+}
+
+pub fn is_signed(key: &str, timestamp: &str, body: &[u8], signature: &str) -> bool {
+    let message = [timestamp.as_bytes(), body].concat();
+    parse_key(key).is_some_and(|key| key.verify_sig(&message, &unbase64(signature)).is_ok())
+}
+
+fn event(item: &Value) -> Option<Event> {
+    let group = || Scope::named(&item["asm_group_id"]);
+    let (kind, scope) = match item["event"].as_str()? {
+        "unsubscribe" => (Kind::OptOut, Scope::Account),
+        "spamreport" => (Kind::OptOut, Scope::Complaint),
+        "group_unsubscribe" => (Kind::OptOut, group()),
+        "group_resubscribe" => (Kind::Resubscribe, group()),
+        _ => return None,
+    };
+    Some(Event::new(kind, &item["email"], scope, &item["timestamp"]))
+}
+
+#[async_trait(?Send)]
+impl Provider for SendGrid {
+    fn profile(&self) -> Profile {
+        Profile {
+            auth: Auth::Bearer,
+            scope: Scope::or_account(self.group),
+            batch: 500,
+            polls_all_scopes: true,
+            ..Profile::default()
+        }
+    }
+
+    fn validate(&self, writes: bool) -> Result<()> {
+        ensure!(
+            (self.public_key.as_deref()).is_none_or(|key| parse_key(key).is_some()),
+            "`public_key` must be the Event Webhook's verification key, in base64"
+        );
+        ensure!(
+            !writes || self.group.is_some() != self.account_wide,
+            "an audience needs either `group`, or `account_wide = true`, which also stops \
+             password resets"
+        );
+        Ok(())
+    }
+
+    fn api_url(&self, _: &str) -> Result<String> {
+        Ok("https://api.sendgrid.com".to_owned())
+    }
+
+    async fn receive(&self, _: &Api, request: &Request) -> Result<Delivery, Rejection> {
+        let key = self.public_key.as_ref().ok_or(NO_SECRET)?;
+        let timestamp = request.header("x-twilio-email-event-webhook-timestamp");
+        let signature = request.header("x-twilio-email-event-webhook-signature");
+        require(
+            is_signed(key, timestamp, &request.body, signature),
+            BAD_SIGNATURE,
+        )?;
+        let body = request.json()?;
+        let items = body.as_array();
+        let items = items.ok_or(Rejection::Malformed("the body must be a JSON array"))?;
+        Ok(items.iter().filter_map(event).collect::<Vec<_>>().into())
+    }
+
+    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
+        let since = poll.since().map(|time| (time / 1_000).to_string());
+        let mut events = Vec::new();
+        for (list, scope) in [
+            ("unsubscribes", Scope::Account),
+            ("spam_reports", Scope::Complaint),
+        ] {
+            let listed = api.read_all(async |offset| {
+                let query = [
+                    ("start_time", since.as_deref().unwrap_or_default()),
+                    ("limit", "500"),
+                    ("offset", offset.as_deref().unwrap_or("0")),
+                ];
+                let request = api.get(&["v3", "suppression", list], &query);
+                let page = api.read(self.on_behalf(request)?).await?;
+                let events = rows(&page)?.iter().map(|row| {
+                    Event::new(
+                        Kind::Suppressed,
+                        &row["email"],
+                        scope.clone(),
+                        &row["created"],
+                    )
+                });
+                Ok((
+                    events.collect(),
+                    next_offset(offset.as_deref(), rows(&page)?),
+                ))
+            });
+            events.extend(listed.await?);
+        }
+        let request = api.get(&["v3", "asm", "suppressions"], &[]);
+        let groups = api.read(self.on_behalf(request)?).await?;
+        let groups = rows(&groups)?.iter().map(|row| {
+            let scope = Scope::named(&row["group_id"]);
+            Event::new(Kind::Suppressed, &row["email"], scope, &row["created_at"])
+        });
+        events.extend(groups.filter(|event| Some(event.time.or(u64::MAX)) >= poll.since()));
+        Ok(events)
+    }
+
+    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+        let group = self.group.map(|group| group.to_string());
+        let mut path = vec!["v3", "asm", "suppressions", "global"];
+        if let Some(group) = &group {
+            // A write to a group that does not exist would suppress the addresses globally.
+            path = vec!["v3", "asm", "groups", group];
+            let found = api.find(self.on_behalf(api.get(&path, &[]))?).await?;
+            (found.filter(|found| text(&found["id"]) == *group))
+                .with_context(|| format!("the unsubscribe group {group} does not exist"))?;
+            path.push("suppressions");
+        }
+        let request = self.on_behalf(api.request(Method::POST, &path, &[]))?;
+        let body = json!({ "recipient_emails": addresses });
+        Ok(Some(with_json(request, &body)))
+    }
+
+    fn confirmed(&self, response: &Response) -> Result<Option<Vec<String>>> {
+        let body = parse_json(response)?;
+        Ok(Some(
+            rows(&body["recipient_emails"])?.iter().map(text).collect(),
+        ))
+    }
+}

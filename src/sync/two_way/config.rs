@@ -1,0 +1,206 @@
+//! The settings that all provider connectors share.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    rc::Rc,
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use refrain_domain::{Namespace, PurposeName};
+use refrain_proto::v1::CheckAudienceRequest;
+use serde::Deserialize;
+
+use crate::{
+    provider::{
+        api::{self, Auth, parse_url, read_secret},
+        event::Scope,
+        interface::{Profile, Provider},
+    },
+    setting::{default_namespace, duration, seconds},
+};
+
+/// A section of the configuration file for the provider `P`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Section<P> {
+    #[serde(flatten)]
+    pub settings: Settings,
+    #[serde(flatten)]
+    pub provider: P,
+}
+
+#[derive(Deserialize)]
+pub struct Settings {
+    #[serde(default = "default_namespace")]
+    pub namespace: String,
+    pub purpose: String,
+    #[serde(default)]
+    region: String,
+    /// The purposes of the provider's other scopes.
+    #[serde(default)]
+    scopes: BTreeMap<String, Vec<String>>,
+    fallback_purposes: Option<Vec<String>>,
+    pub audience: Option<Audience>,
+    #[serde(default = "default_max_share")]
+    pub max_share: f64,
+    #[serde(default = "seconds::<300>", deserialize_with = "duration")]
+    pub poll: Duration,
+    #[serde(default = "seconds::<300>", deserialize_with = "duration")]
+    pub refresh: Duration,
+    #[serde(default = "seconds::<3_600>", deserialize_with = "duration")]
+    pub full_run: Duration,
+    requests_per_second: Option<f64>,
+    api_url: Option<String>,
+    api_key_file: Option<PathBuf>,
+}
+
+fn default_max_share() -> f64 {
+    0.1
+}
+
+#[derive(Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "`audience` must be \"provider\", { file = \"...\" } or { url = \"...\", query = \
+                 \"...\" }"
+)]
+pub enum Audience {
+    Provider(Keyword),
+    File {
+        file: PathBuf,
+    },
+    Query {
+        url: String,
+        query: String,
+        password_file: Option<PathBuf>,
+        ca_file: Option<PathBuf>,
+    },
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Keyword {
+    Provider,
+}
+
+/// A provider connector of any kind.
+pub struct ProviderConfig {
+    pub kind: &'static str,
+    pub settings: Settings,
+    pub provider: Rc<dyn Provider>,
+    pub profile: Profile,
+    /// The directory against which relative paths are resolved.
+    pub directory: PathBuf,
+}
+
+impl ProviderConfig {
+    pub fn new<P: Provider + 'static>(
+        kind: &'static str,
+        section: Section<P>,
+        directory: &Path,
+    ) -> Self {
+        Self {
+            kind,
+            settings: section.settings,
+            profile: section.provider.profile(),
+            provider: Rc::new(section.provider),
+            directory: directory.to_owned(),
+        }
+    }
+
+    pub fn validate(&self) -> Result<()> {
+        let settings = &self.settings;
+        Namespace::parse(&settings.namespace).context("`namespace`")?;
+        PurposeName::parse(&settings.purpose).context("`purpose`")?;
+        let lists = settings.scopes.values().chain(&settings.fallback_purposes);
+        for purpose in lists.flatten() {
+            PurposeName::parse(purpose).context("`scopes` or `fallback_purposes`")?;
+        }
+        ensure!(
+            !self.purposes(&Scope::Unknown).is_empty(),
+            "`fallback_purposes` must not be empty"
+        );
+        ensure!(
+            (0.0..=1.0).contains(&settings.max_share),
+            "`max_share` must be between 0 and 1"
+        );
+        ensure!(
+            (settings.requests_per_second).is_none_or(|rate| (0.01..=10_000.0).contains(&rate)),
+            "`requests_per_second` must be between 0.01 and 10000"
+        );
+        ensure!(
+            settings.api_key_file.is_some() || matches!(self.profile.auth, Auth::None),
+            "`api_key_file` is required"
+        );
+        ensure!(
+            self.profile.has_contacts || !matches!(settings.audience, Some(Audience::Provider(_))),
+            "this connector has no contacts to list; set `audience` to a file or a query"
+        );
+        self.provider.validate(settings.audience.is_some())
+    }
+
+    /// Verifies that this connector does not mistake the writes of `other` for opt-outs in an
+    /// unknown scope, which would apply to the fallback purposes.
+    pub fn check_sibling(&self, other: &Self) -> Result<()> {
+        let is_shared = self.kind == other.kind && self.profile.polls_all_scopes;
+        if let Scope::Named(scope) = &other.profile.scope
+            && is_shared
+            && other.settings.audience.is_some()
+        {
+            ensure!(
+                self.profile.scope == other.profile.scope
+                    || self.settings.scopes.contains_key(scope),
+                "another connector writes to `{scope}`; add scopes = {{ \"{scope}\" = [] }} to \
+                 ignore that scope here"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the purposes to which an opt-out in a scope applies.
+    pub fn purposes(&self, scope: &Scope) -> &[String] {
+        let own = std::slice::from_ref(&self.settings.purpose);
+        let fallback = self.settings.fallback_purposes.as_deref().unwrap_or(own);
+        match scope {
+            Scope::Named(_) if *scope == self.profile.scope => own,
+            Scope::Named(name) => self.settings.scopes.get(name).map_or(fallback, |list| list),
+            _ => fallback,
+        }
+    }
+
+    pub fn request(&self) -> CheckAudienceRequest {
+        CheckAudienceRequest {
+            namespace: self.settings.namespace.clone(),
+            purpose: self.settings.purpose.clone(),
+            region: self.settings.region.clone(),
+            ..CheckAudienceRequest::default()
+        }
+    }
+
+    /// Returns the settings of the HTTP client. Fails if a secret cannot be read.
+    pub fn api(&self) -> Result<api::Settings> {
+        let (settings, read) = (&self.settings, |file| {
+            read_secret(&self.directory.join(file))
+        });
+        let key = settings.api_key_file.as_ref().map(read).transpose()?;
+        for file in self.profile.files.iter().flatten() {
+            read(file)?;
+        }
+        let url = match &settings.api_url {
+            Some(url) => url.clone(),
+            None => self.provider.api_url(&key.unwrap_or_default())?,
+        };
+        let rate =
+            (settings.requests_per_second).unwrap_or(self.profile.requests_per_second.into());
+        Ok(api::Settings {
+            url: parse_url("api_url", &url)?,
+            auth: self.profile.auth.clone(),
+            directory: self.directory.clone(),
+            key_file: settings.api_key_file.clone(),
+            interval: Duration::from_secs_f64(rate.recip()),
+        })
+    }
+}

@@ -1,0 +1,260 @@
+//! The state that a provider connector keeps on disk: a log of JSON records, of which the last one
+//! for each key counts.
+//!
+//! The log contains no addresses. An address appears only in a digest together with its subject
+//! token, which cannot be computed without the cluster.
+
+use std::{
+    collections::HashMap,
+    fs::{self, DirBuilder, File},
+    io::{self, BufRead as _, BufReader, BufWriter, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+use aws_lc_rs::digest::{Context, SHA256};
+use serde::{Deserialize, Serialize};
+
+use crate::{limits, provider::event::now};
+
+pub type Digest = u128;
+
+pub fn digest(parts: &[&[u8]]) -> Digest {
+    let mut context = Context::new(&SHA256);
+    for part in parts {
+        context.update(&(part.len() as u64).to_be_bytes());
+        context.update(part);
+    }
+    let hash = context.finish();
+    Digest::from_be_bytes(hash.as_ref().first_chunk().copied().unwrap_or_default())
+}
+
+/// The provider's state for one address and scope. Times are milliseconds since the Unix epoch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub state: State,
+    /// The time at which the state was known to be true.
+    pub as_of: u64,
+    /// The earliest and latest time at which the provider may have applied the connector's writes.
+    pub written: Option<(u64, u64)>,
+}
+
+impl Entry {
+    /// Returns the record that changes the entry's state.
+    pub fn with(self, slot: Digest, state: State, as_of: u64) -> Record {
+        Record::Entry(
+            slot,
+            Self {
+                state,
+                as_of,
+                ..self
+            },
+        )
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    #[default]
+    Absent,
+    /// A write was started, and its outcome is unknown.
+    Writing,
+    Listed,
+}
+
+/// The writes that count against `max_share`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Budget {
+    pub started_at: u64,
+    /// The number of unconfirmed suppressions since `started_at`.
+    pub spent: u64,
+    /// The number of confirmed suppressions that remain to be written.
+    pub confirmed: u64,
+    pub is_held: bool,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Record {
+    Entry(Digest, Entry),
+    /// The time that was assigned to a message.
+    Message(Digest, u64),
+    /// The time at which a nonce was first seen, and the content that it came with.
+    Nonce(Digest, u64, Digest),
+    /// The start of the last successful poll.
+    Polled(u64),
+    Budget(Budget),
+}
+
+#[derive(Default)]
+pub struct Ledger {
+    pub entries: HashMap<Digest, Entry>,
+    pub messages: HashMap<Digest, u64>,
+    pub nonces: HashMap<Digest, (u64, Digest)>,
+    pub polled_at: Option<u64>,
+    pub budget: Budget,
+    /// The number of lines that could not be read.
+    pub damaged: u64,
+    /// `None` in a dry run.
+    log: Option<Log>,
+}
+
+struct Log {
+    directory: PathBuf,
+    file: File,
+    _lock: File,
+    /// The number of records that can be appended before the next compaction.
+    remaining: usize,
+}
+
+impl Ledger {
+    /// Reads a ledger whose changes are not saved.
+    pub fn read(directory: &Path) -> Result<Self> {
+        let (mut ledger, path) = (Self::default(), directory.join("ledger"));
+        let failed = || format!("cannot read {}", path.display());
+        let file = match File::open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ledger),
+            file => file.with_context(failed)?,
+        };
+        for line in BufReader::new(file).split(b'\n') {
+            let line = line.with_context(failed)?;
+            match serde_json::from_slice(&line) {
+                Ok(record) => ledger.apply(record),
+                Err(_) => ledger.damaged += u64::from(!line.is_empty()),
+            }
+        }
+        Ok(ledger)
+    }
+
+    /// Opens a ledger for writing, and locks it against other processes.
+    pub fn open(directory: &Path) -> Result<Self> {
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory);
+        let lock = created.and_then(|()| File::create(directory.join("lock")));
+        let failed = || format!("cannot write to {}", directory.display());
+        let lock = lock.with_context(failed)?;
+        (lock.try_lock())
+            .with_context(|| format!("another process is using {}", directory.display()))?;
+        let mut ledger = Self::read(directory)?;
+        let (file, remaining) = ledger.compact(directory).with_context(failed)?;
+        ledger.log = Some(Log {
+            directory: directory.to_owned(),
+            file,
+            _lock: lock,
+            remaining,
+        });
+        Ok(ledger)
+    }
+
+    pub fn entry(&self, slot: Digest) -> Entry {
+        self.entries.get(&slot).copied().unwrap_or_default()
+    }
+
+    /// Makes records durable and then applies them.
+    pub fn commit(&mut self, records: &[Record]) -> Result<()> {
+        if let Some(mut log) = self.log.take_if(|_| !records.is_empty()) {
+            let result = self.append(&mut log, records);
+            let log = self.log.insert(log);
+            result.with_context(|| format!("cannot write to {}", log.directory.display()))?;
+        }
+        for record in records {
+            self.apply(*record);
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, log: &mut Log, records: &[Record]) -> io::Result<()> {
+        // A failure leaves `remaining` at 0, so that a partly written file is replaced.
+        let mut remaining = std::mem::take(&mut log.remaining);
+        if remaining == 0 {
+            (log.file, remaining) = self.compact(&log.directory)?;
+        }
+        write(&log.file, records.iter().copied())?;
+        log.remaining = remaining.saturating_sub(records.len());
+        Ok(())
+    }
+
+    fn apply(&mut self, record: Record) {
+        match record {
+            Record::Entry(slot, entry) => drop(self.entries.insert(slot, entry)),
+            Record::Message(id, time) => drop(self.messages.insert(id, time)),
+            Record::Nonce(nonce, time, content) => drop(self.nonces.insert(nonce, (time, content))),
+            Record::Polled(time) => self.polled_at = Some(time),
+            Record::Budget(budget) => self.budget = budget,
+        }
+    }
+
+    /// Drops expired records and replaces the log. Returns the new file and its remaining capacity.
+    fn compact(&mut self, directory: &Path) -> io::Result<(File, usize)> {
+        let oldest = now().saturating_sub(limits::NONCE_LIFETIME_MS);
+        (self.entries).retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
+        self.nonces.retain(|_, (time, _)| *time > oldest);
+        if let Some(excess) = self.messages.len().checked_sub(limits::MAX_MESSAGE_IDS) {
+            let mut times: Vec<u64> = self.messages.values().copied().collect();
+            let oldest = *times.select_nth_unstable(excess).1;
+            self.messages.retain(|_, time| *time >= oldest);
+        }
+        let entries = (self.entries.iter()).map(|(slot, entry)| Record::Entry(*slot, *entry));
+        let messages = (self.messages.iter()).map(|(id, time)| Record::Message(*id, *time));
+        let nonces =
+            (self.nonces.iter()).map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
+        let records = (entries.chain(messages).chain(nonces))
+            .chain(self.polled_at.map(Record::Polled))
+            .chain([Record::Budget(self.budget)]);
+        let temporary = directory.join("ledger.new");
+        let file = File::create(&temporary)?;
+        write(&file, records)?;
+        fs::rename(temporary, directory.join("ledger"))?;
+        File::open(directory)?.sync_all()?;
+        let size = self.entries.len() + self.messages.len() + self.nonces.len();
+        Ok((file, size + limits::STEP_IDENTIFIERS))
+    }
+}
+
+fn write(file: &File, records: impl Iterator<Item = Record>) -> io::Result<()> {
+    let mut writer = BufWriter::new(file);
+    for record in records {
+        serde_json::to_writer(&mut writer, &record)?;
+        writer.write_all(b"\n")?;
+    }
+    writer.flush()?;
+    file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(as_of: u64) -> Entry {
+        Entry {
+            state: State::Listed,
+            as_of,
+            written: Some((1, 2)),
+        }
+    }
+
+    #[test]
+    fn records_survive_compaction_and_a_torn_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut ledger = Ledger::open(directory.path()).unwrap();
+        assert!(Ledger::open(directory.path()).is_err());
+        let updates = (0..10_000).map(|time| Record::Entry(Digest::MAX, listed(time)));
+        ledger.commit(&updates.collect::<Vec<_>>()).unwrap();
+        let records = [Record::Message(7, 8), Record::Polled(1_234)];
+        ledger.commit(&records).unwrap();
+        drop(ledger);
+
+        let path = directory.path().join("ledger");
+        let content = fs::read(&path).unwrap();
+        assert!(content.len() < 1_000);
+        fs::write(&path, &content[..content.len() - 3]).unwrap();
+        let ledger = Ledger::open(directory.path()).unwrap();
+        assert_eq!(ledger.entry(Digest::MAX), listed(9_999));
+        assert_eq!((ledger.messages[&7], ledger.polled_at), (8, None));
+        assert_eq!(ledger.damaged, 1);
+    }
+}

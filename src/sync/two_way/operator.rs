@@ -1,0 +1,76 @@
+//! The files through which an operator and a running connector communicate: confirmations of large
+//! runs, and text messages to review.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::PathBuf,
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+/// The state directory of one provider connector.
+pub struct StateDir(pub(crate) PathBuf);
+
+impl StateDir {
+    /// Permits the connector to suppress `count` more addresses.
+    pub fn confirm(&self, count: u64) -> Result<()> {
+        let temporary = self.0.join("confirmed.new");
+        let written = fs::write(&temporary, count.to_string());
+        (written.and_then(|()| fs::rename(temporary, self.0.join("confirmed"))))
+            .with_context(|| format!("cannot write to {}", self.0.display()))
+    }
+
+    pub(crate) fn take_confirmation(&self) -> Result<Option<u64>> {
+        let path = self.0.join("confirmed");
+        let text = if_exists(fs::read_to_string(&path).and_then(|text| {
+            fs::remove_file(&path)?;
+            Ok(text)
+        }));
+        let count = text.and_then(|text| Ok(text.map(|text| text.parse()).transpose()?));
+        count.with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    /// Returns the IDs of the text messages that may be opt-outs.
+    pub fn to_review(&self) -> Result<Vec<String>> {
+        let path = self.0.join("review");
+        let names = fs::read_dir(&path).and_then(|files| {
+            let names = files.map(|file| Ok(file?.file_name().to_string_lossy().into_owned()));
+            names.collect::<io::Result<Vec<_>>>()
+        });
+        let names = if_exists(names).with_context(|| format!("cannot read {}", path.display()));
+        let mut names = names?.unwrap_or_default();
+        names.sort();
+        Ok(names)
+    }
+
+    pub(crate) fn add_to_review(&self, id: &str) -> Result<()> {
+        let (directory, path) = (self.0.join("review"), self.review_path(id)?);
+        let created = fs::create_dir_all(&directory).and_then(|()| File::create(path));
+        (created.and_then(|_| File::open(&directory)?.sync_all()))
+            .with_context(|| format!("cannot write to {}", directory.display()))
+    }
+
+    /// Removes a message from the review list. Returns whether it was on the list.
+    pub fn dismiss(&self, id: &str) -> Result<bool> {
+        let path = self.review_path(id)?;
+        let removed = if_exists(fs::remove_file(&path));
+        Ok((removed.with_context(|| format!("cannot remove {}", path.display()))?).is_some())
+    }
+
+    fn review_path(&self, id: &str) -> Result<PathBuf> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        ensure!(
+            (1..=64).contains(&id.len()) && id.bytes().all(is_allowed),
+            "a message ID must have 1 to 64 letters, digits, `-` or `_`"
+        );
+        Ok(self.0.join("review").join(id))
+    }
+}
+
+fn if_exists<T>(result: io::Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => Ok(Some(result?)),
+    }
+}
