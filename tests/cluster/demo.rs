@@ -41,3 +41,13 @@ fn demo_links_open_console_and_preference_center() {
     assert!(open_link("/console/person").contains("Email, phone number or account ID"));
     assert!(open_link("/u/").contains(r#"role="switch""#));
 }
+
+#[test]
+#[ignore = "slow: .ci/run"]
+fn provider_demo_suppresses_the_linked_address() {
+    let output = Command::new(REFRAIN).args(["demo", "--providers"]).output();
+    let output = output.unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{output:?}");
+    assert!(printed.contains("suppresses her address"), "{printed}");
+}

@@ -3,6 +3,7 @@
 
 mod load;
 mod node;
+mod providers;
 mod reporter;
 mod scenario;
 mod services;
@@ -33,6 +34,7 @@ const ABOUT: &str = "Run a demo cluster of three nodes on this machine\n\nStarts
 
 #[derive(Debug, Args)]
 #[command(about = "Run a demo cluster of three nodes on this machine", long_about = ABOUT)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct DemoArgs {
     /// Exit when the demo is complete instead of leaving the cluster running
     #[arg(long)]
@@ -44,6 +46,13 @@ pub struct DemoArgs {
     /// nginx, nats-server and a build with the `nats` feature.
     #[arg(long)]
     shop: bool,
+
+    /// Run the provider demo instead of the failover demo
+    ///
+    /// Shows a STOP text message denying checks and reaching a mail provider's suppression list.
+    /// Local stand-ins replace the providers.
+    #[arg(long, conflicts_with = "shop")]
+    providers: bool,
 
     /// Keep the temporary directory with the nodes' data and logs
     #[arg(long)]
@@ -99,12 +108,16 @@ impl DemoArgs {
         reporter.section("Starting a cluster")?;
         scenario::start(&mut nodes, &reporter).await?;
         scenario::form_cluster(&nodes, &reporter).await?;
-        #[cfg(feature = "nats")]
-        if self.shop {
-            let stopped = Box::pin(shop::run(&nodes, dir.path(), &reporter)).await?;
+        let delays = match (self.shop, self.providers) {
+            #[cfg(feature = "nats")]
+            (true, _) => Some(Box::pin(shop::run(&nodes, dir.path(), &reporter)).await?),
+            (_, true) => Some(Box::pin(providers::run(&nodes, dir.path(), &reporter)).await?),
+            _ => None,
+        };
+        if let Some(delays) = delays {
             *passed = true;
             return if output.format == Format::Json {
-                output.line(stopped)
+                output.line(delays)
             } else {
                 Ok(())
             };
