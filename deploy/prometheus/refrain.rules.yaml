@@ -202,7 +202,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The connector {{ $labels.connector }} is failing, lagging or down
-          description: Its rows may be hidden or its mail deferred. Run `refrain sync status`.
+          description: Its target may be stale, or may block everyone. Run `refrain sync status`.
 
       - alert: RefrainViolations
         expr: >-

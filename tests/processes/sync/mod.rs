@@ -5,6 +5,7 @@ mod database;
 mod mail_server;
 mod postfix;
 mod postgres;
+mod providers;
 
 use tempfile::TempDir;
 
