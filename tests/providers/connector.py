@@ -25,6 +25,8 @@ class Connector:
         defaults = {"purpose": PURPOSE, "fallback_purposes": ["marketing"], "requests_per_second": 1000}
         if fake.kind != "webhook":
             defaults |= {"api_url": fake.url, "poll": "1s"}
+        elif "audience" not in settings:
+            settings |= {"url": None, "url_secret_file": None}
         lines = [f'state_dir = "{self.state}"', "[cluster]"]
         lines += [f"endpoints = {toml([f'http://{address}' for address in cluster.addresses])}", "[webhooks]"]
         lines += ['listen = "127.0.0.1:0"', f'public_url = "{fake.public_url}"', f"[{fake.kind}.{self.name}]"]

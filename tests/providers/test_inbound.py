@@ -48,6 +48,15 @@ def test_webhook_retried_late_keeps_newer_consent(fake, connect, cluster):
     assert cluster.is_out(person)
 
 
+@each(SendGrid)
+def test_webhook_retried_late_keeps_repeated_consent(fake, connect, cluster):
+    person = fake.new_person()
+    cluster.opt_in(person, minutes_ago(30))
+    cluster.opt_in(person, minutes_ago(10))
+    assert connect(fake).start().deliver(fake.event(person, minutes_ago(20), fake.scope)) == 200
+    assert not cluster.is_out(person)
+
+
 @each(Twilio, Generic)
 def test_webhook_without_time_replayed_after_restart_keeps_newer_consent(fake, connect, cluster):
     fake.hides_rows = True

@@ -67,6 +67,42 @@ def test_write_with_errors_and_rejected_address_is_retried(fake, connect, cluste
     assert not any(map(cluster.lists, audience))
 
 
+@each(SendGrid, Ses, Generic)
+def test_consent_before_retry_cancels_write(fake, connect, cluster):
+    consenting, sentinel = audience = members(fake, 2)
+    cluster.opt_out(consenting)
+    fake.write_faults = [lambda: cluster.opt_in(consenting) or 503]
+    connect(fake, audience=audience).start()
+    wait_until(lambda: not fake.write_faults, "the first write fails")
+    cluster.opt_out(sentinel)
+    wait_until(lambda: fake.suppresses(sentinel), "the next opt-out is written")
+    assert fake.writes == [(sentinel, fake.scope)]
+
+
+@each(*EMAIL)
+def test_write_applied_during_kill_is_not_imported(fake, connect, cluster):
+    [person] = audience = members(fake, 1)
+    cluster.opt_out(person)
+    connector = connect(fake, audience=audience)
+    fake.write_faults = [connector.kill]
+    with fake.lock:
+        connector.start()
+    wait_until(lambda: fake.suppresses(person), "the write is applied")
+    cluster.opt_in(person)
+    assert connector.once()["drift"] == 1
+    assert not cluster.is_out(person) and cluster.lists(person) == set()
+
+
+@each(SendGrid, Mailgun, Postmark, Ses)
+def test_unsubscribe_just_after_write_is_not_an_echo(fake, connect, cluster):
+    [person] = audience = members(fake, 1)
+    cluster.opt_out(person)
+    connector = connect(fake, audience=audience).start()
+    wait_until(lambda: fake.suppresses(person), "the opt-out is written")
+    assert connector.deliver(fake.unsubscribe(person, minutes_ago(0))) == 200
+    assert cluster.lists(person) == {connector.name}
+
+
 @each(Mailgun, Mailchimp, Ses)
 def test_provider_audience_is_read_from_every_page(fake, connect, cluster):
     members(fake, 7)

@@ -38,6 +38,16 @@ def test_account_wide_write_requires_explicit_setting(fake, connect, cluster):
 
 
 @each(SendGrid)
+def test_connector_that_would_import_another_connectors_writes_is_rejected(fake, connect):
+    connector = connect(fake, audience=[new_email()])
+    section = connector.config.read_text().split("[sendgrid.sendgrid]")[1].replace("group = 7", "group = 8")
+    connector.write(connector.config.name, f"{connector.config.read_text()}\n[sendgrid.offers]{section}")
+    result = connector.run("--once", check=False)
+    assert result.returncode == 64 and "scopes" in result.stderr
+    assert fake.requests == []
+
+
+@each(SendGrid)
 def test_sendgrid_batch_with_invalid_items_records_the_others(fake, connect, cluster):
     person, event = new_email(), {"event": "unsubscribe", "timestamp": minutes_ago(1)}
     events = [event | {"email": new_email().replace("@", " ")}, event, event | {"email": person}]
@@ -110,6 +120,19 @@ def test_twilio_messages_are_classified_and_doubtful_ones_listed(fake, connect, 
     fake.hides_rows = False
     connector.once()
     assert set(connector.run("review", "twilio").stdout.split()) == doubtful
+
+
+@each(Twilio)
+def test_twilio_poll_of_delivered_message_keeps_newer_consent(fake, connect, cluster):
+    fake.hides_rows = True
+    connector, phone, elsewhere = connect(fake, numbers=[fake.scope]).start(), new_phone(), new_phone()
+    assert connector.deliver(fake.unsubscribe(phone, minutes_ago(1))) == 200
+    wait_until(lambda: cluster.opt_in(phone) or not cluster.is_out(phone), "the consent is newer")
+    connector.kill()
+    fake.unsubscribe(elsewhere, minutes_ago(1), fake.other_scope)
+    fake.hides_rows = False
+    connector.once()
+    assert not cluster.is_out(phone) and not cluster.is_out(elsewhere)
 
 
 class Application(Fake):

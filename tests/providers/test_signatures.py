@@ -45,6 +45,7 @@ def test_invalid_requests_are_rejected(fake, connect, serve, cluster):
 
 @each(SendGrid, Mailgun, Postmark, Mailchimp, Generic)
 def test_webhook_without_configured_secret_is_rejected(fake, connect):
+    # A generic connector needs at least one direction.
     audience = {"audience": [new_email()]} if fake.kind == "webhook" else {}
     connector = connect(fake, webhook_secret_file=None, public_key=None, **audience).start()
     assert connector.deliver(fake.event(new_email(), minutes_ago(1), fake.scope)) == 401

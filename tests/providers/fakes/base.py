@@ -64,7 +64,8 @@ class Request(BaseHTTPRequestHandler):
 class Fake:
     """A provider. Subclasses define `routes`, `settings`, `authenticate`, `sign` and `event`.
 
-    A fault is an HTTP status, or "applied" for a 500 response after the request took effect.
+    A fault is an HTTP status, "applied" for a 500 response after the request took effect, or a
+    function that returns one of these.
     """
 
     spec = None
@@ -116,6 +117,7 @@ class Fake:
         assert time.time() >= self.limited_until.get(identity, 0), "retried before the rate limit was reset"
         faults = self.write_faults if call.__name__ == "write" else self.read_faults
         fault = faults.pop(0) if faults else None
+        fault = fault() if callable(fault) else fault
         # Error responses quote the request, so a connector that logs them leaks addresses.
         error = {"message": f"cannot process {request.target} {request.body} for {self.key}"}
         if fault == 429:

@@ -19,7 +19,8 @@ class Twilio(Fake):
         self.messages = []
 
     def settings(self):
-        return {"account_sid": self.account, "api_key_file": self.key, "webhook_secret_file": self.secret}
+        keys = {"account_sid": self.account, "api_key_file": self.key, "webhook_secret_file": self.secret}
+        return keys | {"scopes": {self.scope: ["marketing.email"]}}
 
     def authenticate(self, request):
         assert request.basic_auth == (self.account, self.key)
