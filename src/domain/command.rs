@@ -54,11 +54,13 @@ pub use proposal::EncodedProposal;
 ///    parent namespace are also linked in its children. Idempotency keys may be opaque strings.
 ///    Nodes replicate and export evidence keys.
 /// 10. The Raft log uses a write-ahead ring. Commands are applied as at level 9.
-/// 11. Rows can be appended to a list without an import (`state/append.rs`).
+/// 11. Rows can be appended to a list without an import (`state/append.rs`). A repeated opt-in
+///     records its later time (`state/preferences/redundancy.rs`).
 pub const FEATURE_LEVEL: u32 = 11;
 
-/// The first feature level at which rows can be appended to a list.
-const APPEND_LEVEL: u32 = 11;
+/// The first feature level at which rows can be appended to a list, and at which a repeated opt-in
+/// records its later time.
+pub const APPEND_LEVEL: u32 = 11;
 
 /// The first feature level at which an opt-out covers linked identifiers and related purposes.
 pub const PERSON_WIDE_OPT_OUTS_LEVEL: u32 = 3;

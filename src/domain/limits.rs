@@ -18,6 +18,9 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of repeated opt-outs that can be waiting to be recorded in the journal. If the
 /// limit is exceeded, the event for the oldest waiting opt-out is written immediately.
 pub const DEFERRED_REPEATS: usize = 1_024;
+/// Time after which a repeated opt-in is recorded in a namespace that has lists, in milliseconds.
+/// An earlier repetition is treated as a double click.
+pub const CONSENT_RENEWAL_MS: u64 = 1_000;
 
 // Membership and recovery
 

@@ -7,6 +7,7 @@ use super::merge::RecordView;
 use super::record::{Key, Record, RecordKind};
 use super::records::SubjectRecords;
 use crate::{
+    command::APPEND_LEVEL,
     ids::Millis,
     limits,
     names::Namespace,
@@ -62,12 +63,26 @@ impl State {
             let view = self.identifier_view(change.namespace_id, token, &merged, at);
             for (purpose, kind) in change.record_kinds() {
                 let record = *self.matching_record(view, purpose, kind, change.import_time())?;
+                if kind == RecordKind::OptIn && self.renews_consent(change, &record) {
+                    return None;
+                }
                 if newest.is_none_or(|newest| newest.revision() < record.revision()) {
                     newest = Some(record);
                 }
             }
         }
         newest
+    }
+
+    /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
+    /// backdated opt-out afterward, which would otherwise revoke the opt-in.
+    fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+        let stated_at = change
+            .expressed_at
+            .map_or(self.log_time, |at| at.min(self.log_time));
+        self.feature_level() >= APPEND_LEVEL
+            && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
+            && self.has_lists(change.namespace_id)
     }
 
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it

@@ -123,6 +123,33 @@ fn appended_row_revokes_only_an_older_opt_in() {
 }
 
 #[test]
+fn late_row_does_not_revoke_a_repeated_opt_in() {
+    for (level, is_allowed) in [(10, false), (11, true)] {
+        let mut harness = StateHarness::at_level(level);
+        import(&mut harness, "provider", &[(&[2], "sale", None)]);
+        harness.opt_in(&[1], &["sale"]).unwrap();
+        harness.now += 500;
+        assert!(!preference_outcome(&harness.opt_in(&[1], &["sale"])).2);
+        harness.now += 60_000;
+        harness.opt_in(&[1], &["sale"]).unwrap();
+        import(&mut harness, "provider", &[(&[1], "sale", Some(30))]);
+        assert_eq!(allows(&harness, &[1], "sale"), is_allowed, "{level}");
+    }
+}
+
+#[test]
+fn unconfirmed_opt_in_does_not_renew_a_consent() {
+    let mut harness = StateHarness::new();
+    import(&mut harness, "provider", &[(&[2], "sale", None)]);
+    harness.opt_in(&[1], &["sale"]).unwrap();
+    harness.now += 60_000;
+    let mut unconfirmed = harness.preference(Change::OptOut, &[1], &["sale"]);
+    unconfirmed.signal = Signal::Unconfirmed;
+    unconfirmed.evidence = Some(evidence("typed an address"));
+    assert!(!preference_outcome(&harness.send(Body::SetPreference(unconfirmed))).2);
+}
+
+#[test]
 fn appended_row_outlives_an_undone_import_of_its_list() {
     let mut harness = StateHarness::new();
     harness.now += DAY;
