@@ -1,6 +1,6 @@
 //! Runs the connectors of a configuration file.
 
-use std::time::SystemTime;
+use std::{collections::BTreeMap, rc::Rc, time::SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{
@@ -111,6 +111,7 @@ fn open_providers<'a>(
     log: Log,
     dry_run: Option<Show<'a>>,
 ) -> Result<Vec<Connector<'a>>> {
+    let mut locks = BTreeMap::new();
     let open = config.providers.iter().map(|(name, provider)| {
         let preview = dry_run.map(|show| -> Preview<'a> {
             Box::new(move |key, action| show(name, &Difference::Provider(key, action)))
@@ -118,6 +119,11 @@ fn open_providers<'a>(
         let connector = Connector::open(
             (name, provider),
             config.state_dir(name)?,
+            Rc::clone(
+                locks
+                    .entry((provider.kind, &provider.profile.account))
+                    .or_default(),
+            ),
             client,
             log,
             preview,

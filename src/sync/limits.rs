@@ -50,6 +50,9 @@ pub const PROVIDER_TIMEOUT: Duration = Duration::from_secs(60);
 pub const PROVIDER_ATTEMPTS: u32 = 5;
 /// Maximum time to wait because of one rate limit response.
 pub const MAX_PROVIDER_PAUSE: Duration = Duration::from_secs(900);
+/// Time allowed for each request between reading a provider's records and replacing them. If they
+/// take longer, the records are read again.
+pub const READ_ALLOWANCE: Duration = Duration::from_millis(1_500);
 /// Maximum size of a provider's response in bytes. Some listings have no paging.
 pub const MAX_PROVIDER_RESPONSE_BYTES: u64 = 256 << 20;
 /// Maximum number of pages in one listing.
@@ -64,3 +67,5 @@ pub const MIN_UNCONFIRMED_WRITES: u64 = 10;
 pub const NONCE_LIFETIME_MS: u64 = 6 * 86_400_000;
 /// Number of message IDs that are remembered.
 pub const MAX_MESSAGE_IDS: usize = 1_000_000;
+/// Maximum number of text messages on a connector's review list.
+pub const MAX_MESSAGES_TO_REVIEW: usize = 10_000;

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, net::SocketAddr, path::PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use http::Method;
@@ -129,8 +129,7 @@ async fn handle(
         headers: head.headers,
         body,
     };
-    let result = timeout(limits::WEBHOOK_TIMEOUT, connector.receive(&request)).await;
-    match result.unwrap_or_else(|_| Err(anyhow!("the request timed out").into())) {
+    match connector.receive(&request).await {
         Ok(response) => response,
         Err(Rejection::Malformed(reason)) => reject(400, reason),
         Err(Rejection::Unauthenticated(reason)) => reject(401, reason),

@@ -89,7 +89,7 @@ pub fn assert_contains_in_order(printed: &str, expected: &[&str]) {
 
 /// The ports that the guides use.
 const PORTS: &[&str] = &[
-    "4222", "7400", "7401", "7410", "7420", "7421", "7430", "7431", "8000", "8080", "9101",
+    "4222", "7400", "7401", "7410", "7411", "7420", "7421", "7430", "7431", "8000", "8080", "9101",
 ];
 
 /// Shell functions for the tests' scripts. `start` returns once the node serves checks, and `retry`

@@ -2,7 +2,11 @@
 
 import hmac
 import json
+import ssl
+import subprocess
+from contextlib import closing
 from dataclasses import replace
+from http.client import HTTPSConnection
 
 import pytest
 from fakes import ALL, Generic, Hook, Mailchimp, Mailgun, Postmark, SendGrid, Ses, Twilio, each, specs
@@ -40,6 +44,27 @@ def test_invalid_requests_are_rejected(fake, connect, serve, cluster):
     assert fetch(connector.address, "POST", "/unknown", valid.body, valid.headers)[0] == 404
     assert not cluster.is_out(person)
     assert connector.deliver(valid) == 200
+    assert cluster.is_out(person)
+
+
+@each(Postmark)
+def test_listener_with_certificate_requires_tls(fake, connect, cluster):
+    connector, person = connect(fake), fake.new_person()
+    cert, key = connector.directory / "cert.pem", connector.directory / "key.pem"
+    options = ["-newkey", "rsa:2048", "-nodes", "-subj", "/CN=hooks", "-addext", "subjectAltName=IP:127.0.0.1"]
+    subprocess.run(["openssl", "req", "-x509", *options, "-out", cert, "-keyout", key], check=True, capture_output=True)
+    files = f'[webhooks]\ncert_file = "{cert}"\nkey_file = "{key}"'
+    connector.write(connector.config.name, connector.config.read_text().replace("[webhooks]", files))
+    fake.hides_rows = True
+    connector.start()
+    hook = fake.unsubscribe(person, minutes_ago(1))
+    assert connector.deliver(hook) == 400
+    assert not cluster.is_out(person)
+    with closing(
+        HTTPSConnection(connector.address, timeout=30, context=ssl.create_default_context(cafile=cert))
+    ) as tls:
+        tls.request("POST", f"/{connector.name}", hook.body.encode(), hook.headers)
+        assert tls.getresponse().status == 200
     assert cluster.is_out(person)
 
 

@@ -168,6 +168,11 @@ impl Api {
         bail!("the listing has more than {} pages", limits::MAX_PAGES)
     }
 
+    /// Returns the minimum time between two requests.
+    pub fn interval(&self) -> Duration {
+        self.settings.interval
+    }
+
     /// Waits until the rate limit permits a request, and reserves it.
     pub async fn wait_for_turn(&self) {
         while self.next_request_at.get() > Instant::now() {

@@ -47,6 +47,8 @@ pub enum Time {
     Exact(u64),
     /// An upper bound, such as the time of a contact's last edit.
     AtMost(u64),
+    /// An upper bound for a suppression that began since the previous poll.
+    Recent(u64),
     Unknown,
 }
 
@@ -83,7 +85,7 @@ impl Scope {
 impl Time {
     pub fn or(self, default: u64) -> u64 {
         match self {
-            Self::Exact(time) | Self::AtMost(time) => time,
+            Self::Exact(time) | Self::AtMost(time) | Self::Recent(time) => time,
             Self::Unknown => default,
         }
     }

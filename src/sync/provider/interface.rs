@@ -41,8 +41,10 @@ pub struct Profile {
     pub has_contacts: bool,
     /// Whether a write updates a contact, so that status 404 leaves nothing to suppress.
     pub updates_contacts: bool,
-    /// Whether a poll also returns the suppressions of other scopes.
-    pub polls_all_scopes: bool,
+    /// Whether a write replaces a record that holds the suppressions of other scopes too.
+    pub replaces_records: bool,
+    /// Names the suppression list that a poll reads, as far as the settings reveal it.
+    pub account: Option<String>,
     /// Whether the provider tests the webhook's URL with a GET request.
     pub accepts_probes: bool,
     /// The files that must be readable at startup, other than the API key.
@@ -61,7 +63,8 @@ impl Default for Profile {
             echo_margin: Duration::from_secs(5),
             has_contacts: false,
             updates_contacts: false,
-            polls_all_scopes: false,
+            replaces_records: false,
+            account: None,
             accepts_probes: false,
             files: Vec::new(),
         }
@@ -106,6 +109,12 @@ pub trait Provider {
 
     async fn poll(&self, _: &Api, _: Poll) -> Result<Vec<Event>> {
         bail!("this provider cannot be polled")
+    }
+
+    /// Returns whether the suppression of an address began after a given time. Required for events
+    /// with a `Recent` time.
+    async fn began_after(&self, _: &Api, _address: &str, _time: u64) -> Result<bool> {
+        bail!("this provider cannot filter by time")
     }
 
     /// Reads one page of the provider's contacts.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     api::{Api, Auth, Page, next_offset, rows, with_json},
-    event::{Event, Kind, Scope, rfc3339, text},
+    event::{Event, Kind, Scope, Time, now, rfc3339, text},
     interface::{Poll, Profile, Provider},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, form, is_equal, mac, require, unhex,
@@ -45,8 +45,12 @@ impl Mailchimp {
         Ok((members.to_vec(), next_offset(offset.as_deref(), members)))
     }
 
-    async fn unsubscribed(&self, api: &Api, since: &str) -> Result<Vec<Event>> {
-        let filter = [("status", "unsubscribed"), ("unsubscribed_since", since)];
+    async fn unsubscribed(&self, api: &Api, since: Option<u64>) -> Result<Vec<Event>> {
+        let since = since
+            .map(rfc3339)
+            .unwrap_or_default()
+            .replace('Z', "+00:00");
+        let filter = [("status", "unsubscribed"), ("unsubscribed_since", &*since)];
         let event = |member: &Value| {
             let (address, time) = (&member["email_address"], &member["last_changed"]);
             Event::new(
@@ -81,6 +85,7 @@ impl Provider for Mailchimp {
             has_contacts: true,
             updates_contacts: true,
             accepts_probes: true,
+            account: Some(self.list.clone()),
             files: vec![
                 self.webhook_secret_file.clone(),
                 self.url_secret_file.clone(),
@@ -146,19 +151,25 @@ impl Provider for Mailchimp {
     }
 
     async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
-        // A member has only the time of its last edit. That time is close to the unsubscribe for a
-        // member who unsubscribed since the previous poll. The overlap is short, because a later
-        // edit within it would date the opt-out too late.
+        // A member has only the time of its last edit.
         let mut events = Vec::new();
         if let Some(previous) = poll.previous {
-            let since = rfc3339(previous.saturating_sub(1_000)).replace('Z', "+00:00");
-            events = self.unsubscribed(api, &since).await?;
+            events = (self.unsubscribed(api, Some(previous.saturating_sub(10_000)))).await?;
+            for event in &mut events {
+                event.time = Time::Recent(event.time.or(now()));
+            }
         }
         if poll.is_full {
-            let all = self.unsubscribed(api, "").await?;
+            let all = self.unsubscribed(api, None).await?;
             events.extend(all.into_iter().map(Event::at_most));
         }
         Ok(events)
+    }
+
+    async fn began_after(&self, api: &Api, address: &str, time: u64) -> Result<bool> {
+        // The filter includes the whole second.
+        let later = self.unsubscribed(api, Some(time + 1_000)).await?;
+        Ok(later.iter().any(|event| event.address == address))
     }
 
     async fn contacts(&self, api: &Api, offset: Option<String>) -> Result<Page<String>> {

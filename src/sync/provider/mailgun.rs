@@ -107,7 +107,8 @@ impl Provider for Mailgun {
             polling: Polling::Full,
             // Each address needs a read before the write.
             batch: 20,
-            polls_all_scopes: true,
+            replaces_records: true,
+            account: Some(self.domain.clone()),
             has_contacts: self.mailing_list.is_some(),
             files: vec![self.webhook_secret_file.clone()],
             ..Profile::default()

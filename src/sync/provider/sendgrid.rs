@@ -62,7 +62,7 @@ impl Provider for SendGrid {
             auth: Auth::Bearer,
             scope: Scope::or_account(self.group),
             batch: 500,
-            polls_all_scopes: true,
+            account: Some(self.subuser.clone().unwrap_or_default()),
             ..Profile::default()
         }
     }

@@ -17,10 +17,12 @@ const PHRASES: &str = "unsubscribe,opt out,optout,opt me out,opting out,stop tex
     quit sending,quit messaging,remove me,remove my number,remove this number,delete my number,\
     lose my number,take me off,take my number off,leave me alone,no more texts,no more messages,\
     revoke consent,revoke my consent,withdraw my consent,dont text,dont message,dont contact,\
-    dont send me any,never text,never contact,dont want these,dont want any more,dont want anymore";
+    dont send me any,never text me again,never text this,never contact me,never contact this,\
+    dont want these,dont want any more,dont want anymore";
 
 /// Phrases that suggest an opt-out.
-const HINTS: &str = "wrong number,not interested,go away,spam,no more,stopp,arret,baja,parar";
+const HINTS: &str = "wrong number,not interested,go away,spam,no more,never text,never contact,\
+    stopp,arret,baja,parar";
 
 const NEGATIONS: &str = "dont not never didnt";
 
@@ -38,19 +40,29 @@ pub fn classify(message: &str, extra_phrases: &[String]) -> Option<Kind> {
     }
     // A reaction or a quote repeats the sender's own instructions.
     let is_quote = [" reply stop ", " text stop ", " txt stop "].map(|one| text.contains(one));
+    let is_quote = is_quote.contains(&true);
     let phrases = PHRASES
         .split(',')
         .chain(extra_phrases.iter().map(|one| &**one));
-    let mut is_doubtful = false;
-    for phrase in phrases.map(normalize) {
-        for (start, _) in text.match_indices(&phrase) {
-            let mut before = text[..start].split_whitespace().rev().take(3);
-            if !is_quote.contains(&true) && !before.any(|word| is_in(NEGATIONS, word)) {
-                return Some(Kind::OptOut);
-            }
-            is_doubtful = true;
+    let phrases: Vec<_> = phrases.map(normalize).collect();
+    // A negation applies only to its own clause, but a phrase can span several.
+    let clauses = message
+        .split(['.', ',', '!', '?', ';', '\n'])
+        .map(normalize);
+    for clause in clauses.chain([text.clone()]) {
+        let mut found = phrases
+            .iter()
+            .flat_map(|phrase| clause.match_indices(phrase));
+        let is_affirmed = found.any(|(start, _)| {
+            let before = clause[..=start].replace(" not interested ", " ");
+            let mut before = before.split_whitespace().rev().take(3);
+            !before.any(|word| is_in(NEGATIONS, word))
+        });
+        if !is_quote && (is_affirmed || [" stop ", " never text me "].contains(&&*clause)) {
+            return Some(Kind::OptOut);
         }
     }
+    let mut is_doubtful = phrases.iter().any(|phrase| text.contains(phrase));
     is_doubtful |= rest.iter().any(|word| is_in(WORDS, word));
     is_doubtful |= HINTS.split(',').any(|hint| text.contains(&normalize(hint)));
     is_doubtful.then_some(Kind::Doubtful)
@@ -72,9 +84,12 @@ mod tests {
     fn messages_are_classified_regardless_of_case_and_punctuation() {
         let opt_outs = "STOP|stop.| Quit!|END|Revoke|opt out|OPT-OUT|cancel|Unsubscribe|stop all|\
             S.T.O.P|Please STOP!!|stop stop STOP|🛑 stop|I want to opt out|Stop texting me, thanks|\
-            Do not contact me again|don’t text me|take me off your list|stop these messages|¡Basta ya!";
+            Do not contact me again|don’t text me|take me off your list|stop these messages|¡Basta ya!|\
+            Not interested. Unsubscribe|im not interested stop texting me|Wrong number. STOP|\
+            Never text me|Never text this number again|Do. Not. Text. Me.|No, gracias";
         let doubtful = "cancel my appointment|Don't unsubscribe me|please do not stop texting|\
-            wrong number|Liked “Sale! Reply STOP to opt out”|when does the sale end?";
+            wrong number|Liked “Sale! Reply STOP to opt out”|when does the sale end?|\
+            you never text me back";
         let unrelated = "|YES|START|help|thanks|unstoppable|see you this weekend|please";
         for (messages, expected) in [
             (opt_outs, Some(Kind::OptOut)),
@@ -82,7 +97,7 @@ mod tests {
             (unrelated, None),
         ] {
             for message in messages.split('|') {
-                let kind = classify(message, &["basta ya".to_owned()]);
+                let kind = classify(message, &["basta ya", "no, gracias"].map(str::to_owned));
                 assert_eq!(kind, expected, "{message}");
             }
         }

@@ -60,8 +60,14 @@ fn spellings(url: &str) -> Option<[String; 2]> {
 }
 
 fn event(kind: Kind, [id, from, to, time]: [&Value; 4]) -> Event {
-    // Other channels have a prefix, such as `whatsapp:`.
-    let number = |value| text(value).rsplit(':').next().map(str::to_owned);
+    // Of the other channels, only these identify a person by phone number.
+    let number = |value| {
+        let text = text(value);
+        let number = text
+            .trim_start_matches("whatsapp:")
+            .trim_start_matches("rcs:");
+        (!number.contains(':')).then(|| number.to_owned())
+    };
     let scope = Scope::or_account(number(to));
     Event {
         id: Some(text(id)).filter(|id| !id.is_empty()),

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use refrain_domain::{Namespace, PurposeName};
 use refrain_proto::v1::CheckAudienceRequest;
 use serde::Deserialize;
@@ -142,20 +142,24 @@ impl ProviderConfig {
         self.provider.validate(settings.audience.is_some())
     }
 
-    /// Verifies that this connector does not mistake the writes of `other` for opt-outs in an
-    /// unknown scope, which would apply to the fallback purposes.
+    /// Verifies that this connector does not mistake the writes of another one for opt-outs.
     pub fn check_sibling(&self, other: &Self) -> Result<()> {
-        let is_shared = self.kind == other.kind && self.profile.polls_all_scopes;
-        if let Scope::Named(scope) = &other.profile.scope
-            && is_shared
-            && other.settings.audience.is_some()
-        {
-            ensure!(
-                self.profile.scope == other.profile.scope
-                    || self.settings.scopes.contains_key(scope),
-                "another connector writes to `{scope}`; add scopes = {{ \"{scope}\" = [] }} to \
+        let account = |one: &Self| Some((one.kind, one.profile.account.clone()?));
+        let is_shared = account(self).is_some() && account(self) == account(other);
+        if std::ptr::eq(self, other) || !is_shared || other.settings.audience.is_none() {
+            return Ok(());
+        }
+        match &other.profile.scope {
+            Scope::Named(name) if other.profile.scope != self.profile.scope => ensure!(
+                self.purposes(&other.profile.scope).is_empty(),
+                "another connector writes to `{name}`; add scopes = {{ \"{name}\" = [] }} to \
                  ignore that scope here"
-            );
+            ),
+            _ => bail!(
+                "another connector writes to this scope or to the whole account; if the accounts \
+                 differ, use one configuration file for each, otherwise give each connector its \
+                 own scope"
+            ),
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use refrain_base::{clock::Millis, limits::MAX_BATCH_ITEMS};
 use refrain_client::identifier;
 use refrain_proto::v1::{AppendOptOutsRequest, Decision, ImportRow};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Action, Connector,
@@ -40,7 +40,7 @@ enum Verdict {
 
 /// Classifies a suppression, given the ledger's entry for its address and scope.
 fn classify(event: &Event, entry: Entry, source: Source, margin: u64) -> Verdict {
-    let written = entry.written.filter(|_| event.kind == Kind::Suppressed);
+    let mut writes = entry.writes().filter(|_| event.kind == Kind::Suppressed);
     let (
         Time::AtMost(time),
         Source::Poll {
@@ -53,14 +53,14 @@ fn classify(event: &Event, entry: Entry, source: Source, margin: u64) -> Verdict
         let is_near = |(from, until): (u64, u64)| {
             (from.saturating_sub(margin)..=until + margin).contains(&time)
         };
-        return if written.is_some_and(is_near) {
+        return if writes.any(is_near) {
             Verdict::Ignore
         } else {
             Verdict::Append
         };
     };
     // Without its own time, a row is identified by the state in which the ledger last saw it.
-    let is_ours = written.is_some_and(|(from, _)| time + margin >= from);
+    let is_ours = writes.any(|(from, _)| time + margin >= from);
     match entry.state {
         State::Absent if entry.as_of > started_at => Verdict::Ignore,
         State::Writing | State::Listed if is_ours => Verdict::Ignore,
@@ -73,15 +73,24 @@ fn classify(event: &Event, entry: Entry, source: Source, margin: u64) -> Verdict
 impl Connector<'_> {
     /// Handles a webhook request. Succeeds only once its opt-outs are durable.
     pub async fn receive(&self, request: &Request) -> Result<Response, Rejection> {
-        let delivery = self.config.provider.receive(&self.api, request).await?;
-        if let Some(nonce) = &delivery.nonce {
-            self.use_nonce(nonce)?;
-        }
-        if !delivery.events.is_empty() {
-            self.record(delivery.events, Source::Webhook).await?;
-            self.status.set("webhook", Ok(()));
-        }
-        let response = self.config.provider.respond(&self.api, request).await;
+        let record = async {
+            let delivery = self.config.provider.receive(&self.api, request).await?;
+            if let Some(nonce) = &delivery.nonce {
+                self.use_nonce(nonce)?;
+            }
+            if !delivery.events.is_empty() {
+                self.record(delivery.events, Source::Webhook).await?;
+                self.status.set("webhook", Ok(()));
+            }
+            Ok::<_, Rejection>(())
+        };
+        let recorded = timeout(limits::WEBHOOK_TIMEOUT, record).await;
+        recorded.context("the request timed out")??;
+        let respond = self.config.provider.respond(&self.api, request);
+        let response = timeout(limits::WEBHOOK_TIMEOUT, respond).await;
+        let response = response
+            .context("forwarding the message timed out")
+            .flatten();
         Ok(response.unwrap_or_else(|error| {
             self.status.warn(&format!("{error:#}"));
             Response::text(502, "the application did not respond")
@@ -127,27 +136,31 @@ impl Connector<'_> {
         let (started_at, previous) = (now(), self.state.borrow().ledger.polled_at);
         let polling = self.config.profile.polling;
         let is_full = polling == Polling::Full || wants_full && polling == Polling::Incremental;
-        // Offsets shift when the list changes, so everything is read before anything is written.
-        let events = (self.config.provider).poll(&self.api, Poll { previous, is_full });
         let source = Source::Poll {
             started_at,
             is_first: previous.is_none(),
         };
-        let seen = self.record(events.await?, source).await?;
-        let mut records = vec![Record::Polled(started_at)];
-        if is_full {
+        // Offsets shift when the list changes, so everything is read before anything is written.
+        let read = async || {
+            let events = (self.config.provider).poll(&self.api, Poll { previous, is_full });
+            self.record(events.await?, source).await
+        };
+        let mut seen = read().await?;
+        let lifted = |seen: &HashSet<Digest>| {
             let (margin, state) = (self.margin(), self.state.borrow());
-            let is_lifted = |(slot, entry): &(&Digest, &Entry)| {
+            let entries = state.ledger.entries.iter().filter(|(slot, entry)| {
                 let settled_at = entry.written.map_or(0, |(_, until)| until + margin);
                 let is_settled = entry.as_of.max(settled_at) < started_at;
-                entry.state != State::Absent && is_settled && !seen.contains(slot)
-            };
-            let lifted = state.ledger.entries.iter().filter(is_lifted);
-            let lift =
-                |(slot, entry): (&Digest, &Entry)| entry.with(*slot, State::Absent, started_at);
-            records.extend(lifted.map(lift));
+                is_full && entry.state != State::Absent && is_settled && !seen.contains(slot)
+            });
+            let lifted = entries.map(|(slot, entry)| entry.with(*slot, State::Absent, started_at));
+            lifted.collect::<Vec<_>>()
+        };
+        // A shifted page skips rows, so a suppression has ended only if two listings lack it.
+        if polling == Polling::Incremental && self.preview.is_none() && !lifted(&seen).is_empty() {
+            seen.extend(read().await?);
         }
-        self.commit(&records)?;
+        self.commit(&[lifted(&seen), vec![Record::Polled(started_at)]].concat())?;
         if !self.writes() && wants_full {
             self.status.finish_run(true, seen.len() as u64, 0);
         }
@@ -162,13 +175,14 @@ impl Connector<'_> {
     fn commit(&self, records: &[Record]) -> Result<()> {
         let mut state = self.state.borrow_mut();
         state.ledger.commit(records)?;
-        for record in records {
-            if let Record::Entry(slot, entry) = record
-                && entry.state == State::Absent
-            {
-                state.drift.remove(slot);
-                state.queue.lifted(*slot);
-            }
+        let lifted = records.iter().filter_map(|record| match record {
+            Record::Entry(slot, entry) if entry.state == State::Absent => Some(*slot),
+            _ => None,
+        });
+        let lifted: HashSet<_> = lifted.collect();
+        if !lifted.is_empty() {
+            state.drift.retain(|slot| !lifted.contains(slot));
+            state.queue.lifted(&lifted);
         }
         self.wake.notify_one();
         Ok(())
@@ -191,6 +205,7 @@ impl Connector<'_> {
     /// the review list.
     fn identify_messages(&self, events: &mut Vec<Event>) -> Result<()> {
         let (ledger, mut records) = (&mut self.state.borrow_mut().ledger, Vec::new());
+        let mut doubtful = Vec::new();
         for event in events.iter_mut() {
             let Some(id) = &event.id else { continue };
             let key = digest(&[id.as_bytes()]);
@@ -199,13 +214,43 @@ impl Connector<'_> {
                 continue;
             }
             if event.kind == Kind::Doubtful && self.preview.is_none() {
-                self.directory.add_to_review(id)?;
+                doubtful.push(id.as_str());
             }
             event.time = Time::Exact(event.time.or(u64::MAX).min(now()));
             records.push(Record::Message(key, event.time.or(0)));
         }
+        if !doubtful.is_empty() {
+            let skipped = self.directory.add_to_review(&doubtful)?;
+            if skipped > 0 {
+                (self.status).warn(&format!(
+                    "the review list is full; skipped {skipped} messages"
+                ));
+            }
+        }
         events.retain(|event| event.kind != Kind::Doubtful);
         ledger.commit(&records)
+    }
+
+    /// Asks the provider whether a known suppression with a later time is a second unsubscribe or
+    /// only an edit of the contact.
+    async fn find_repeats(&self, events: &mut [Event], slots: &[Option<Digest>]) -> Result<()> {
+        for (event, slot) in events.iter_mut().zip(slots) {
+            let (Time::Recent(time), Some(slot)) = (event.time, slot) else {
+                continue;
+            };
+            let entry = self.state.borrow().ledger.entry(*slot);
+            let written = entry.written.map_or(0, |(_, until)| until + self.margin());
+            let (known, provider) = (entry.as_of.max(written), &self.config.provider);
+            if entry.state != State::Absent
+                && time / 1_000 > known / 1_000
+                && provider
+                    .began_after(&self.api, &event.address, known)
+                    .await?
+            {
+                event.time = Time::Exact(time);
+            }
+        }
+        Ok(())
     }
 
     /// Dates the events whose time is missing or in the future. The cluster would date them anew on
@@ -217,7 +262,12 @@ impl Connector<'_> {
             event.time = match event.time {
                 Time::Unknown if source == Source::Webhook => Time::Exact(now),
                 Time::Unknown => Time::AtMost(now),
-                Time::AtMost(time) => Time::AtMost(time.min(now)),
+                // A suppression began no later than the ledger saw it.
+                Time::AtMost(time) | Time::Recent(time) => {
+                    let entry = slot.map(|slot| ledger.entry(slot));
+                    let listed = entry.filter(|entry| entry.state == State::Listed);
+                    Time::AtMost(time.min(listed.map_or(now, |entry| entry.as_of)))
+                }
                 Time::Exact(time) => {
                     let key =
                         digest(&[&slot.unwrap_or_default().to_be_bytes(), &time.to_be_bytes()]);
@@ -238,13 +288,14 @@ impl Connector<'_> {
         source: Source,
         seen: &mut HashSet<Digest>,
     ) -> Result<()> {
-        let _recording = self.recording.read().await;
         let addresses: Vec<_> = events.iter().map(|event| &*event.address).collect();
         let results = self.check(&addresses).await?;
         let slots = events.iter().zip(&results);
         let slots = slots.map(|(event, result)| slot(result, &event.scope, &event.address));
         let slots: Vec<_> = slots.collect();
         seen.extend(slots.iter().flatten());
+        self.find_repeats(events, &slots).await?;
+        let _recording = self.recording.read().await;
         self.date(events, &slots, source)?;
 
         let (mut dated, mut if_missing, mut allowed) = (Vec::new(), Vec::new(), Vec::new());
@@ -348,13 +399,19 @@ impl Connector<'_> {
             let Some(slot) = *slot else { continue };
             let entry = self.state.borrow().ledger.entry(slot);
             let (state, as_of) = match (source, event.kind) {
-                (Source::Poll { .. }, _) if entry.state == State::Listed => continue,
+                // A repeated unsubscribe advances the entry, so that it is found only once.
+                (Source::Poll { .. }, _) if entry.state == State::Listed => match event.time {
+                    Time::Exact(time) if time > entry.as_of => (State::Listed, time),
+                    _ => continue,
+                },
                 (Source::Poll { started_at, .. }, _) => (State::Listed, started_at),
                 (Source::Webhook, Kind::Resubscribe) => (State::Absent, event.time.or(0)),
                 (Source::Webhook, _) => (State::Listed, event.time.or(0)),
             };
             if as_of >= entry.as_of {
-                records.push((as_of, entry.with(slot, state, as_of)));
+                // A slow poll can find a suppression that began after the poll started.
+                let known_at = as_of.max(event.time.or(0));
+                records.push((as_of, entry.with(slot, state, known_at)));
             }
         }
         records.sort_by_key(|(as_of, _)| *as_of);
@@ -423,6 +480,7 @@ mod tests {
                 state,
                 as_of,
                 written,
+                first_written: None,
             };
             let source = Source::Poll {
                 started_at: 200,

@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{limits, provider::event::now};
 
+/// Exceeds the longest backoff between two attempts of a write.
+const RETRY_GAP_MS: u64 = 60_000;
+
 pub type Digest = u128;
 
 pub fn digest(parts: &[&[u8]]) -> Digest {
@@ -36,11 +39,35 @@ pub struct Entry {
     pub state: State,
     /// The time at which the state was known to be true.
     pub as_of: u64,
-    /// The earliest and latest time at which the provider may have applied the connector's writes.
+    /// The earliest and latest time at which the provider may have applied the last write.
     pub written: Option<(u64, u64)>,
+    /// The same for the first write of the current suppression, whose time the provider may keep.
+    pub first_written: Option<(u64, u64)>,
 }
 
 impl Entry {
+    /// Returns the entry after a write between `from` and `until`. Consecutive attempts with an
+    /// unknown outcome share one time span.
+    pub fn after_write(self, state: State, from: u64, until: u64) -> Self {
+        let (first_written, from) = match (self.state, self.written) {
+            (State::Absent, _) => (None, from),
+            (State::Writing, Some((start, end))) if from <= end + RETRY_GAP_MS => {
+                (self.first_written, start)
+            }
+            (_, last) => (self.first_written.or(last), from),
+        };
+        Self {
+            state,
+            as_of: now(),
+            written: Some((from, until)),
+            first_written,
+        }
+    }
+
+    pub fn writes(self) -> impl Iterator<Item = (u64, u64)> {
+        self.first_written.into_iter().chain(self.written)
+    }
+
     /// Returns the record that changes the entry's state.
     pub fn with(self, slot: Digest, state: State, as_of: u64) -> Record {
         Record::Entry(
@@ -234,6 +261,7 @@ mod tests {
             state: State::Listed,
             as_of,
             written: Some((1, 2)),
+            first_written: None,
         }
     }
 

@@ -11,6 +11,7 @@ mod ledger;
 pub mod operator;
 mod outbound;
 mod queue;
+mod write;
 
 use std::{
     cell::RefCell,
@@ -19,11 +20,11 @@ use std::{
     rc::Rc,
 };
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest};
 use tokio::{
-    sync::{Notify, RwLock},
+    sync::{Mutex, Notify, RwLock},
     time::{Instant, sleep},
 };
 
@@ -74,6 +75,8 @@ pub struct Connector<'a> {
     /// Held for reading while opt-outs are appended but not yet in the ledger. Without it, the
     /// connector could write a person's own unsubscribe back to the provider.
     recording: RwLock<()>,
+    /// Shared by the connectors of one account, and held from reading a record to replacing it.
+    record_lock: Rc<Mutex<()>>,
     /// Signals a change to the queue.
     wake: Notify,
 }
@@ -94,6 +97,7 @@ impl<'a> Connector<'a> {
     pub fn open(
         (name, config): (&'a str, &'a ProviderConfig),
         directory: StateDir,
+        record_lock: Rc<Mutex<()>>,
         client: &'a Client,
         log: Log,
         preview: Option<Preview<'a>>,
@@ -129,6 +133,7 @@ impl<'a> Connector<'a> {
                 totals: Totals::default(),
             }),
             recording: RwLock::new(()),
+            record_lock,
             wake: Notify::new(),
         })
     }
@@ -188,6 +193,10 @@ impl<'a> Connector<'a> {
         let (pending, drift) = (state.queue.len(), state.drift.len());
         self.status
             .set_counts([pending, drift, to_review], state.queue.busy_since());
+        ensure!(
+            to_review < limits::MAX_MESSAGES_TO_REVIEW,
+            "the review list is full, so further doubtful messages are not listed"
+        );
         Ok(())
     }
 

@@ -9,6 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
+use crate::limits::MAX_MESSAGES_TO_REVIEW;
+
 /// The state directory of one provider connector.
 pub struct StateDir(pub(crate) PathBuf);
 
@@ -44,11 +46,17 @@ impl StateDir {
         Ok(names)
     }
 
-    pub(crate) fn add_to_review(&self, id: &str) -> Result<()> {
-        let (directory, path) = (self.0.join("review"), self.review_path(id)?);
-        let created = fs::create_dir_all(&directory).and_then(|()| File::create(path));
-        (created.and_then(|_| File::open(&directory)?.sync_all()))
-            .with_context(|| format!("cannot write to {}", directory.display()))
+    /// Returns the number of messages that did not fit on the list.
+    pub(crate) fn add_to_review(&self, ids: &[&str]) -> Result<usize> {
+        let directory = self.0.join("review");
+        let failed = || format!("cannot write to {}", directory.display());
+        let capacity = MAX_MESSAGES_TO_REVIEW.saturating_sub(self.to_review()?.len());
+        fs::create_dir_all(&directory).with_context(failed)?;
+        for id in ids.iter().take(capacity) {
+            File::create(self.review_path(id)?).with_context(failed)?;
+        }
+        (File::open(&directory).and_then(|directory| directory.sync_all())).with_context(failed)?;
+        Ok(ids.len().saturating_sub(capacity))
     }
 
     /// Removes a message from the review list. Returns whether it was on the list.

@@ -3,7 +3,7 @@
 //! A mirror reports changed decisions as candidates. A separate loop compares them with the ledger
 //! and writes, so that a provider's rate limit never delays the mirror.
 
-use std::{collections::HashSet, convert::Infallible, rc::Rc, time::SystemTime};
+use std::{convert::Infallible, rc::Rc, time::SystemTime};
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{
     Action, Connector,
     config::Audience,
-    ledger::{Budget, Digest, Entry, Record, State},
+    ledger::{Budget, Digest, Record, State},
     queue::Priority,
     slot,
 };
@@ -22,10 +22,9 @@ use crate::{
     mirror::{Mirror, Settings},
     postgres::Database,
     provider::{
-        api::{backoff, check_status},
+        api::backoff,
         event::{Scope, now},
         interface::Polling,
-        webhook::Response,
     },
     target::{Batches, Change, Key, Stored, Target},
 };
@@ -44,7 +43,7 @@ impl Target for &Connector<'_> {
             if !is_opted_out {
                 queue.remove(&key.value);
             }
-            // An allowed address is compared with the ledger too, unless a poll will find its drift.
+            // An allowed address may have drifted. After a run, a poll finds that out.
             let may_drift = is_live || self.config.profile.polling == Polling::None;
             if is_opted_out || may_drift && after.is_some_and(|outcome| outcome.allowed) {
                 let priority = if is_live {
@@ -176,8 +175,12 @@ impl Connector<'_> {
     }
 
     pub(super) fn check_rejections(&self) -> Result<()> {
-        let count = self.state.borrow().queue.rejected();
-        ensure!(count == 0, "the provider did not accept {count} addresses");
+        let queue = &self.state.borrow().queue;
+        let (count, reason) = (queue.rejected(), &queue.last_failure);
+        ensure!(
+            count == 0,
+            "{count} addresses are waiting for a retry: {reason}"
+        );
         Ok(())
     }
 
@@ -239,10 +242,11 @@ impl Connector<'_> {
 
     /// Checks addresses and returns the slot of each one that must be suppressed. Removes the
     /// others from the queue.
-    async fn compare(&self, addresses: &[String]) -> Result<Vec<Option<Digest>>> {
+    pub(super) async fn compare(&self, addresses: &[String]) -> Result<Vec<Option<Digest>>> {
         let names: Vec<_> = addresses.iter().map(String::as_str).collect();
         let results = self.check(&names).await?;
-        let (mut state, mut needed) = (self.state.borrow_mut(), Vec::new());
+        let (mut state, mut needed, mut records) =
+            (self.state.borrow_mut(), Vec::new(), Vec::new());
         for (address, result) in addresses.iter().zip(&results) {
             let scopes = [&self.config.profile.scope, &Scope::Account];
             let slots = scopes.map(|scope| slot(result, scope, address));
@@ -260,8 +264,13 @@ impl Connector<'_> {
             if let Some(slot) = current.filter(|_| result.decision() == Decision::Allow) {
                 state.drift.insert(slot);
                 self.show(address, Action::Drift)?;
+                // No poll will tell whether the suppression lasts, so the next opt-out is sent.
+                if self.config.profile.polling == Polling::None {
+                    records.push(state.ledger.entry(slot).with(slot, State::Absent, now()));
+                }
             }
         }
+        state.ledger.commit(&records)?;
         Ok(needed)
     }
 
@@ -291,94 +300,5 @@ impl Connector<'_> {
             self.name
         );
         Ok(())
-    }
-
-    async fn write_batch(&self, batch: &[String]) -> Result<()> {
-        let request = self.config.provider.prepare(&self.api, batch).await?;
-        let Some(request) = request else {
-            let queue = &mut self.state.borrow_mut().queue;
-            for address in batch {
-                queue.remove(address);
-            }
-            return Ok(());
-        };
-        // All waiting comes before the check, which must directly precede the write.
-        self.api.wait_for_turn().await;
-        let Some(slots) = self
-            .compare(batch)
-            .await?
-            .into_iter()
-            .collect::<Option<Vec<_>>>()
-        else {
-            return Ok(());
-        };
-        // The write is recorded first, so that its echo is recognized even after a crash.
-        let (started_at, timeout) = (now(), limits::PROVIDER_TIMEOUT.as_secs() * 1_000);
-        self.note_write(&slots, started_at, started_at + timeout, |_| State::Writing)?;
-        let response = self.api.send(request).await?;
-        if response.status >= 500 {
-            self.state.borrow_mut().queue.note_server_error(batch);
-        }
-        let confirmed = self.confirmed(batch, &response)?;
-        let is_confirmed = |position: usize| confirmed.contains(&batch[position].to_lowercase());
-        self.note_write(&slots, started_at, now(), |position| {
-            if is_confirmed(position) {
-                State::Listed
-            } else {
-                State::Writing
-            }
-        })?;
-        let (mut state, mut count) = (self.state.borrow_mut(), 0);
-        for (position, (address, slot)) in batch.iter().zip(slots).enumerate() {
-            if is_confirmed(position) {
-                count += 1;
-                state.drift.remove(&slot);
-                state.queue.set_suppressed(slot, address.clone());
-            } else if response.status == 404 {
-                state.queue.remove(address);
-            } else if response.status < 300 {
-                state.queue.fail(std::slice::from_ref(address));
-            }
-        }
-        if matches!(response.status, 400 | 422) {
-            state.queue.fail(batch);
-        }
-        state.totals.suppressed += count;
-        let budget = state.ledger.budget.spend(count, now());
-        state.ledger.commit(&[Record::Budget(budget)])
-    }
-
-    /// Returns the lowercase addresses that a response confirms. Fails if the write must be
-    /// repeated as it is.
-    fn confirmed(&self, batch: &[String], response: &Response) -> Result<HashSet<String>> {
-        let is_gone = response.status == 404 && self.config.profile.updates_contacts;
-        if is_gone || matches!(response.status, 400 | 422) {
-            return Ok(HashSet::new());
-        }
-        check_status(response)?;
-        let listed = self.config.provider.confirmed(response)?;
-        let listed = listed.as_deref().unwrap_or(batch).iter();
-        Ok(listed.map(|address| address.to_lowercase()).collect())
-    }
-
-    fn note_write(
-        &self,
-        slots: &[Digest],
-        from: u64,
-        until: u64,
-        state_at: impl Fn(usize) -> State,
-    ) -> Result<()> {
-        let ledger = &mut self.state.borrow_mut().ledger;
-        let records = slots.iter().enumerate().map(|(position, slot)| {
-            // The provider may keep the time of an earlier write.
-            let from = ledger.entry(*slot).written.map_or(from, |(first, _)| first);
-            let entry = Entry {
-                state: state_at(position),
-                as_of: now(),
-                written: Some((from, until)),
-            };
-            Record::Entry(*slot, entry)
-        });
-        ledger.commit(&records.collect::<Vec<_>>())
     }
 }

@@ -1,6 +1,6 @@
 //! The addresses on their way to a provider. Each set is a subset of the audience.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use refrain_base::limits::MAX_BATCH_ITEMS;
 use tokio::time::Instant;
@@ -21,14 +21,19 @@ pub struct Queue {
     candidates: [BTreeSet<String>; 2],
     /// The addresses to suppress, by priority.
     pending: [BTreeSet<String>; 2],
-    /// The addresses of failed writes. They are sent alone, so that one cannot block the others.
+    /// The addresses of failed writes. They are sent last, so that they cannot block the others.
     suspects: BTreeSet<String>,
+    /// The number of successful writes since the last failure. Batches of suspects start with one
+    /// address and double with each success.
+    successes: u32,
     /// The addresses that the provider rejected, which wait for a retry.
     rejected: BTreeSet<String>,
     /// The opted-out addresses that the provider suppresses.
-    suppressed: HashMap<Digest, String>,
-    /// The first address of the last batch that caused server errors, and their number.
-    server_errors: (String, u32),
+    suppressed: HashMap<String, Digest>,
+    /// The first address of the last batch that caused errors, and their number.
+    errors: (String, u32),
+    /// The reason that an address was last set aside.
+    pub last_failure: String,
     busy_since: Option<Instant>,
     /// Whether the mirror has read the whole audience.
     pub is_complete: bool,
@@ -82,36 +87,43 @@ impl Queue {
         let batch = pending().filter(|address| !self.suspects.contains(*address));
         let batch: Vec<_> = batch.take(size).cloned().collect();
         if batch.is_empty() {
-            return pending().take(1).cloned().collect();
+            let size = size.min(1 << self.successes.min(10));
+            return pending().take(size).cloned().collect();
         }
         batch
     }
 
     /// Removes an address that needs no write.
     pub fn remove(&mut self, address: &str) {
+        self.suppressed.remove(address);
         for set in (self.pending.iter_mut()).chain([&mut self.suspects, &mut self.rejected]) {
             set.remove(address);
         }
     }
 
+    pub fn note_success(&mut self) {
+        self.successes = self.successes.saturating_add(1);
+    }
+
     /// Records a failed write. A batch is split up, and a single address is set aside.
-    pub fn fail(&mut self, batch: &[String]) {
+    pub fn fail(&mut self, batch: &[String], reason: String) {
         if let [address] = batch {
             self.remove(address);
             self.rejected.insert(address.clone());
         }
         self.suspects.extend(batch.iter().cloned());
+        (self.successes, self.last_failure) = (0, reason);
     }
 
-    /// Counts a server error. A batch that keeps causing them is treated as failed.
-    pub fn note_server_error(&mut self, batch: &[String]) {
+    /// Counts an error that may be temporary. A batch that keeps causing them has failed.
+    pub fn note_error(&mut self, batch: &[String], error: &anyhow::Error) {
         let first = batch.first().cloned().unwrap_or_default();
-        let (previous, count) = std::mem::take(&mut self.server_errors);
+        let (previous, count) = std::mem::take(&mut self.errors);
         let count = if previous == first { count + 1 } else { 1 };
         if count < PROVIDER_ATTEMPTS {
-            self.server_errors = (first, count);
+            self.errors = (first, count);
         } else {
-            self.fail(batch);
+            self.fail(batch, format!("{error:#}"));
         }
     }
 
@@ -124,12 +136,13 @@ impl Queue {
     /// Notes that an opted-out address is suppressed through a slot.
     pub fn set_suppressed(&mut self, slot: Digest, address: String) {
         self.remove(&address);
-        self.suppressed.insert(slot, address);
+        self.suppressed.insert(address, slot);
     }
 
-    /// Queues the address whose suppression has ended, if the person has opted out.
-    pub fn lifted(&mut self, slot: Digest) {
-        if let Some(address) = self.suppressed.remove(&slot) {
+    /// Queues the opted-out addresses whose suppression has ended.
+    pub fn lifted(&mut self, slots: &HashSet<Digest>) {
+        let lifted = self.suppressed.extract_if(|_, slot| slots.contains(slot));
+        for (address, _) in lifted.collect::<Vec<_>>() {
             self.add_candidate(address, Priority::Live);
         }
     }

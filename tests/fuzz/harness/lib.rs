@@ -1,4 +1,4 @@
-//! Entry points for the fuzz targets, which cover all parsers of network input and on-disk data.
+//! Entry points for the fuzz targets, which cover a node's parsers of network and disk input.
 //!
 //! Each function accepts arbitrary bytes. It panics if an invariant is violated, but must not panic
 //! just because the input is invalid. `cargo test` runs the same functions on the corpus. A crate

@@ -80,6 +80,7 @@ class Fake:
         self.members, self.rejected = [], set()
         self.requests, self.writes, self.echoes, self.violations = [], [], [], []
         self.read_faults, self.write_faults, self.limited_until = [], [], {}
+        self.enforces_pause = True
         self.full_polls, self.hides_rows = 0, False
         self.lock = threading.RLock()
 
@@ -114,7 +115,8 @@ class Fake:
         match, call = found[0]
         self.authenticate(request)
         identity = request.method, request.target, request.body
-        assert time.time() >= self.limited_until.get(identity, 0), "retried before the rate limit was reset"
+        if self.enforces_pause:
+            assert time.time() >= self.limited_until.get(identity, 0), "retried before the rate limit was reset"
         faults = self.write_faults if call.__name__ == "write" else self.read_faults
         fault = faults.pop(0) if faults else None
         fault = fault() if callable(fault) else fault

@@ -137,7 +137,8 @@ impl Provider for Ses {
             requests_per_second: 1,
             has_contacts: true,
             updates_contacts: true,
-            polls_all_scopes: true,
+            replaces_records: true,
+            account: (self.contact_list.as_ref()).map(|list| format!("{} {list}", self.aws_region)),
             files: vec![
                 self.session_token_file.clone(),
                 self.certificate_file.clone(),
