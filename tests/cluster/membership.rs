@@ -123,3 +123,29 @@ async fn wiped_node_rejoins_with_new_id() {
     let wrong = not_denied(&cluster.nodes[2], &subjects).await;
     assert!(wrong.is_empty(), "{wrong:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checked_init_never_forms_a_second_cluster() {
+    let mut cluster = Cluster::start(0, &[]).await;
+    for _ in 0..3 {
+        cluster.spawn().await;
+    }
+    let init = |cluster: &Cluster, first: usize, other: usize| {
+        let other = format!("--endpoint=http://{}", cluster.nodes[other].client);
+        let flags = ["--if-needed", "--check-endpoints", "--timeout=2s", &other];
+        let mut command = std::process::Command::new(crate::support::REFRAIN);
+        command.args([
+            "cluster",
+            "init",
+            "--endpoint",
+            &cluster.nodes[first].client,
+        ]);
+        command.args(flags).output().unwrap()
+    };
+    expect(&init(&cluster, 0, 1), 0);
+    expect(&init(&cluster, 0, 1), 0);
+    expect(&init(&cluster, 2, 0), 77);
+    cluster.nodes[0].kill();
+    expect(&init(&cluster, 2, 0), 69);
+    assert_eq!(cluster.nodes[2].status().await.unwrap().cluster_id, "");
+}

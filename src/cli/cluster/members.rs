@@ -71,6 +71,13 @@ pub struct InitArgs {
     /// Skip steps that are already complete, so that the command is idempotent
     #[arg(long)]
     if_needed: bool,
+
+    /// Create the cluster only if every endpoint responds and none of them belongs to a cluster
+    ///
+    /// Use this flag in automation, with every node as an endpoint. It prevents a node that has
+    /// lost its data from forming a second, empty cluster.
+    #[arg(long)]
+    check_endpoints: bool,
 }
 
 #[derive(Debug, Args)]
@@ -166,6 +173,9 @@ impl ClusterCommand {
 impl InitArgs {
     async fn run(self, session: &Session) -> CommandResult {
         let Session { client, output, .. } = session;
+        if self.check_endpoints {
+            check_endpoints(session).await?;
+        }
         match client.cluster_init().await {
             Ok(response) => {
                 let created = output.paint.text(Good, "created");
@@ -198,6 +208,30 @@ impl InitArgs {
         }
         Ok(exit::OK)
     }
+}
+
+/// Fails if the first endpoint is an empty node, unless all other endpoints are empty too.
+async fn check_endpoints(session: &Session) -> Result<(), Failure> {
+    for (index, endpoint) in session.flags.endpoints().into_iter().enumerate() {
+        let mut flags = session.flags.clone();
+        flags.endpoint = vec![endpoint.to_owned()];
+        let status = flags.builder()?.build()?.cluster_status().await?;
+        if status.cluster_id.is_empty() {
+            continue;
+        }
+        if index == 0 {
+            break;
+        }
+        let message = format!(
+            "{endpoint} already belongs to cluster {}",
+            status.cluster_id
+        );
+        return Err(Failure::rejected(message).advise(
+            "to add the first endpoint's node to that cluster, run `refrain cluster add` against \
+             a member",
+        ));
+    }
+    Ok(())
 }
 
 async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {

@@ -43,7 +43,8 @@ pub struct DemoArgs {
     /// Run the shop demo instead of the failover demo
     ///
     /// Shows a single opt-out taking effect in a proxy, a message broker and a worker. Requires
-    /// nginx, nats-server and a build with the `nats` feature.
+    /// nginx, nats-server and the `nats` feature, which release binaries include and the default
+    /// build does not. To build it, run `cargo install --locked --path . --features nats`.
     #[arg(long)]
     shop: bool,
 
