@@ -51,10 +51,9 @@ impl Web {
 
     /// Fetches a document, and returns its body and its `Cache-Control` header.
     pub fn get(&self, url: &str) -> anyhow::Result<(Vec<u8>, String)> {
-        let request = self
-            .client
-            .get(url)
-            .header(header::ACCEPT, "application/json");
+        // Kubernetes serves its key set only under the second media type.
+        let accepted = "application/json, application/jwk-set+json";
+        let request = self.client.get(url).header(header::ACCEPT, accepted);
         http::block_on(async {
             let response = send(request)
                 .await

@@ -211,7 +211,12 @@ async fn redeem(
     (StatusCode::OK, json!({ "id_token": token }).to_string())
 }
 
-async fn keys(State(issuer): State<MockIssuer>) -> String {
+async fn keys(State(issuer): State<MockIssuer>, headers: HeaderMap) -> Result<String, StatusCode> {
+    // Kubernetes rejects a request that accepts only `application/json`.
+    let accepted = headers["accept"].to_str().expect("ASCII header");
+    if !accepted.contains("application/jwk-set+json") {
+        return Err(StatusCode::NOT_ACCEPTABLE);
+    }
     issuer.jwks_requests.fetch_add(1, Ordering::Relaxed);
     let keys = issuer.keys.lock().expect("keys");
     let keys = keys.iter().map(|(id, pair)| {
@@ -220,5 +225,5 @@ async fn keys(State(issuer): State<MockIssuer>) -> String {
         let encoded = |part| URL_SAFE_NO_PAD.encode(part);
         json!({ "kty": "EC", "crv": "P-256", "kid": id, "x": encoded(x), "y": encoded(y) })
     });
-    json!({ "keys": keys.collect::<Vec<_>>() }).to_string()
+    Ok(json!({ "keys": keys.collect::<Vec<_>>() }).to_string())
 }
