@@ -11,7 +11,7 @@ from grpclib.exceptions import GRPCError
 from stand_in import MockNode
 from support import TIMEOUT, Node, new_client, random_person, wait_until
 
-from refrain import AsyncClient, Client, Denied, Error, Identifier, account, email
+from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse
 
 
@@ -23,6 +23,21 @@ def test_opt_out_denies_and_opt_in_allows(client: Client) -> None:
     assert not denied and denied.reason == "OPTED_OUT"
     client.opt_in(ada, "marketing", evidence="a form")
     assert client.check(ada, "marketing.email")
+
+
+def test_report_with_decision_id_is_not_a_violation(node: Node) -> None:
+    ada = random_person()
+    with new_client(node.address, service="reporter") as client:
+        answer = client.check(ada, "sale").answer
+        assert answer is not None
+    uses = [Processing(ada, "sale", decision_id=answer.decision_id), Processing(ada, "sale"), Processing(ada, "nope")]
+
+    async def report() -> Any:
+        async with AsyncClient(node.address, service="reporter", deadline=TIMEOUT) as client:
+            return await client.report_processing(uses)
+
+    result = asyncio.run(report())
+    assert [[one.index for one in found] for found in (result.violations, result.refused)] == [[1], [2]]
 
 
 def test_opt_in_older_than_opt_out_is_rejected(client: Client) -> None:

@@ -7,6 +7,7 @@ from ._error import Error
 from ._frames import Scrubbed
 from ._identifier import Identifier, Person, account, device, email, phone
 from ._permit import Permit
+from ._reports import Processing
 from ._watch import AsyncWatch, Watch
 
 __all__ = [
@@ -20,6 +21,7 @@ __all__ = [
     "Identifier",
     "Permit",
     "Person",
+    "Processing",
     "Scrubbed",
     "Watch",
     "account",

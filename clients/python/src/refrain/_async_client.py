@@ -14,7 +14,9 @@ from ._decision import Decision, Decisions
 from ._frames import Frame, Scrubbed
 from ._identifier import Person
 from ._permit import Permit
+from ._reports import Processing, report_processing
 from ._watch import AsyncWatch, Inbox
+from .v1.monitor_pb2 import ReportProcessingResponse
 from .v1.preference_pb2 import Evidence, SetOptInResponse, SetOptOutResponse
 
 
@@ -60,6 +62,13 @@ class AsyncClient(BaseClient):
     ) -> SetOptInResponse:
         """Records an opt-in. `evidence` describes how the person gave consent. Raises `Error` on failure."""
         return await run_async(self._session.changes.opt_in(person, purposes, evidence, options))
+
+    async def report_processing(self, uses: Iterable[Processing]) -> ReportProcessingResponse:
+        """Reports up to 1,000 uses of data, and returns their violations. Requires the `service` setting.
+
+        The call is not retried after a lost response, because the reports could be counted twice.
+        """
+        return await run_async(report_processing(self._session.nodes, list(uses)))
 
     async def watch(self, *, from_revision: int = 0, purposes: str | Sequence[str] = ()) -> AsyncWatch:
         """Streams the namespace's events, starting at `from_revision`.

@@ -12,7 +12,9 @@ from ._decision import Decision, Decisions
 from ._frames import Frame, Scrubbed
 from ._identifier import Person
 from ._permit import Permit
+from ._reports import Processing, report_processing
 from ._watch import Watch
+from .v1.monitor_pb2 import ReportProcessingResponse
 from .v1.preference_pb2 import Evidence, SetOptInResponse, SetOptOutResponse
 
 
@@ -54,6 +56,13 @@ class Client(BaseClient):
     ) -> SetOptInResponse:
         """Records an opt-in. `evidence` describes how the person gave consent. Raises `Error` on failure."""
         return run(self._session.changes.opt_in(person, purposes, evidence, options))
+
+    def report_processing(self, uses: Iterable[Processing]) -> ReportProcessingResponse:
+        """Reports up to 1,000 uses of data, and returns their violations. Requires the `service` setting.
+
+        The call is not retried after a lost response, because the reports could be counted twice.
+        """
+        return run(report_processing(self._session.nodes, list(uses)))
 
     def watch(self, *, from_revision: int = 0, purposes: str | Sequence[str] = ()) -> Watch:
         """Streams the namespace's events, starting at `from_revision`.

@@ -48,9 +48,18 @@ class Nodes:
             self._channels.popitem()[1].close()
 
     async def call(
-        self, method: str, request: Message, response_type: type[A], attempt_timeout: float | None = None
+        self,
+        method: str,
+        request: Message,
+        response_type: type[A],
+        attempt_timeout: float | None = None,
+        *,
+        idempotent: bool = True,
     ) -> tuple[A, float]:
-        """Sends the request with retries. Returns the response and the start time of the successful attempt."""
+        """Sends the request with retries. Returns the response and the start time of the successful attempt.
+
+        A request that is not idempotent is retried only if it was certainly not applied.
+        """
         deadline = monotonic() + self.settings.deadline
         # Do not start an attempt just before the deadline. It would probably time out and leave the outcome unknown.
         latest_start = deadline - min(0.25, self.settings.deadline / 4)
@@ -71,13 +80,16 @@ class Nodes:
             failed, index = index, (index + 1) % self.count
             if self.preferred == failed:
                 self.preferred = index
+            if not idempotent and errors[-1].outcome == "unknown":
+                break
             pause = 0.0
             if len(errors) % self.count == 0:
                 pause = max(next(delays), min(error.retry_after for error in errors[-self.count :]))
             if monotonic() + pause >= latest_start:
                 break
             await asyncio.sleep(pause)
-        raise _final_error(errors, getattr(request, "request_id", ""))
+        request_id = getattr(request, "request_id", "")
+        raise _final_error(errors, request_id, is_write=bool(request_id) or not idempotent)
 
     async def _attempt(self, index: int, method: str, request: Message, response_type: type[A], timeout: float) -> A:
         if self.closed:
@@ -127,14 +139,14 @@ class Nodes:
             raise closed()
 
 
-def _final_error(errors: list[Error], request_id: str) -> Error:
+def _final_error(errors: list[Error], request_id: str, *, is_write: bool) -> Error:
     """Selects the error to report: the most recent one, preferring any other error to a client timeout.
 
     If any attempt might have applied the write, a `not_applied` outcome is changed to `unknown`.
     """
     error = next((failure for failure in reversed(errors) if failure.reason != "CLIENT_DEADLINE"), errors[-1])
     error.request_id = request_id
-    if not request_id:
+    if not is_write:
         error.outcome = "not_applied"
     elif error.outcome == "not_applied" and any(failure.outcome != "not_applied" for failure in errors):
         error.outcome = "unknown"
