@@ -1,0 +1,6 @@
+export { Client } from "./client.js";
+export { DeniedError, type Outcome, RefrainError } from "./errors.js";
+export { account, device, email, type Identifier, type Person, phone } from "./identifier.js";
+export { type GuardOptions, type GuardRequest, type GuardResponse, guard } from "./middleware.js";
+export type * from "./types.js";
+export type { Watch } from "./watch.js";

@@ -1,0 +1,60 @@
+import type { Client } from "./client.js";
+import { DeniedError, RefrainError } from "./errors.js";
+import type { Person } from "./identifier.js";
+import type { Answer } from "./types.js";
+
+/** The part of an Express, Connect or `node:http` request that the guard uses. */
+export interface GuardRequest {
+  headers: Record<string, string | string[] | undefined>;
+  /** The ALLOW that admitted the request. */
+  refrain?: Answer;
+}
+
+export interface GuardResponse {
+  writeHead(status: number, headers: Record<string, string>): unknown;
+  end(body: string): unknown;
+}
+
+export interface GuardOptions<Req, Res> {
+  /** Records a `Sec-GPC: 1` header before the check. Requires the `opt_out` permission. */
+  forwardGpc?: boolean;
+  /** Replaces the 403 and 503 responses, for example with a page without personalization. */
+  onRefusal?: (error: unknown, request: Req, response: Res) => void | Promise<void>;
+}
+
+/**
+ * Returns middleware that calls the next handler only after an ALLOW. It responds with 403 after a
+ * DENY or if the person cannot be identified, and with 503 if there is no decision.
+ */
+export function guard<Req extends GuardRequest, Res extends GuardResponse>(
+  client: Client,
+  purpose: string,
+  identify: (request: Req) => Person | undefined | Promise<Person | undefined>,
+  { forwardGpc = false, onRefusal = refuse }: GuardOptions<Req, Res> = {},
+): (request: Req, response: Res, next: () => void) => Promise<void> {
+  return async (request, response, next) => {
+    try {
+      const person = await identify(request);
+      if (!person) throw new RefrainError("IDENTIFIERS_REQUIRED", "the request names no person");
+      const hasSignal = forwardGpc && /^1(\s*,\s*1)*$/.test(String(request.headers["sec-gpc"]));
+      if (hasSignal && (await client.reportSignal(person)).spooled) {
+        throw new RefrainError("SIGNAL_SPOOLED", "the privacy signal is not in effect yet");
+      }
+      request.refrain = await client.check(person, purpose);
+    } catch (error) {
+      // The error is not passed to `next`, because a plain callback could ignore it and continue.
+      return onRefusal(error, request, response);
+    }
+    next();
+  };
+}
+
+function refuse(error: unknown, _request: unknown, response: GuardResponse): void {
+  const isForbidden =
+    error instanceof DeniedError ||
+    (error instanceof RefrainError && error.reason.includes("IDENTIFIER"));
+  if (!isForbidden) console.error("refrain: no decision:", String(error));
+  const headers = { "content-type": "text/plain", "cache-control": "no-store" };
+  response.writeHead(isForbidden ? 403 : 503, headers);
+  response.end(isForbidden ? "Forbidden\n" : "Service Unavailable\n");
+}

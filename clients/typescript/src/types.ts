@@ -1,0 +1,139 @@
+import type { DeniedError, RefrainError } from "./errors.js";
+import type { Person } from "./identifier.js";
+
+export interface ClientOptions {
+  /** The nodes' addresses, such as `https://node-1:7400`. Without a scheme, HTTP is used. */
+  endpoints: string | readonly string[];
+  /** The name of the calling service. */
+  service?: string;
+  namespace?: string;
+  schemaVersion?: number;
+  /** The time limit for a call, including its retries. The default is 5,000. */
+  deadlineMs?: number;
+  token?: string;
+  /** A file with the access token. It is read for every attempt, so it can be rotated. */
+  tokenFile?: string;
+  /** The trusted CAs, and a client certificate with its key, in PEM format. */
+  tls?: { ca?: string; cert?: string; key?: string };
+}
+
+export interface CallOptions {
+  /** Cancels the call. A canceled write may still be applied. */
+  abortSignal?: AbortSignal;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** The person's region, such as `US-CA`. */
+  region?: string;
+  /** Fails the call if the cluster has not reached this revision. */
+  minRevision?: number;
+}
+
+export interface CheckOptions extends ReadOptions {
+  /** Requests a signed decision. */
+  wantStamp?: boolean;
+}
+
+export interface WriteOptions extends CallOptions {
+  /** The idempotency key. By default, the client generates one. */
+  requestId?: string;
+}
+
+export interface OptOutOptions extends WriteOptions {
+  /** Applies the write only if this is the person's `lastRevision`. */
+  ifLastRevision?: number;
+  /** The time at which the person made the choice. */
+  expressedAt?: Date;
+  region?: string;
+  /** Requests a signed receipt. */
+  receipt?: boolean;
+}
+
+export interface OptInOptions extends OptOutOptions {
+  /** How the person gave consent. */
+  evidence: string | { statement: string; ipAddress?: string; userAgent?: string };
+  validForDays?: number;
+  /** The version of the consent text that the person saw. */
+  consentText?: string;
+  /** Starts a double opt-in. Send the person the returned `confirmationPath`. */
+  confirm?: boolean;
+}
+
+export interface WatchOptions extends CallOptions {
+  /** The first revision to deliver. By default, only new events are delivered. */
+  fromRevision?: number;
+  purposes?: string | readonly string[];
+}
+
+/** The cluster's response to a check. */
+export interface Answer {
+  decision: "allow" | "deny";
+  /** The reason for the decision, such as `default_allow` or `opted_out`. */
+  reason: string;
+  revision: number;
+  /** Proves the check in a processing report. */
+  decisionId: string;
+  evaluatedAt: string;
+  eventId?: string;
+  stamp?: string;
+  overrideId?: string;
+  refusedPart?: string;
+}
+
+/** One result of `checkMany`. */
+export type Result =
+  | { allowed: true; answer: Answer }
+  | { allowed: false; error: DeniedError | RefrainError };
+
+/** The result of a committed write. */
+export interface Change {
+  eventId: string;
+  revision: number;
+  /** Whether the write created an event. */
+  changed: boolean;
+  receivedAt: string;
+  requestId: string;
+  receipt?: Record<string, unknown>;
+  confirmationPath?: string;
+}
+
+/** A spooled signal is durable on one node, but checks do not reflect it until it is replayed. */
+export type SignalResult = { spooled: true } | (Change & { spooled: false; purposes: string[] });
+
+export interface Preferences {
+  preferences: { type: string; purpose: string; change: string; receivedAt: string }[];
+  /** For display only. Call `check` before you process data. */
+  decisions: { purpose: string; decision: string; reason: string }[];
+  revision: number;
+  /** The revision of the person's last change. */
+  lastRevision: number;
+}
+
+/** One use of a person's data. */
+export interface Processing {
+  person: Person;
+  purpose: string;
+  /** The default is the current time. */
+  processedAt?: Date;
+  decisionId?: string;
+  stamp?: string;
+}
+
+export interface ReportResult {
+  /** The number of reports that were evaluated. */
+  judged: number;
+  violations: { index: number; kind: string; optOutEventId?: string }[];
+  refused: { index: number; error: { reason: string; detail: string; status: number } }[];
+}
+
+/** An event of the change feed. Further fields depend on its kind. */
+export interface Event {
+  id: string;
+  revision: number;
+  /** The kind of event, such as `opt_out` or `opt_in`. */
+  kind: string;
+  purposes: string[];
+  tokens: { type: string; token: string }[];
+  receivedAt: string;
+  [field: string]: unknown;
+}

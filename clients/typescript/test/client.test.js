@@ -1,0 +1,121 @@
+// Covers what is specific to this client. The shared behavior is in tests/conformance.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
+import { test } from "node:test";
+import { account, Client, email, guard } from "../dist/index.js";
+
+const ada = email("ada@example.com");
+const answer = (decision) => ({ decision, reason: "r", revision: 1, decision_id: "d" });
+const change = { event_id: "e", revision: 2, received_at: "2100-01-01T00:00:00Z" };
+
+async function listen(t, handler) {
+  const server = createServer(handler).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close().closeAllConnections());
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+/** Starts a fake node that responds with `respond(path)`, and records its requests. */
+async function fakeNode(t, respond) {
+  const requests = [];
+  const endpoints = await listen(t, async (request, response) => {
+    requests.push({ headers: request.headers, body: await json(request) });
+    response.end(JSON.stringify(await respond(request.url.split("/").at(-1))));
+  });
+  return { client: new Client({ endpoints, deadlineMs: 60_000 }), requests };
+}
+
+test("invalid settings are rejected", () => {
+  for (const options of [
+    { endpoints: [] },
+    { endpoints: "ftp://node:1" },
+    { endpoints: "node:7400/path" },
+    { endpoints: "user:secret@node:7400" },
+    { endpoints: "node:7400", tls: {} },
+    { endpoints: "node:7400", deadlineMs: Number.NaN },
+    { endpoints: "node:7400", token: "a", tokenFile: "b" },
+  ]) {
+    assert.throws(() => new Client(options), { reason: "SETTING_INVALID" });
+  }
+});
+
+test("a malformed identifier is never sent as another value", async (t) => {
+  const { client, requests } = await fakeNode(t, () => answer("allow"));
+  const malformed = [
+    undefined,
+    "ada",
+    email(null),
+    account(2 ** 60),
+    account(1.5),
+    email("\ud800"),
+  ];
+  await client.check([ada, ada, account(7), ...malformed], "sale");
+  assert.deepEqual(requests[0].body.identifiers, [
+    ada,
+    { type: "account", value: "7" },
+    { type: "invalid", value: "" },
+  ]);
+});
+
+test("options and responses are converted, except for the receipt", async (t) => {
+  const { client, requests } = await fakeNode(t, () => ({ ...change, receipt: { a_b: 1 } }));
+  const evidence = { statement: "form", ipAddress: "192.0.2.1" };
+  const options = { evidence, ifLastRevision: 0, validForDays: 3, requestId: "key" };
+  const result = await client.optIn(ada, "sale", options);
+  assert.deepEqual(requests[0].body, {
+    identifiers: [ada],
+    preferences: { sale: "in" },
+    evidence: { statement: "form", ip_address: "192.0.2.1" },
+    valid_for_days: 3,
+  });
+  const { headers } = requests[0];
+  assert.deepEqual([headers["if-match"], headers["idempotency-key"]], ['"0"', "key"]);
+  assert.deepEqual([result.eventId, result.receipt], ["e", { a_b: 1 }]);
+  const time = Number.parseInt(client.newRequestId().replace("-", "").slice(0, 12), 16);
+  assert.equal(time, Date.parse(change.received_at) + 1);
+  const undated = client.optIn(ada, "sale", { evidence, expressedAt: new Date("never") });
+  await assert.rejects(undated, { reason: "SETTING_INVALID" });
+});
+
+test("a canceled write has an unknown outcome", async (t) => {
+  const controller = new AbortController();
+  const { client } = await fakeNode(t, () => new Promise(() => controller.abort()));
+  const write = client.optOut(ada, "sale", { abortSignal: controller.signal });
+  await assert.rejects(write, { reason: "CANCELED", outcome: "unknown" });
+});
+
+test("closing a watch ends a waiting loop", async (t) => {
+  const endpoints = await listen(t, (_, response) => {
+    response.writeHead(200, { "content-type": "text/event-stream" });
+    response.write('event: heartbeat\ndata: {"revision":4}\n\n');
+  });
+  const watch = await new Client({ endpoints }).watch();
+  const next = watch[Symbol.asyncIterator]().next();
+  watch.close();
+  assert.equal((await next).done, true);
+});
+
+test("the guard admits a request only after an ALLOW", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const fails = () => Promise.reject(new Error("no session"));
+  for (const [check, signals, identify, status] of [
+    [answer("allow"), change, () => ada, 200],
+    [answer("deny"), change, () => ada, 403],
+    [answer("maybe"), change, () => ada, 503],
+    [answer("allow"), { in_force: false }, () => ada, 503],
+    [answer("allow"), {}, () => ada, 503],
+    [answer("allow"), change, () => undefined, 403],
+    [answer("allow"), change, fails, 503],
+  ]) {
+    const { client } = await fakeNode(t, (path) => ({ check, signals })[path]);
+    const middleware = guard(client, "sale", identify, { forwardGpc: true });
+    const url = await listen(t, (req, res) => {
+      middleware(req, res, () => res.end(req.refrain.decisionId));
+    });
+    const response = await fetch(url, { headers: { "sec-gpc": "1" } });
+    assert.deepEqual([response.status, (await response.text()) === "d"], [status, status === 200]);
+  }
+});
