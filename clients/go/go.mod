@@ -1,0 +1,3 @@
+module refrain.example/refrain
+
+go 1.21

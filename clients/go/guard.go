@@ -1,0 +1,74 @@
+package refrain
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"strings"
+)
+
+// Guard is net/http middleware that calls a handler only after an ALLOW. It responds with 403
+// after a DENY or if the person cannot be identified, and with 503 if there is no decision.
+type Guard struct {
+	Client  *Client
+	Purpose string
+	// Identify returns the person whose data the request would use.
+	Identify func(*http.Request) Person
+	// ForwardGPC records a "Sec-GPC: 1" header before the check. It requires the opt_out permission.
+	ForwardGPC bool
+	// OnRefusal replaces the 403 and 503 responses, for example with a page without
+	// personalization.
+	OnRefusal func(http.ResponseWriter, *http.Request, error)
+}
+
+type answerKey struct{}
+
+// Wrap returns the guarded handler.
+func (g Guard) Wrap(next http.Handler) http.Handler {
+	if g.OnRefusal == nil {
+		g.OnRefusal = refuse
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer, err := g.check(r)
+		if err != nil {
+			g.OnRefusal(w, r, err)
+			return
+		}
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), answerKey{}, answer)))
+	})
+}
+
+// AnswerFrom returns the ALLOW with which a [Guard] admitted a request.
+func AnswerFrom(ctx context.Context) (Answer, bool) {
+	answer, ok := ctx.Value(answerKey{}).(Answer)
+	return answer, ok
+}
+
+func (g Guard) check(r *http.Request) (Answer, error) {
+	person := g.Identify(r)
+	// Some proxies join repeated headers with commas.
+	if first, _, _ := strings.Cut(r.Header.Get("Sec-GPC"), ","); g.ForwardGPC && strings.TrimSpace(first) == "1" {
+		signal, err := g.Client.ReportSignal(r.Context(), person)
+		if err != nil {
+			return Answer{}, err
+		}
+		if signal.Spooled {
+			return Answer{}, &Error{Reason: "SIGNAL_SPOOLED", Message: "the privacy signal is not in effect yet", Outcome: Unknown}
+		}
+	}
+	return g.Client.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+}
+
+func refuse(w http.ResponseWriter, r *http.Request, err error) {
+	var denied *DeniedError
+	var failure *Error
+	status := http.StatusServiceUnavailable
+	if errors.As(err, &denied) || errors.As(err, &failure) && strings.Contains(failure.Reason, "IDENTIFIER") {
+		status = http.StatusForbidden
+	} else {
+		slog.ErrorContext(r.Context(), "refrain: no decision", "error", err)
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	http.Error(w, http.StatusText(status), status)
+}

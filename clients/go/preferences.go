@@ -1,0 +1,73 @@
+package refrain
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// PreferencesRequest asks for a person's preferences. Its fields are those of [CheckRequest].
+type PreferencesRequest struct {
+	Person      Person `json:"identifiers"`
+	Region      string `json:"region,omitempty"`
+	MinRevision uint64 `json:"min_revision,omitempty"`
+}
+
+// Preferences holds a person's recorded preferences, and the decision for each purpose.
+type Preferences struct {
+	Preferences []Preference `json:"preferences"`
+	// Decisions are for display only. Call [Client.Check] before you process data.
+	Decisions []PurposeDecision `json:"decisions"`
+	Revision  uint64            `json:"revision"`
+	// LastRevision is the revision of the person's last change.
+	LastRevision uint64 `json:"last_revision"`
+}
+
+// Preference is the latest choice for one identifier and purpose.
+type Preference struct {
+	Type    string `json:"type"`
+	Purpose string `json:"purpose"`
+	// Change is "opt_out" or "opt_in".
+	Change     string    `json:"change"`
+	ReceivedAt time.Time `json:"received_at"`
+}
+
+// PurposeDecision is the decision for one purpose.
+type PurposeDecision struct {
+	Purpose  string `json:"purpose"`
+	Decision string `json:"decision"`
+	Reason   string `json:"reason"`
+}
+
+func (p *Preferences) valid() bool { return p.Decisions != nil && p.Revision > 0 }
+
+// Preferences returns a person's preferences.
+func (c *Client) Preferences(ctx context.Context, r PreferencesRequest) (Preferences, error) {
+	body := struct {
+		PreferencesRequest
+		caller
+	}{r, c.caller()}
+	var found Preferences
+	if err := c.call(ctx, request{method: http.MethodPost, path: "preferences:query", body: body}, &found); err != nil {
+		return Preferences{}, err
+	}
+	return found, nil
+}
+
+type linkResponse struct {
+	Path string `json:"path"`
+}
+
+func (l *linkResponse) valid() bool { return strings.HasPrefix(l.Path, "/u/") }
+
+// UnsubscribeLink returns the path of a one-click unsubscribe link. Append it to the nodes' public
+// URL.
+func (c *Client) UnsubscribeLink(ctx context.Context, person Person, purposes ...string) (string, error) {
+	body := map[string]any{"identifiers": person, "purposes": append([]string{}, purposes...)}
+	var link linkResponse
+	if err := c.call(ctx, request{method: http.MethodPost, path: "links", body: body}, &link); err != nil {
+		return "", err
+	}
+	return link.Path, nil
+}
