@@ -1,3 +1,6 @@
+# For evaluation only: every pod that can reach a node has full access. Use ../kubernetes-secure or
+# the Helm chart in production.
+#
 # Apply with `kubectl apply --namespace NAME --kustomize deploy/kubernetes`. Two one-time steps are
 # separate: create the Secret (secret.example.yaml) first, and run the Job (init-job.yaml) last.
 apiVersion: kustomize.config.k8s.io/v1beta1

@@ -89,7 +89,7 @@ spec:
               value: $(POD_NAME).refrain-peers.$(POD_NAMESPACE).svc:7400
             - name: REFRAIN_PEER_ADVERTISE
               value: $(POD_NAME).refrain-peers.$(POD_NAMESPACE).svc:7401
-            # Allows plaintext. The NetworkPolicy restricts access to the ports.
+            # Allows plaintext and trusts every caller. ../kubernetes-secure removes this.
             - name: REFRAIN_INSECURE
               value: "true"
             - name: REFRAIN_JOIN
@@ -149,7 +149,14 @@ spec:
             - name: token-key
               mountPath: /secrets
               readOnly: true
+            - name: kubernetes-ca
+              mountPath: /var/run/secrets/kubernetes.io/serviceaccount
+              readOnly: true
       volumes:
+        # Verifying service account tokens requires the API server's CA, but no token.
+        - name: kubernetes-ca
+          configMap:
+            name: kube-root-ca.crt
         - name: token-key
           secret:
             secretName: refrain-token-key

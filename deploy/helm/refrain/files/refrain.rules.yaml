@@ -1,0 +1,1 @@
+../../../prometheus/refrain.rules.yaml

@@ -1,0 +1,46 @@
+{{/* The prefix of all object names. The limit leaves room for suffixes within 63 characters. */}}
+{{- define "refrain.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-refrain" .Release.Name) (contains "refrain" .Release.Name) -}}
+{{- if gt (len $name) 46 }}{{ fail "the release name is too long; use at most 38 characters" }}{{ end -}}
+{{- $name -}}
+{{- end }}
+
+{{/* Takes a list of the root context and a component. */}}
+{{- define "refrain.selector" -}}
+app.kubernetes.io/name: refrain
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* Takes a list of the root context, a component and a suffix for the name. */}}
+{{- define "refrain.metadata" -}}
+{{- $root := first . -}}
+name: {{ include "refrain.name" $root }}{{ last . }}
+namespace: {{ $root.Release.Namespace | quote }}
+labels:
+  {{- include "refrain.selector" (initial .) | nindent 2 }}
+  app.kubernetes.io/version: {{ $root.Chart.AppVersion | quote }}
+  app.kubernetes.io/managed-by: {{ $root.Release.Service }}
+{{- end }}
+
+{{/* Takes a list of the root context and one of keys, tls and tokens. */}}
+{{- define "refrain.secretName" -}}
+{{- (get (first .).Values (last .)).existingSecret | default (printf "%s-%s" (include "refrain.name" (first .)) (last .)) -}}
+{{- end }}
+
+{{/* The domain of the nodes' host names. */}}
+{{- define "refrain.domain" -}}
+{{ include "refrain.name" . }}-peers.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "refrain.endpoints" -}}
+{{- range $index := until (int .Values.replicas) -}}
+{{ if $index }},{{ end }}https://{{ include "refrain.name" $ }}-{{ $index }}.{{ include "refrain.domain" $ }}:7400
+{{- end -}}
+{{- end }}
+
+{{/* The names in the nodes' certificate, separated by commas. */}}
+{{- define "refrain.dnsNames" -}}
+{{- $name := include "refrain.name" . -}}
+*.{{ include "refrain.domain" . }},{{ $name }}.{{ .Release.Namespace }}.svc,{{ $name }}-public.{{ .Release.Namespace }}.svc,localhost
+{{- end }}

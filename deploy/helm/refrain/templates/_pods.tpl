@@ -1,0 +1,76 @@
+{{/* The fields that all pods share. */}}
+{{- define "refrain.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "refrain.container" -}}
+name: refrain
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+{{- end }}
+
+{{/*
+The spec of a pod that calls the nodes. It receives the CA certificate and only its own token. Takes
+a map of root, principal and args, and optionally resources, mounts, volumes, and container for
+other container fields.
+*/}}
+{{- define "refrain.clientPod" -}}
+{{ include "refrain.pod" .root }}
+containers:
+  - {{ include "refrain.container" .root | indent 4 | trim }}
+    args: {{ toJson (append .args "--token-file=/etc/refrain/client/token") }}
+    env:
+      - name: REFRAIN_ENDPOINT
+        value: {{ include "refrain.endpoints" .root }}
+      - name: REFRAIN_CA_FILE
+        value: /etc/refrain/client/ca.crt
+    {{- with .container }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    resources: {{ toJson (.resources | default (fromYaml "{requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}")) }}
+    volumeMounts:
+      - name: client
+        mountPath: /etc/refrain/client
+        readOnly: true
+      {{- with .mounts }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
+volumes:
+  - name: client
+    projected:
+      # 0440, because Refrain rejects world-readable secrets.
+      defaultMode: 288
+      sources:
+        - secret:
+            name: {{ include "refrain.secretName" (list .root "tls") }}
+            items: [{key: ca.crt, path: ca.crt}]
+        - secret:
+            name: {{ include "refrain.secretName" (list .root "tokens") }}
+            items: [{key: {{ .principal }}, path: token}]
+  {{- with .volumes }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,46 @@
+{{- $grants := dict
+  "admin" (list "check" "opt_out" "opt_in" "import" "watch" "audit" "registry" "override" "cluster" "metrics" "report" "erase" "evidence" "backup")
+  "jobs" (list "check" "cluster" "opt_out") }}
+{{- if .Values.backup.enabled }}{{ $_ := set $grants "backup" (list "backup" "evidence") }}{{ end }}
+{{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (list "check" "import" "watch") }}{{ end }}
+{{- if .Values.monitoring.serviceMonitor }}{{ $_ := set $grants "metrics" (list "metrics") }}{{ end }}
+{{- $tokens := (lookup "v1" "Secret" .Release.Namespace (printf "%s-tokens" (include "refrain.name" .))).data | default dict }}
+{{- $principals := list }}
+{{- range $name, $permissions := $grants }}
+  {{- $hash := get $.Values.tokens.sha256 $name }}
+  {{- if $.Values.tokens.existingSecret }}
+    {{- $hash = required (printf "tokens.existingSecret requires tokens.sha256.%s" $name) $hash }}
+  {{- else }}
+    {{- $_ := set $tokens $name (get $tokens $name | default (randBytes 32 | sha256sum | b64enc)) }}
+    {{- $hash = get $tokens $name | b64dec | trim | sha256sum }}
+  {{- end }}
+  {{- $principal := dict "name" $name "token_sha256" $hash "services" (list $name) "grant" (list (dict "permissions" $permissions)) }}
+  {{- $principals = append $principals $principal }}
+{{- end }}
+{{- range .Values.principals }}
+  {{- if hasKey $grants .name }}{{ fail (printf "the chart already defines the principal %s" .name) }}{{ end }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "refrain.metadata" (list . "node" "") | nindent 2 }}
+data:
+  refrain.toml: |
+    {{- range .Values.issuers }}
+    [[issuer]]
+    {{- include "refrain.toml" . | trim | nindent 4 }}
+    {{- end }}
+    {{- range concat $principals .Values.principals }}
+    [[principal]]
+    {{- include "refrain.toml" . | trim | nindent 4 }}
+    {{- end }}
+  pages.toml: |
+    {{- include "refrain.toml" .Values.pages | trim | nindent 4 }}
+{{- if not .Values.tokens.existingSecret }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  {{- include "refrain.metadata" (list . "node" "-tokens") | nindent 2 }}
+data: {{ toJson $tokens }}
+{{- end }}

@@ -1,0 +1,129 @@
+image:
+  # Required: your registry's copy of the release image.
+  repository: registry.example.org/refrain
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The number of nodes. Changing it does not change the cluster's membership.
+replicas: 3
+
+# When to run the Job that forms the cluster and adds missing nodes: install, always or never.
+bootstrap: install
+
+# The ordinal of a failed pod. Unless it is -1, a Job replays the opt-outs spooled on its volume.
+bringIn: -1
+
+# By default, the chart generates each of the next three Secrets once and keeps it.
+keys:
+  # A Secret with token.key and peer.key, each 64 hex digits.
+  existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. It must cover the names that the chart's notes list.
+  existingSecret: ""
+  certManager:
+    enabled: false
+    # An issuer that provides ca.crt. Default: a CA that the chart creates through cert-manager.
+    issuerRef: {}
+
+# The access tokens of the chart's own principals: admin and jobs, and also backup, metrics and
+# sync if those features are enabled.
+tokens:
+  # A Secret with one entry for each of these principals.
+  existingSecret: ""
+  # With existingSecret, the SHA-256 hash of each token.
+  sha256: {}
+
+# Further principals and OIDC issuers, with the keys of [[principal]] and [[issuer]] in the
+# configuration file. The nodes reload them without a restart.
+principals: []
+issuers: []
+
+# Other node settings, such as `log: debug`.
+settings: {}
+
+# The preference center's configuration, with the keys of pages.toml.
+pages: {}
+
+persistence:
+  size: 20Gi
+  # Use a class that honors fsync.
+  storageClass: ""
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 512Mi
+  limits:
+    # The state is held in memory.
+    memory: 2Gi
+
+# Whether each node needs its own machine. Disable this only for evaluation.
+requireSeparateMachines: true
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# Further volumes for the nodes, such as a Secret with an OIDC client secret.
+extraVolumes: []
+extraVolumeMounts: []
+
+networkPolicy:
+  enabled: true
+  # Peers that may reach the client port, in addition to pods labeled `refrain-client: "true"`.
+  clients: []
+
+# Exposes the preference center, unsubscribe links and gpc.json, and no other route.
+ingress:
+  enabled: false
+  className: ""
+  host: ""
+  tlsSecret: ""
+  # The nodes use TLS, so the controller must connect with HTTPS.
+  annotations:
+    nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+
+# Runs `refrain backup --follow`.
+backup:
+  enabled: false
+  # The public keys from `refrain backup key`.
+  recipients: []
+  # Set either a URL, such as s3://BUCKET/PATH, or the name of a PersistentVolumeClaim.
+  destination: ""
+  existingClaim: ""
+  # A Secret with environment variables, such as AWS_ACCESS_KEY_ID.
+  envSecret: ""
+  # Default: the nodes' resources, because a backup needs as much memory.
+  resources: {}
+
+# Runs `refrain sync`.
+sync:
+  enabled: false
+  # The keys of refrain-sync.toml, except for `cluster`, `state_dir` and `webhooks.listen`.
+  config: {}
+  # A Secret with the connectors' credentials. It is mounted at /etc/refrain/secrets.
+  existingSecret: ""
+  storage: 1Gi
+  resources:
+    requests:
+      cpu: 100m
+      memory: 128Mi
+    limits:
+      memory: 1Gi
+  # Receives the providers' webhooks at https://HOST/CONNECTOR.
+  ingress:
+    enabled: false
+    className: ""
+    host: ""
+    tlsSecret: ""
+    annotations: {}
+
+# These require the Prometheus Operator. Add Prometheus to networkPolicy.clients.
+monitoring:
+  serviceMonitor: false
+  alertRules: false
+  # The labels by which your Prometheus selects both objects.
+  labels: {}

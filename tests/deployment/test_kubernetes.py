@@ -1,0 +1,207 @@
+"""Installs the chart and the Kustomize overlay, and uses the resulting cluster."""
+
+import base64
+import hashlib
+import hmac
+import json
+import os
+import shlex
+import time
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from control_plane import control_plane
+from kubelet import Kubelet, request
+from shell import ALL_OPTIONS, CHART, ROOT, attempt, block, run, wait_until
+
+ADA = ["--email", "ada@example.com", "--purpose", "marketing.email"]
+
+
+class Deployment:
+    """A control plane and a kubelet. `directory` serves as the operator's home directory."""
+
+    def __init__(self, plane, kubelet, refrain, directory):
+        self.plane, self.kubelet, self.refrain, self.directory = plane, kubelet, refrain, directory
+        self.namespace, self.credentials = "refrain", directory
+
+    def follow(self, marker, page="kubernetes.md"):
+        """Runs a block of a guide, except for CLI commands that need the cluster's network."""
+        script, _, remote = block(page, marker).partition("refrain cluster ")
+        variables = {"HOME": str(self.directory), "PATH": f"{self.refrain.parent}:{os.environ['PATH']}"}
+        run("bash", "-eo", "pipefail", "-c", script, cwd=self.directory, KUBECONFIG=self.plane.config, **variables)
+        if remote:
+            assert self.cli("cluster", *shlex.split(remote)).returncode == 0
+
+    def cli(self, *args, token="admin.token", scheme="https"):
+        endpoints = ",".join(f"{scheme}://refrain-{one}.refrain-peers.{self.namespace}.svc:7400" for one in range(3))
+        variables = {"ENDPOINT": endpoints, "TIMEOUT": "30s", "OUTPUT": "json"}
+        if scheme == "https":
+            variables["CA_FILE"] = "/client/ca.pem"
+        if token:
+            variables["TOKEN"] = (self.credentials / token).read_text().strip()
+        flags = ["--rm", "--user=0", f"--network={self.plane.network}", f"--volume={self.credentials}:/client"]
+        flags += [f"--env=REFRAIN_{name}={value}" for name, value in variables.items()]
+        return attempt("docker", "run", *flags, self.kubelet.image, *args)
+
+    def secret(self, name):
+        data = self.plane.get("-n", self.namespace, "secret", name)["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    def members(self):
+        return json.loads(self.cli("cluster", "status").stdout)["members"]
+
+    def wait_for_rollout(self):
+        self.plane.kubectl("-n", self.namespace, "rollout", "status", "statefulset/refrain", "--timeout=5m")
+
+    def verify(self):
+        """Verifies that three voters serve only authenticated callers, and opts Ada out."""
+        assert [member["role"] for member in self.members()] == ["voter"] * 3
+        assert self.cli("check", *ADA).returncode == 0
+        assert self.cli("opt-out", *ADA).returncode == 0
+        assert self.cli("check", *ADA).returncode == 3
+        assert self.cli("cluster", "remove", "0", token=None).returncode == 77
+        assert self.cli("check", *ADA, "--timeout=1s", scheme="http").returncode not in (0, 3)
+
+
+@pytest.fixture
+def deployment(tmp_path):
+    refrain = Path(os.environ["REFRAIN_BIN"]).resolve()
+    for name in ("plane", "volumes", "home"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "home/deploy").symlink_to(ROOT / "deploy")
+    with (
+        control_plane(tmp_path / "plane", refrain) as plane,
+        closing(Kubelet(plane, os.environ["TEST_IMAGE"], tmp_path / "volumes")) as kubelet,
+    ):
+        yield Deployment(plane, kubelet, refrain, tmp_path / "home")
+
+
+def test_default_values(deployment):
+    plane = deployment.plane
+    deployment.follow("helm install")
+    deployment.follow("refrain-keys.yaml")
+    deployment.verify()
+
+    def secrets():
+        return [deployment.secret(f"refrain-{name}") for name in ("keys", "tls", "tokens")]
+
+    before = secrets()
+    plane.helm("upgrade", "refrain", CHART, "-n", "refrain", "--set=settings.log=warn")
+    deployment.wait_for_rollout()
+    assert secrets() == before
+    assert deployment.cli("check", *ADA).returncode == 3
+    regenerated = plane.helm("template", "refrain", CHART, "-n", "refrain", "--show-only=templates/keys.yaml")
+    assert "immutable" in attempt("kubectl", "apply", "-f-", input=regenerated, KUBECONFIG=plane.config).stderr
+
+    (failed,) = [member["node_id"] for member in deployment.members() if member["peer_address"].startswith("refrain-1")]
+    assert deployment.cli("cluster", "remove", failed).returncode == 0
+    # A damaged log stops the node from starting.
+    for file in deployment.kubelet.claim("refrain", "data-refrain-1").glob("*.ring"):
+        file.write_bytes(b"damaged")
+    plane.kubectl("-n", "refrain", "delete", "pod", "refrain-1")
+    deployment.follow("bringIn")
+    assert [member["role"] for member in deployment.members()] == ["voter"] * 3
+
+
+def test_reinstall_after_losing_the_first_volume_keeps_opt_outs(deployment):
+    plane = deployment.plane
+    deployment.follow("helm install")
+    deployment.follow("refrain-keys.yaml")
+    deployment.verify()
+    plane.helm("uninstall", "refrain", "-n", "refrain", "--wait", "--cascade=foreground")
+    plane.kubectl("-n", "refrain", "delete", "pvc", "data-refrain-0")
+    plane.helm("install", "refrain", CHART, "-n", "refrain")
+    deployment.follow("refrain-keys.yaml")
+
+    def init_log():
+        pods = list(deployment.kubelet.pods.items())
+        return "".join(
+            attempt("docker", "logs", uid).stderr for uid, pod in pods if "-init-" in pod["metadata"]["name"]
+        )
+
+    wait_until(lambda: "already belongs to cluster" in init_log())
+    assert deployment.cli("check", *ADA).returncode == 3
+    assert attempt("helm", "test", "refrain", "-n", "refrain", KUBECONFIG=plane.config).returncode != 0
+
+
+def test_all_options(deployment):
+    plane, kubelet, directory = deployment.plane, deployment.kubelet, deployment.directory
+    namespace = deployment.namespace = "everything"
+    plane.kubectl("create", "namespace", namespace)
+    plane.kubectl("-n", namespace, "create", "serviceaccount", "mailer")
+    deployment.follow("clusterrolebinding", "access-control.md")
+    webhook_key = os.urandom(24)
+    literal = f"--from-literal=WEBHOOK_SECRET=whsec_{base64.b64encode(webhook_key).decode()}"
+    plane.kubectl("-n", namespace, "create", "secret", "generic", "connectors", literal)
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    plane.apply("v1", "PersistentVolumeClaim", "backups", namespace, spec=claim)
+    recipient = run(deployment.refrain, "backup", "key", directory / "backup.key").strip()
+    plane.helm(
+        "install", "refrain", CHART, "-n", namespace, "-f", ALL_OPTIONS, f"--set=backup.recipients[0]={recipient}"
+    )
+
+    # Stand in for cert-manager.
+    spec = plane.get("-n", namespace, "certificate", "refrain")["spec"]
+    run(deployment.refrain, "cert", "node", *spec["dnsNames"], cwd=directory)
+    files = ["--from-file=tls.crt=node.pem", "--from-file=tls.key=node.pem", "--from-file=ca.crt=ca.pem"]
+    plane.kubectl("-n", namespace, "create", "secret", "generic", spec["secretName"], *files, cwd=directory)
+    deployment.wait_for_rollout()
+    (directory / "admin.token").write_text(deployment.secret("refrain-tokens")["admin"])
+    deployment.verify()
+    plane.helm("test", "refrain", "-n", namespace)
+
+    (directory / "mailer.token").write_text(
+        plane.kubectl("-n", namespace, "create", "token", "mailer", "--audience=refrain")
+    )
+    wait_until(lambda: deployment.cli("check", *ADA, token="mailer.token").returncode == 3)
+    assert deployment.cli("opt-out", *ADA, token="mailer.token").returncode == 77
+
+    node = kubelet.addresses[namespace, "refrain-0"]
+    assert "Example &quot;Shop&quot; &lt;3" in request(node, 7402, "/u/form/do-not-sell")[1]
+    assert request(node, 7402, "/console")[0] == 404
+    (endpoint,) = plane.get("-n", namespace, "servicemonitor", "refrain")["spec"]["endpoints"]
+    credentials = endpoint["authorization"]["credentials"]
+    headers = {"authorization": f"Bearer {deployment.secret(credentials['name'])[credentials['key']]}"}
+    assert "refrain_ready 1" in request(node, 7400, "/metrics", headers=headers)[1]
+
+    body, now = json.dumps({"data": {"identifier": "bob@example.com"}}), str(int(time.time()))
+    signature = base64.b64encode(hmac.digest(webhook_key, f"1.{now}.{body}".encode(), hashlib.sha256)).decode()
+    hook = {"webhook-id": "1", "webhook-timestamp": now, "webhook-signature": f"v1,{signature}"}
+    connector = namespace, "refrain-sync-0"
+    wait_until(lambda: request(kubelet.addresses[connector], 7411, "/shop", "POST", body, hook, plain=True)[0] == 200)
+    assert deployment.cli("check", "--email", "bob@example.com", "--purpose", "marketing.email").returncode == 3
+    wait_until(lambda: '"shop"' in deployment.cli("sync", "status").stdout)
+
+    verify = ["backup", "verify", kubelet.claim(namespace, "backups") / "refrain", "--key", directory / "backup.key"]
+    wait_until(lambda: attempt(deployment.refrain, *verify).returncode == 0)
+
+
+def test_existing_secrets(deployment):
+    plane, directory = deployment.plane, deployment.directory
+    plane.kubectl("create", "namespace", "refrain")
+    run(deployment.refrain, "cert", "node", "*.refrain-peers.refrain.svc", cwd=directory)
+    values = {"tokens": {"sha256": {}}}
+    for name in ("admin", "jobs"):
+        (directory / f"{name}.token").write_text(token := os.urandom(32).hex())
+        values["tokens"]["sha256"][name] = hashlib.sha256(token.encode()).hexdigest()
+    for name, flags in {
+        "keys": [f"--from-literal={key}.key={os.urandom(32).hex()}" for key in ("token", "peer")],
+        "tls": ["--from-file=tls.crt=node.pem,tls.key=node.pem,ca.crt=ca.pem"],
+        "tokens": ["--from-file=admin=admin.token,jobs=jobs.token"],
+    }.items():
+        plane.kubectl("-n", "refrain", "create", "secret", "generic", f"own-{name}", *flags, cwd=directory)
+        values.setdefault(name, {})["existingSecret"] = f"own-{name}"
+    render = ["helm", "template", "refrain", CHART, "-n", "refrain", "--skip-tests", "-f-"]
+    manifests = run(*render, input=json.dumps(values))
+    assert manifests == run(*render, input=json.dumps(values))
+    plane.kubectl("apply", "-f-", input=manifests)
+    deployment.wait_for_rollout()
+    deployment.verify()
+
+
+def test_kustomize_overlay(deployment):
+    deployment.follow("kubernetes-secure")
+    deployment.credentials = deployment.directory / "refrain-setup"
+    deployment.wait_for_rollout()
+    deployment.verify()
