@@ -1,9 +1,10 @@
-# Contains only the static binary and an empty data directory. `deploy/build-image.sh` creates the
-# build context.
+# Contains only the static binary, root certificates and an empty data directory.
+# `deploy/build-image.sh` creates the build context.
 FROM scratch
 
 # A new named volume inherits its owner from this directory.
 COPY --chown=65532:65532 data /data
+COPY ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY refrain /refrain
 
 # All persistent data is stored here. The rest of the file system can be read-only.

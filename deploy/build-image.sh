@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Builds the container image from a static binary.
+# Builds the container image from a static binary with the NATS and RabbitMQ relays.
 # Usage: deploy/build-image.sh [--tag NAME] [--dev] [--binary FILE | --no-image]
 #   --tag NAME     image name (default: refrain:local)
 #   --dev          use the dev profile: builds in a few minutes instead of 15, but runs slower
 #   --binary FILE  use this static binary instead of building one
 #   --no-image     build only the binary
 #
-# Respects CARGO_TARGET_DIR. Set DOCKER to use another client, such as podman.
+# Respects CARGO_TARGET_DIR. Set DOCKER to use another client, such as podman, and CA_BUNDLE to
+# choose the image's root certificates.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -21,7 +22,7 @@ while (($#)); do
         --binary) binary=${2:?--binary requires a file} && shift 2 ;;
         --dev) profile=dev && shift ;;
         --no-image) image=false && shift ;;
-        -h | --help) sed -n '2,9s/^# \{0,1\}//p' "$0" && exit 0 ;;
+        -h | --help) sed -n '2,10s/^# \{0,1\}//p' "$0" && exit 0 ;;
         *) echo "build-image.sh: unknown argument '$1'; see --help" >&2 && exit 64 ;;
     esac
 done
@@ -33,7 +34,7 @@ if [[ -z $binary ]]; then
     target=${CARGO_TARGET_DIR:-$root/target}
     CARGO_BUILD_BUILD_DIR=${CARGO_BUILD_BUILD_DIR:-$target} \
         cargo rustc --manifest-path "$root/Cargo.toml" --locked --profile "$profile" --package refrain --bin refrain \
-        --target-dir "$target/static" -- -C target-feature=+crt-static
+        --features nats,rabbitmq --target-dir "$target/static" -- -C target-feature=+crt-static
     binary=$target/static/${profile/dev/debug}/refrain
 fi
 
@@ -52,6 +53,16 @@ trap 'rm -rf "$context"' EXIT
 mkdir "$context/data"
 cp "$root/deploy/Dockerfile" "$context/Dockerfile"
 cp "$binary" "$context/refrain"
+# Prefer Mozilla's roots, because the system's bundle can contain the build machine's private CAs.
+roots=()
+for candidate in "${CA_BUNDLE:-}" '/usr/share/ca-certificates/mozilla/*.crt' /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem \
+    /etc/pki/tls/certs/ca-bundle.crt; do
+    mapfile -t roots < <(compgen -G "$candidate")
+    ((${#roots[@]})) || [[ -n ${CA_BUNDLE:-} ]] && break
+done
+((${#roots[@]})) || { echo "build-image.sh: no root certificates found; set CA_BUNDLE to a PEM file" >&2 && exit 65; }
+awk 1 "${roots[@]}" >"$context/ca-certificates.crt"
+chmod 0644 "$context/ca-certificates.crt"
 # Strip only the image's copy, so that the original keeps its debug symbols.
 if command -v strip >/dev/null; then strip "$context/refrain"; fi
 chmod 0755 "$context/refrain"
