@@ -1,0 +1,63 @@
+import shutil
+import sys
+from contextlib import closing
+
+import pytest
+from nodes import ROOT, Cluster, Node, binary, run
+
+DRIVERS = ROOT / "tests/conformance/drivers"
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory):
+    with closing(Cluster(tmp_path_factory.mktemp("cluster"))) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="session")
+def secure(tmp_path_factory):
+    """A node with TLS and one principal. Its parent directory has the CA files and the token."""
+    directory = tmp_path_factory.mktemp("secure")
+    for name in ("secure", "untrusted"):
+        run(binary(), "cert", "127.0.0.1", "--folder", directory / name)
+    config = directory / "refrain.toml"
+    token = run(binary(), "principal", "new", "service", "--permissions", "check", "--config", config)
+    (directory / "token").write_text(token)
+    node = Node(directory / "node", "--config", config, "--tls-cert", directory / "secure/127.0.0.1.pem")
+    yield node
+    node.kill()
+
+
+@pytest.fixture(scope="session")
+def packages(tmp_path_factory):
+    """A directory with the release's Go and npm packages."""
+    directory = tmp_path_factory.mktemp("packages")
+    run(ROOT / "deploy/release/build", "--only", "typescript,go", directory)
+    return directory
+
+
+@pytest.fixture(scope="session")
+def rust():
+    return [binary().parent / "examples/conformance"]
+
+
+@pytest.fixture(scope="session")
+def python():
+    return [sys.executable, DRIVERS / "driver.py"]
+
+
+@pytest.fixture(scope="session")
+def typescript(tmp_path_factory, packages):
+    project = tmp_path_factory.mktemp("typescript")
+    run("npm", "install", "--offline", "--no-audit", "--prefix", project, *packages.glob("*.tgz"))
+    return ["node", shutil.copy(DRIVERS / "driver.mjs", project)]
+
+
+@pytest.fixture(scope="session")
+def go(tmp_path_factory, packages):
+    project = tmp_path_factory.mktemp("go")
+    shutil.copy(DRIVERS / "driver.go", project)
+    run("tar", "-xf", *packages.glob("*.tar.gz"), cwd=project)
+    for command in ("mod init driver", "mod edit -replace refrain.example/refrain=./refrain-go", "mod tidy", "build"):
+        run("go", *command.split(), cwd=project)
+    return [project / "driver"]

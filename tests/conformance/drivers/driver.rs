@@ -1,0 +1,174 @@
+//! Runs the conformance suite's operations with the Rust client. See `../README.md`.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, Result, bail};
+use futures::{StreamExt as _, stream::BoxStream};
+use refrain::{
+    client::{Allowed, Client, Denied, Error, Seen, identifier},
+    proto::v1,
+};
+use serde_json::{Value, json};
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_default().to_owned()
+}
+
+fn failure(error: &Error) -> Value {
+    json!({ "result": "error", "reason": error.reason(), "outcome": error.outcome().as_str() })
+}
+
+fn decision(result: &Result<Allowed, Denied>) -> Value {
+    match result.as_ref().map_err(Denied::error) {
+        Ok(_) => json!({ "result": "allow" }),
+        Err(None) => json!({ "result": "deny" }),
+        Err(Some(error)) => failure(error),
+    }
+}
+
+fn success<T>(result: Result<T, Error>, value: impl FnOnce(T) -> Value) -> Value {
+    match result {
+        Ok(response) => json!({ "result": "ok", "value": value(response) }),
+        Err(error) => failure(&error),
+    }
+}
+
+async fn run(
+    client: &Client,
+    watch: &mut Option<BoxStream<'static, Result<Seen, Error>>>,
+    call: &Value,
+) -> Result<Value> {
+    let (purpose, identifiers) = (
+        text(&call["purpose"]),
+        vec![identifier::email(text(&call["person"]))],
+    );
+    let check = |person: &Value| v1::CheckRequest {
+        identifiers: vec![identifier::email(text(person))],
+        purpose: purpose.clone(),
+        min_revision: call["min_revision"].as_u64().unwrap_or(0),
+        ..Default::default()
+    };
+    let purposes = vec![purpose.clone()];
+    Ok(match &*text(&call["call"]) {
+        "check" => decision(&client.check(check(&call["person"])).await),
+        "batch" => {
+            let people = call["people"].as_array().context("no people")?;
+            let results = client.batch_check(people.iter().map(check).collect()).await;
+            let results = results.iter().map(|one| decision(one)["result"].take());
+            json!({ "results": results.collect::<Value>() })
+        }
+        "opt_out" => {
+            let request = v1::SetOptOutRequest {
+                identifiers,
+                purposes,
+                ..Default::default()
+            };
+            success(client.opt_out(request).await, |done| done.revision.into())
+        }
+        "opt_in" => {
+            let evidence = Some(v1::Evidence {
+                statement: "form".to_owned(),
+                ..Default::default()
+            });
+            let request = v1::SetOptInRequest {
+                identifiers,
+                purposes,
+                evidence,
+                ..Default::default()
+            };
+            success(client.opt_in(request).await, |done| done.revision.into())
+        }
+        "preferences" => {
+            let request = v1::GetPreferencesRequest {
+                identifiers,
+                ..Default::default()
+            };
+            success(client.preferences(request).await, |found| {
+                found
+                    .preferences
+                    .into_iter()
+                    .map(|one| one.purpose)
+                    .collect()
+            })
+        }
+        "link" => {
+            let request = v1::CreateLinkRequest {
+                identifiers,
+                purposes,
+                ..Default::default()
+            };
+            success(client.create_link(request).await, |link| link.path.into())
+        }
+        "signal" => {
+            let signal = v1::Signal::Gpc.into();
+            let request = v1::ReportSignalRequest {
+                identifiers,
+                signal,
+                ..Default::default()
+            };
+            success(client.report_signal(request).await, |_| Value::Null)
+        }
+        "report" => {
+            let processed_at = Some(SystemTime::now().into());
+            let report = v1::Processing {
+                identifiers,
+                purpose,
+                processed_at,
+                ..Default::default()
+            };
+            let request = v1::ReportProcessingRequest {
+                service: "conformance".to_owned(),
+                reports: vec![report],
+                ..Default::default()
+            };
+            success(client.report_processing(request).await, |done| {
+                done.violations.len().into()
+            })
+        }
+        "watch" => {
+            let from_revision = call["from"].as_u64().context("no revision")?;
+            let request = v1::WatchRequest {
+                from_revision,
+                purposes,
+                heartbeat_interval_ms: 1_000,
+                ..Default::default()
+            };
+            *watch = Some(client.watch(request));
+            json!({ "result": "ok" })
+        }
+        "next" => loop {
+            let watch = watch.as_mut().context("no watch")?;
+            match watch.next().await.context("the watch ended")? {
+                Ok(Seen::Event(event)) if event.kind() == v1::EventKind::OptOut => {
+                    break json!({ "result": "ok", "value": event.revision });
+                }
+                Ok(_) => {}
+                Err(error) => break failure(&error),
+            }
+        },
+        other => bail!("unknown call {other}"),
+    })
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let config: Value = serde_json::from_str(&std::env::args().nth(1).context("no settings")?)?;
+    let endpoints = config["endpoints"].as_array().context("no endpoints")?;
+    let deadline = config["deadline_ms"].as_u64().context("no deadline")?;
+    let mut builder = Client::builder()
+        .endpoints(endpoints.iter().map(text))
+        .deadline(Duration::from_millis(deadline))
+        .service("conformance");
+    if let Some(path) = config["token_file"].as_str() {
+        builder = builder.bearer_file(path);
+    }
+    if let Some(path) = config["ca_file"].as_str() {
+        builder = builder.authorities(std::fs::read(path)?);
+    }
+    let (client, mut watch) = (builder.build()?, None);
+    for line in std::io::stdin().lines() {
+        let call = serde_json::from_str(&line?)?;
+        println!("{}", Box::pin(run(&client, &mut watch, &call)).await?);
+    }
+    Ok(())
+}

@@ -1,0 +1,109 @@
+"""Runs each case in cases.toml with each client."""
+
+import json
+import select
+import socket
+import subprocess
+import tomllib
+from contextlib import ExitStack, closing
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+from nodes import ENVIRONMENT, TIMEOUT, fetch
+from proxy import Proxy
+
+CASES = [
+    pytest.param(client, case, fault, id="-".join([client, name, *([fault] if "each_fault" in case else [])]))
+    for name, case in tomllib.loads(Path(__file__).with_name("cases.toml").read_text()).items()
+    for fault in case.get("each_fault", ["none"])
+    for client in ("rust", "python", "typescript", "go")
+    if client not in case.get("except", [])
+]
+
+
+class Session:
+    """The state of one case."""
+
+    def __init__(self, cluster, nodes, proxy, driver, token_file):
+        self.cluster, self.nodes, self.proxy, self.driver, self.token_file = cluster, nodes, proxy, driver, token_file
+        self.domain, self.revisions, self.last = f"{uuid4().hex}.example.com", [], None
+
+    def address(self, name):
+        return name and f"{name}@{self.domain}"
+
+    def call(self, call, person="ada", people=(), times=1, expect=None, **fields):
+        if call == "watch":
+            fields["from"] = self.cluster.opt_out(self.address("start")) + 1
+        people = [self.address(name) for name in people] * times
+        request = {"call": call, "purpose": "sale", "person": self.address(person), "people": people, **fields}
+        print(json.dumps(request), file=self.driver.stdin, flush=True)
+        assert select.select([self.driver.stdout], [], [], TIMEOUT)[0], f"{call} did not return"
+        self.last = json.loads(self.driver.stdout.readline())
+        expected = {name: value * times if name == "results" else value for name, value in expect.items()}
+        assert {name: self.last.get(name) for name in expected} == expected, self.last
+
+    def step(self, step):
+        match step:
+            case {"call": _}:
+                self.call(**step)
+            case {"opt_out": name}:
+                self.revisions.append(self.cluster.opt_out(self.address(name)))
+            case {"events": count}:
+                for _ in range(count):
+                    self.call("next", expect={"value": self.revisions.pop(0)})
+            case {"fault": fault}:
+                self.proxy.fault = fault
+            case {"faults": faults}:
+                self.proxy.faults = list(faults)
+            case {"kill": "leader" | "followers" as role}:
+                for node in self.nodes[:1] if role == "leader" else self.nodes[1:]:
+                    node.kill()
+            case {"disconnect": True}:
+                self.proxy.disconnect()
+            case {"silence": True}:
+                self.proxy.silence()
+            case {"token": token}:
+                self.token_file.write_text(token)
+            case {"follow_link": True}:
+                url = f"http://{self.nodes[0].address}{self.last['value']}"
+                assert fetch(url, "POST", b"List-Unsubscribe=One-Click")[0] == 200
+            case {"requests": count}:
+                seen, self.proxy.exchanges = self.proxy.exchanges, []
+                assert len(seen) == count
+                if "request_ids" in step:
+                    assert len({exchange.request_id for exchange in seen} - {None}) == step["request_ids"]
+                assert (seen[-1].received_at - seen[0].received_at) * 1000 >= step.get("min_span_ms", 0)
+            case _:
+                raise ValueError(f"unknown step {step}")
+
+
+@pytest.mark.parametrize(("client", "case", "fault"), CASES)
+def test_case(client, case, fault, cluster, request, tmp_path):
+    nodes, command = cluster.leader_first(), request.getfixturevalue(client)
+    with ExitStack() as stack:
+        proxy = stack.enter_context(closing(Proxy([node.address for node in nodes])))
+        proxy.fault = fault
+        settings = {
+            "endpoints": [f"http://{one}" for one in proxy.addresses],
+            "deadline_ms": case.get("deadline_ms", 30_000),
+        }
+        match case.get("endpoints"):
+            case "closed":
+                held = stack.enter_context(socket.socket())
+                held.bind(("127.0.0.1", 0))
+                settings["endpoints"] = [f"http://127.0.0.1:{held.getsockname()[1]}"]
+            case "secure" | "untrusted" as authority:
+                node = request.getfixturevalue("secure")
+                (tmp_path / "token").write_text(case.get("token") or (node.directory.parent / "token").read_text())
+                settings["endpoints"] = [f"https://{node.address}"]
+                settings["ca_file"] = str(node.directory.parent / authority / "ca.pem")
+                settings["token_file"] = str(tmp_path / "token")
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "env": ENVIRONMENT}
+        driver = stack.enter_context(subprocess.Popen([*command, json.dumps(settings)], **pipes))
+        stack.callback(driver.kill)
+        session = Session(cluster, nodes, proxy, driver, tmp_path / "token")
+        for step in case["steps"]:
+            session.step(step)
+        assert not proxy.faults, "some faults were never injected"
+        assert fault == "none" or proxy.exchanges, "no request reached the proxy"

@@ -1,0 +1,13 @@
+"""Follows the manual's steps for a client that is generated from the OpenAPI document."""
+
+import re
+
+from nodes import ROOT, run
+
+
+def test_generated_client_checks_and_opts_out(cluster, tmp_path):
+    section = (ROOT / "docs/guides/integrate.md").read_text().split("### Other languages")[1]
+    section = section.replace("127.0.0.1:7400", cluster.leader_first()[0].address)
+    generate, program, *_ = re.findall(r"^```\w+\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    run("bash", "-ec", generate, cwd=tmp_path)
+    assert run("ruby", "-I", "refrain_api/lib", input=program, cwd=tmp_path) == "true\nfalse\n"
