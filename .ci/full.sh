@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(upgrade image relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+sections=(upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
 baselines=(50119b6 d311e2d)
@@ -54,6 +54,37 @@ full_image() {
     export TEST_STATIC_BIN=$target/static/debug/refrain
     step "compose cluster" ignored processes \
         docker::compose_cluster_denies_with_one_node_stopped docker::compose_guides_work
+}
+
+full_clients() {
+    local tool
+    for tool in node go openapi; do require "$tool"; done
+    step "build" cargo build --locked --bin refrain --example conformance
+    step "Python client" env REFRAIN_BIN="$target/debug/refrain" clients/python/check "$target/python-client"
+    test_clients
+    step "generated client" conformance tests/conformance/test_generated.py
+}
+
+deployment() {
+    pip_install -r tests/deployment/requirements.txt
+    PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -p no:cacheprovider "tests/deployment/$1"
+}
+
+full_kubernetes() {
+    local tool
+    for tool in docker helm kubernetes; do require "$tool"; done
+    export TEST_IMAGE=refrain:test REFRAIN_BIN=$target/static/debug/refrain
+    step "image" deploy/build-image.sh --dev --tag "$TEST_IMAGE"
+    step "chart and overlay" deployment test_kubernetes.py
+}
+
+full_release() {
+    local tool
+    for tool in docker helm node; do require "$tool"; done
+    apt_install iproute2
+    export TEST_RELEASE=$scratch/release
+    step "artifacts" deploy/release/build --dev "$TEST_RELEASE"
+    step "installation" deployment test_release.py
 }
 
 # The relay with each broker, and the examples of its guide. librdkafka is built from source.

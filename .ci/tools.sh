@@ -18,10 +18,12 @@ need() {
     done
 }
 
+available() { [[ ,$TEST_REQUIRE, == *",$1,"* ]]; }
+
 # Like `need`, for a tool without which a section would test nothing.
 require() {
     need "$1"
-    [[ ,$TEST_REQUIRE, == *",$1,"* ]] || { echo "this section requires $1" && return 1; }
+    available "$1" || { echo "this section requires $1" && return 1; }
 }
 
 # Installs the Debian packages that are missing. Does nothing without root or apt.
@@ -70,13 +72,47 @@ have_balancers() {
     [[ -x $venv/bin/envoy ]] && haproxy -v >/dev/null && nginx -v && caddy version && export TEST_ENVOY=$venv/bin/envoy
 }
 
-# Debian has no Traefik.
-have_traefik() {
-    PATH=$PATH:$target/traefik/bin
-    if ! command -v traefik >/dev/null && command -v micromamba >/dev/null; then
-        micromamba create --yes --quiet --prefix "$target/traefik" --channel conda-forge traefik
+# Installs packages that Debian lacks or has only in old versions. Does nothing without micromamba.
+conda_install() {
+    local prefix=$target/conda/$1
+    shift
+    if [[ ! -d $prefix/bin ]] && command -v micromamba >/dev/null; then
+        micromamba create --yes --quiet --prefix "$prefix" --channel conda-forge "$@" >/dev/null || echo "NOTICE: cannot install $*"
     fi
-    traefik version >/dev/null
+    PATH=$prefix/bin:$PATH
+}
+
+have_traefik() { conda_install traefik traefik && traefik version >/dev/null; }
+
+have_linters() {
+    conda_install linters actionlint=1.7 cargo-deny=0.19 shellcheck=0.11
+    actionlint -version >/dev/null && cargo-deny --version && shellcheck --version >/dev/null
+}
+
+have_helm() { conda_install helm kubernetes-helm=4 kubernetes-client && helm version --short && kubectl version --client >/dev/null; }
+
+have_kubernetes() { ((EUID == 0)) && conda_install kubernetes kubernetes-server etcd && kube-apiserver --version; }
+
+have_go() { conda_install go go-nocgo=1.26 staticcheck && go version && staticcheck -version; }
+
+have_node() {
+    local types=clients/typescript/node_modules/@types version
+    conda_install node nodejs=22 typescript=5.9 biome=2.4
+    # The package's `tsc` script locates the compiler through this variable.
+    export CONDA_PREFIX=$target/conda/node
+    # Debian's nodejs package contains the type definitions.
+    if [[ ! -d $types/node ]]; then
+        ((EUID != 0)) || apt-get update -qq
+        version=$(apt-cache madison nodejs | awk '/dfsg/ && !found++ { print $3 }')
+        (cd "$scratch" && apt-get download -qq -o APT::Sandbox::User=root "nodejs=$version" && dpkg-deb -x nodejs_*.deb nodejs) &&
+            mkdir -p "$types" && cp -rL "$scratch/nodejs/usr/share/nodejs/@types/node" "$types" || return
+    fi
+    node --version && tsc --version && biome --version
+}
+
+have_openapi() {
+    apt_install default-jre-headless ruby ruby-typhoeus
+    pip_install openapi-generator-cli==7.26.0 && PATH=$PATH:$venv/bin && ruby -rtyphoeus -e ''
 }
 
 # NATS comes with the Python packages. Kafka is librdkafka's mock.

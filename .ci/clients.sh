@@ -1,0 +1,29 @@
+# shellcheck shell=bash
+# Lints and tests the TypeScript and Go clients. Sourced by `.ci/run`.
+
+test_typescript() (
+    cd clients/typescript
+    biome ci --error-on-warnings . ../../tests/conformance/drivers/driver.mjs
+    npm test
+)
+
+test_go() (
+    cd clients/go
+    gofmt -d . ../../tests/conformance/drivers | (! grep .)
+    go vet .
+    go vet ../../tests/conformance/drivers/driver.go
+    staticcheck -checks all .
+    staticcheck ../../tests/conformance/drivers/driver.go
+    go test .
+)
+
+# Uses the environment in which `clients/python/check` has installed the Python client.
+conformance() {
+    REFRAIN_BIN=$target/debug/refrain PYTHONDONTWRITEBYTECODE=1 "$target/python-client/bin/pytest" -q -p no:cacheprovider "$@"
+}
+
+test_clients() {
+    step "TypeScript client" test_typescript
+    step "Go client" test_go
+    step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py
+}

@@ -1,0 +1,42 @@
+name: Full tier
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      sections: ${{ steps.list.outputs.sections }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          sections=$(sed -n 's/^sections=(\(.*\))$/\1/p' .ci/full.sh | jq -Rc 'split(" ")')
+          echo "sections=$sections" >> "$GITHUB_OUTPUT"
+
+  full:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        section: ${{ fromJSON(needs.list.outputs.sections) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: as-root .ci/run full "$SECTION"
+        env:
+          SECTION: ${{ matrix.section }}
