@@ -18,6 +18,9 @@ import (
 
 const maxResponseBytes = 16 << 20
 
+// errIdle cancels a stream that has been silent for too long.
+var errIdle = errors.New("no data received")
+
 // effect determines whether a request may be repeated, and how its failure is reported.
 type effect int
 
@@ -46,6 +49,9 @@ func (c *Client) call(ctx context.Context, r request, into response) error {
 	body, err := json.Marshal(r.body)
 	if err != nil {
 		return invalidSetting("cannot encode the request: " + err.Error())
+	}
+	if strings.ContainsFunc(r.header["Idempotency-Key"], func(r rune) bool { return r < ' ' || r > '~' }) {
+		return invalidSetting("RequestID must be printable ASCII")
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.config.Deadline)
 	defer cancel()
@@ -176,7 +182,11 @@ func (c *Client) token() (string, *Error) {
 
 // interrupted converts a failure on an established connection.
 func interrupted(ctx context.Context, err error) *Error {
-	failure := &Error{Outcome: Unknown, Temporary: true, cause: context.Cause(ctx)}
+	failure := &Error{Outcome: Unknown, Temporary: true, cause: ctx.Err()}
+	// Any other cause belongs to the caller, and could even be another check's denial.
+	if context.Cause(ctx) == errIdle {
+		failure.cause = context.DeadlineExceeded
+	}
 	switch {
 	case errors.Is(failure.cause, context.DeadlineExceeded):
 		failure.Reason, failure.Message = reasonClientDeadline, "timed out waiting for a response"

@@ -5,6 +5,7 @@ package refrain
 
 import (
 	"crypto/tls"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -63,12 +64,18 @@ func New(config Config) (*Client, error) {
 		return nil, invalidSetting("Token and TokenFile are mutually exclusive")
 	}
 	c := &Client{config: config, transport: &http.Transport{
+		DialContext: (&net.Dialer{Timeout: config.Deadline}).DialContext,
+		// With HTTP/2, a timeout would not close the connection, so a dead one would be reused.
+		TLSNextProto:        map[string]func(string, *tls.Conn) http.RoundTripper{},
 		TLSClientConfig:     config.TLS.Clone(),
 		TLSHandshakeTimeout: config.Deadline,
 		MaxIdleConnsPerHost: 256,
 		// Idle connections are closed before a node closes them, which it does after 75 seconds.
 		IdleConnTimeout: 50 * time.Second,
 	}}
+	if config.TLS != nil {
+		c.transport.TLSClientConfig.NextProtos = nil
+	}
 	for _, endpoint := range config.Endpoints {
 		if endpoint = strings.TrimSpace(endpoint); !strings.Contains(endpoint, "://") {
 			endpoint = "http://" + endpoint

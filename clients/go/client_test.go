@@ -84,8 +84,8 @@ func TestOptInSendsItsOptions(t *testing.T) {
 
 func TestCancellationStopsACheckButNotAnOptOut(t *testing.T) {
 	client := fakeNode(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, change) })
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
+	ctx, cancel := context.WithCancelCause(context.Background())
+	cancel(context.DeadlineExceeded)
 	_, err := client.Check(ctx, CheckRequest{Person: ada, Purpose: "sale"})
 	equal(t, errors.Is(err, context.Canceled), true)
 	_, err = client.OptOut(ctx, OptOutRequest{Person: ada, Purposes: []string{"sale"}})

@@ -3,6 +3,8 @@ package refrain
 import (
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
+	"log/slog"
 	"unicode/utf8"
 )
 
@@ -31,8 +33,14 @@ func Account(value string) Identifier { return Identifier{Type: "account", Value
 // Device returns the identifier for a device ID.
 func Device(value string) Identifier { return Identifier{Type: "device", Value: value} }
 
-// String hides the value, so that it does not reach logs.
+// String returns the type without the value.
 func (i Identifier) String() string { return i.Type + ":..." }
+
+// LogValue hides the value from log/slog. It has no effect on a struct that contains the identifier.
+func (i Identifier) LogValue() slog.Value { return slog.StringValue(i.String()) }
+
+// LogValue hides the values from log/slog. It has no effect on a struct that contains the person.
+func (p Person) LogValue() slog.Value { return slog.StringValue(fmt.Sprint([]Identifier(p))) }
 
 // MarshalJSON omits exact duplicates, and replaces malformed identifiers with an empty one. The
 // node rejects that identifier, but still decides the rest of a batch and records an opt-out for

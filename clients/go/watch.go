@@ -112,6 +112,7 @@ func (w *Watch) advance(giveUp time.Time) (*Event, error) {
 		pause := max(backoff(w.failures), min(failure.RetryAfter, time.Minute))
 		w.failures++
 		if !retry || w.ctx.Err() != nil || (!giveUp.IsZero() && time.Until(giveUp) <= pause) {
+			failure.Outcome, failure.Temporary = NotApplied, failure.Temporary && w.ctx.Err() == nil
 			w.cancel()
 			return nil, failure
 		}
@@ -168,7 +169,7 @@ type eventStream struct {
 
 func (c *Client) openStream(ctx context.Context, index int, path string) (*eventStream, *Error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	timeout := time.AfterFunc(c.attemptTimeout(c.config.Deadline), func() { cancel(context.DeadlineExceeded) })
+	timeout := time.AfterFunc(c.attemptTimeout(c.config.Deadline), func() { cancel(errIdle) })
 	defer timeout.Stop()
 	received, failure := c.open(ctx, index, request{method: http.MethodGet, path: path}, nil)
 	if failure != nil {

@@ -41,6 +41,7 @@ class Exchange:
     node: str
     headers: dict
     body: bytes = b""
+    was_answered: bool = False
     received_at: float = field(default_factory=time.monotonic)
 
     @property
@@ -147,6 +148,7 @@ class Proxy:
         fault = getattr(faults, self.faults.pop(0) if self.faults else self.fault)
         async with aclosing(fault(exchange)) as parts:
             async for part in parts:
+                exchange.was_answered |= isinstance(part, bytes) or part.get(":status") == "307"
                 if writer not in self._silenced:
                     yield part
 

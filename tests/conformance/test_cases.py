@@ -34,7 +34,7 @@ class Session:
 
     def call(self, call, person="ada", people=(), times=1, expect=None, **fields):
         if call == "watch":
-            fields["from"] = self.cluster.opt_out(self.address("start")) + 1
+            fields.setdefault("from", self.cluster.opt_out(self.address("start")) + 1)
         people = [self.address(name) for name in people] * times
         request = {"call": call, "purpose": "sale", "person": self.address(person), "people": people, **fields}
         print(json.dumps(request), file=self.driver.stdin, flush=True)
@@ -68,6 +68,13 @@ class Session:
             case {"follow_link": True}:
                 url = f"http://{self.nodes[0].address}{self.last['value']}"
                 assert fetch(url, "POST", b"List-Unsubscribe=One-Click")[0] == 200
+            case {"nodes": count}:
+                assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
+            case {"max_timeout_ms": limit}:
+                timeouts = [exchange.headers["grpc-timeout"] for exchange in self.proxy.exchanges]
+                assert (
+                    max(int(one[:-1]) * {"S": 1e3, "m": 1, "u": 1e-3, "n": 1e-6}[one[-1]] for one in timeouts) <= limit
+                )
             case {"requests": count}:
                 seen, self.proxy.exchanges = self.proxy.exchanges, []
                 assert len(seen) == count
@@ -106,4 +113,4 @@ def test_case(client, case, fault, cluster, request, tmp_path):
         for step in case["steps"]:
             session.step(step)
         assert not proxy.faults, "some faults were never injected"
-        assert fault == "none" or proxy.exchanges, "no request reached the proxy"
+        assert fault == "none" or any(one.was_answered for one in proxy.exchanges), "the fault produced no response"

@@ -1,5 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { DeniedError, fromProblem, invalidAnswer, RefrainError } from "./errors.js";
+import { DeniedError, fromProblem, invalidAnswer, invalidSetting, RefrainError } from "./errors.js";
 import { identifiers, type Person } from "./identifier.js";
 import { isObject, type Json, toCamelCase, toSnakeCase } from "./json.js";
 import { Nodes, type Request } from "./nodes.js";
@@ -178,9 +178,10 @@ export class Client {
     options: api.OptOutOptions & { evidence?: Json },
   ): Promise<api.Change> {
     const { abortSignal, requestId, ifLastRevision, ...fields } = options;
-    // An invalid date would be sent as `null`, which dates an old consent to the present.
+    // Without its date, a choice counts from the present. That is safe only for an opt-out.
     if (fields.expressedAt instanceof Date && Number.isNaN(fields.expressedAt.getTime())) {
-      throw new RefrainError("SETTING_INVALID", "expressedAt is not a valid date");
+      if (choice === "in") throw invalidSetting("expressedAt is not a valid date");
+      fields.expressedAt = undefined;
     }
     const preferences = Object.fromEntries([purposes].flat().map((purpose) => [purpose, choice]));
     const body = { ...this.#body(person, fields), preferences };
@@ -196,6 +197,9 @@ export class Client {
     { abortSignal, requestId }: api.WriteOptions,
     isValid: (body: Json) => boolean,
   ): Promise<Json> {
+    if (requestId && !/^[ -~]+$/.test(requestId)) {
+      throw invalidSetting("requestId must be printable ASCII");
+    }
     const headers = { ...request.headers, "idempotency-key": requestId || this.newRequestId() };
     const response = await this.#nodes.call(
       { ...request, headers, abortSignal, effect: "write" },

@@ -3,7 +3,7 @@ import type { Answer } from "./types.js";
 
 /**
  * The effect of a failed call. After `opt_outs_taken`, only the call's opt-outs were recorded.
- * After `unknown`, retry with the same request ID.
+ * After `unknown`, retry an opt-out or opt-in with the same request ID.
  */
 export type Outcome = "not_applied" | "opt_outs_taken" | "unknown";
 
@@ -48,6 +48,10 @@ export class RefrainError extends Error {
 /** Returns the error for an attempt that may have reached a node. */
 export function unanswered(reason: string, message: string): RefrainError {
   return new RefrainError(reason, message, { outcome: "unknown", temporary: true });
+}
+
+export function invalidSetting(message: string): RefrainError {
+  return new RefrainError("SETTING_INVALID", message);
 }
 
 export function invalidAnswer(message: string): RefrainError {

@@ -24,11 +24,11 @@ export function toCamelCase(value: unknown): unknown {
   return Object.fromEntries(fields);
 }
 
-/** Converts the names of an object's own fields to snake case. */
+/** Converts the names of an object's own fields to snake case, and omits null values. */
 export function toSnakeCase(value: object): Json {
   const fields = Object.entries(value).map(([name, field]) => [
     name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
-    field,
+    field ?? undefined,
   ]);
   return Object.fromEntries(fields);
 }

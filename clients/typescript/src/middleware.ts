@@ -11,6 +11,7 @@ export interface GuardRequest {
 }
 
 export interface GuardResponse {
+  readonly headersSent: boolean;
   writeHead(status: number, headers: Record<string, string>): unknown;
   end(body: string): unknown;
 }
@@ -43,7 +44,13 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
       request.refrain = await client.check(person, purpose);
     } catch (error) {
       // The error is not passed to `next`, because a plain callback could ignore it and continue.
-      return onRefusal(error, request, response);
+      try {
+        await onRefusal(error, request, response);
+      } catch (failure) {
+        // Most callers ignore the returned promise, so a rejection would end the process.
+        refuse(failure, request, response);
+      }
+      return;
     }
     next();
   };
@@ -54,6 +61,7 @@ function refuse(error: unknown, _request: unknown, response: GuardResponse): voi
     error instanceof DeniedError ||
     (error instanceof RefrainError && error.reason.includes("IDENTIFIER"));
   if (!isForbidden) console.error("refrain: no decision:", String(error));
+  if (response.headersSent) return;
   const headers = { "content-type": "text/plain", "cache-control": "no-store" };
   response.writeHead(isForbidden ? 403 : 503, headers);
   response.end(isForbidden ? "Forbidden\n" : "Service Unavailable\n");

@@ -2,7 +2,8 @@ import { readFile } from "node:fs/promises";
 import http from "node:http";
 import https from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fromResponse, invalidAnswer, RefrainError, unanswered } from "./errors.js";
+import { createSecureContext, type SecureContext } from "node:tls";
+import { fromResponse, invalidAnswer, invalidSetting, RefrainError, unanswered } from "./errors.js";
 import { isObject, type Json, parse } from "./json.js";
 import type { ClientOptions } from "./types.js";
 
@@ -24,8 +25,12 @@ export function backoff(round: number): number {
   return Math.min(20 * 2 ** round, 1000) * (0.5 + Math.random() / 2);
 }
 
-function invalidSetting(message: string): RefrainError {
-  return new RefrainError("SETTING_INVALID", message);
+function secureContext(tls: ClientOptions["tls"]): SecureContext {
+  try {
+    return createSecureContext(tls);
+  } catch (error) {
+    throw invalidSetting(`cannot use tls: ${(error as Error).message}`);
+  }
 }
 
 function parseEndpoint(address: string, needsTls: boolean): URL {
@@ -65,7 +70,12 @@ export class Nodes {
     this.#endpoints = addresses.map((address) => {
       const url = parseEndpoint(address, tls !== undefined);
       const isTls = url.protocol === "https:";
-      return { url, agent: isTls ? new https.Agent({ ...pool, ...tls }) : new http.Agent(pool) };
+      return {
+        url,
+        agent: isTls
+          ? new https.Agent({ ...pool, secureContext: secureContext(tls) })
+          : new http.Agent(pool),
+      };
     });
     this.#options = { ...options };
     this.count = addresses.length;

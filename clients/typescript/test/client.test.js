@@ -35,6 +35,7 @@ test("invalid settings are rejected", () => {
     { endpoints: "node:7400/path" },
     { endpoints: "user:secret@node:7400" },
     { endpoints: "node:7400", tls: {} },
+    { endpoints: "https://node:7400", tls: { cert: "invalid" } },
     { endpoints: "node:7400", deadlineMs: Number.NaN },
     { endpoints: "node:7400", token: "a", tokenFile: "b" },
   ]) {
@@ -78,6 +79,21 @@ test("options and responses are converted, except for the receipt", async (t) =>
   assert.equal(time, Date.parse(change.received_at) + 1);
   const undated = client.optIn(ada, "sale", { evidence, expressedAt: new Date("never") });
   await assert.rejects(undated, { reason: "SETTING_INVALID" });
+});
+
+test("an unusable optional field does not lose an opt-out", async (t) => {
+  const { client, requests } = await fakeNode(t, () => change);
+  await client.optOut(ada, "sale", { region: null, expressedAt: new Date("never") });
+  assert.deepEqual(requests[0].body, { identifiers: [ada], preferences: { sale: "out" } });
+});
+
+test("the guard does not reject after a response has started", async (t) => {
+  t.mock.method(console, "error", () => {});
+  const { client } = await fakeNode(t, () => answer("deny"));
+  const response = { headersSent: true, writeHead: assert.fail };
+  for (const onRefusal of [undefined, (error) => Promise.reject(error)]) {
+    await guard(client, "sale", () => ada, { onRefusal })({ headers: {} }, response, assert.fail);
+  }
 });
 
 test("a canceled write has an unknown outcome", async (t) => {

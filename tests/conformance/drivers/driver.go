@@ -62,6 +62,9 @@ func run(client *refrain.Client, s step) reply {
 		}
 		return reply{"results": results}
 	case "opt_out":
+		for _, address := range s.People {
+			person = append(person, refrain.Email(address))
+		}
 		change, err := client.OptOut(ctx, refrain.OptOutRequest{Person: person, Purposes: purposes})
 		return outcome("ok", change.Revision, err)
 	case "opt_in":

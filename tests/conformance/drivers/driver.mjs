@@ -32,7 +32,7 @@ async function run({ call, person, people, purpose, min_revision: minRevision, f
       return { results: results.map((one) => (one.allowed ? "allow" : failure(one.error).result)) };
     }
     case "opt_out":
-      return ok((await client.optOut(id, purpose)).revision);
+      return ok((await client.optOut(people.length ? people.map(email) : id, purpose)).revision);
     case "opt_in":
       return ok((await client.optIn(id, purpose, { evidence: "form" })).revision);
     case "preferences":

@@ -27,7 +27,7 @@ def run(call, purpose, person="", people=(), min_revision=0, **other):
             decisions = client.check_many(map(refrain.email, people), purpose, min_revision=min_revision)
             return {"results": ["allow" if one else "error" if one.error else "deny" for one in decisions]}
         case "opt_out":
-            value = client.opt_out(person, purpose).revision
+            value = client.opt_out([*map(refrain.email, people)] or person, purpose).revision
         case "opt_in":
             value = client.opt_in(person, purpose, evidence="form").revision
         case "report":
