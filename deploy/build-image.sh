@@ -54,14 +54,15 @@ mkdir "$context/data"
 cp "$root/deploy/Dockerfile" "$context/Dockerfile"
 cp "$binary" "$context/refrain"
 # Prefer Mozilla's roots, because the system's bundle can contain the build machine's private CAs.
-roots=()
-for candidate in "${CA_BUNDLE:-}" '/usr/share/ca-certificates/mozilla/*.crt' /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem \
-    /etc/pki/tls/certs/ca-bundle.crt; do
-    mapfile -t roots < <(compgen -G "$candidate")
-    ((${#roots[@]})) || [[ -n ${CA_BUNDLE:-} ]] && break
+for source in /usr/share/ca-certificates/mozilla /etc/ssl/certs/ca-certificates.crt /etc/ssl/cert.pem /etc/pki/tls/certs/ca-bundle.crt; do
+    [[ -n ${CA_BUNDLE:-} || ! -e $source ]] || CA_BUNDLE=$source
 done
-((${#roots[@]})) || { echo "build-image.sh: no root certificates found; set CA_BUNDLE to a PEM file" >&2 && exit 65; }
-awk 1 "${roots[@]}" >"$context/ca-certificates.crt"
+find -L "${CA_BUNDLE:?no root certificates found; set it to a PEM file}" -type f -print0 | sort -z |
+    xargs -0r awk 1 >"$context/ca-certificates.crt"
+if ! grep -q 'BEGIN CERTIFICATE' "$context/ca-certificates.crt"; then
+    echo "build-image.sh: $CA_BUNDLE contains no certificates; set CA_BUNDLE to a PEM file" >&2
+    exit 65
+fi
 chmod 0644 "$context/ca-certificates.crt"
 # Strip only the image's copy, so that the original keeps its debug symbols.
 if command -v strip >/dev/null; then strip "$context/refrain"; fi

@@ -7,6 +7,6 @@ resources:
 patches:
   - path: statefulset-patch.yaml
   - target: {kind: Service, name: refrain|refrain-links}
-    patch: '[{op: replace, path: /spec/ports/0/appProtocol, value: https}]'
+    patch: '- {op: replace, path: /spec/ports/0/appProtocol, value: https}'
   - target: {kind: Service, name: refrain-peers}
-    patch: '[{op: replace, path: /spec/ports/1/appProtocol, value: https}]'
+    patch: '- {op: replace, path: /spec/ports/1/appProtocol, value: https}'

@@ -15,8 +15,8 @@ spec:
   updateStrategy:
     type: RollingUpdate
     # Without a quorum, a rolling update stalls even if it would restore the quorum. In that case,
-    # delete the pods (see docs/guides/deploy.md). This setting ensures that they are recreated with
-    # the new configuration.
+    # delete the pods (see docs/guides/kubernetes.md). This setting ensures that they are recreated
+    # with the new configuration.
     rollingUpdate:
       partition: 0
   minReadySeconds: 10

@@ -22,7 +22,7 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: system-cluster-critical
 podAnnotations: {example.org/team: privacy}
-extraVolumes: [{name: extra, secret: {secretName: connectors}}]
+extraVolumes: [{name: extra, secret: {secretName: connectors, defaultMode: 288}}]
 extraVolumeMounts: [{name: extra, mountPath: /etc/extra, readOnly: true}]
 networkPolicy:
   clients: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]
@@ -35,6 +35,7 @@ backup:
 sync:
   enabled: true
   existingSecret: connectors
+  extraPermissions: [gate]
   config:
     webhook:
       shop:

@@ -91,7 +91,7 @@ class Kubelet:
             attempt("docker", "start", uid)
         elif not is_running:
             phase = "Failed" if status else "Succeeded"
-        ready = str(is_running and self._passes_probes(pod["spec"]["containers"][0], address))
+        ready = str(is_running and self._passes_probes(uid, pod["spec"]["containers"][0], address))
         if (phase, [ready]) != (pod["status"]["phase"], [one["status"] for one in pod["status"].get("conditions", [])]):
             condition = {"type": "Ready", "status": ready, "lastTransitionTime": f"{datetime.now(UTC):%FT%TZ}"}
             patch = json.dumps({"metadata": {"uid": uid}, "status": {"phase": phase, "conditions": [condition]}})
@@ -99,7 +99,9 @@ class Kubelet:
             args = ["-n", namespace, "patch", "pod", name, "--subresource=status", "--type=merge", "-p", patch]
             attempt("kubectl", *args, KUBECONFIG=self.plane.config)
 
-    def _passes_probes(self, container, address):
+    def _passes_probes(self, uid, container, address):
+        if "grpc" in container.get("readinessProbe", {}):
+            return attempt("docker", "exec", uid, "/refrain", "health").returncode == 0
         ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
         probes = [container[name]["httpGet"] for name in container if name.endswith("Probe")]
         return all(
@@ -123,7 +125,7 @@ class Kubelet:
                 args.append(f"--network-alias={name}.{namespace}.svc")
                 # A pod that is not ready has a DNS name only if its Service publishes it.
                 if spec.get("subdomain") == name and service["spec"].get("publishNotReadyAddresses"):
-                    args.append(f"--network-alias={spec['hostname']}.{name}.{namespace}.svc")
+                    args += [f"--network-alias={spec['hostname']}.{name}{end}" for end in ("", f".{namespace}.svc")]
         run("docker", "run", "--detach", *args, self.image, *(expand(arg, environment) for arg in container["args"]))
         self.pods[uid] = pod
 
@@ -154,7 +156,7 @@ class Kubelet:
     def _mounts(self, uid, pod):
         """Writes or updates the pod's volumes, and returns Docker's arguments for them."""
         namespace, paths = pod["metadata"]["namespace"], {}
-        for volume in pod["spec"]["volumes"]:
+        for volume in pod["spec"].get("volumes", []):
             if claim := volume.get("persistentVolumeClaim"):
                 paths[volume["name"]] = self.claim(namespace, claim["claimName"])
                 continue
@@ -168,7 +170,7 @@ class Kubelet:
                         os.chown(path / ".new", 0, pod["spec"]["securityContext"].get("fsGroup", 0))
                         (path / ".new").chmod(settings["defaultMode"])
                         (path / ".new").replace(path / name)
-        mounts = pod["spec"]["containers"][0]["volumeMounts"]
+        mounts = pod["spec"]["containers"][0].get("volumeMounts", [])
         return [f"{paths[one['name']]}:{one['mountPath']}:{'ro' if one.get('readOnly') else 'rw'}" for one in mounts]
 
 

@@ -5,6 +5,7 @@ import hashlib
 import hmac
 import json
 import os
+import re
 import shlex
 import time
 from contextlib import closing
@@ -16,6 +17,7 @@ from kubelet import Kubelet, request
 from shell import ALL_OPTIONS, CHART, ROOT, attempt, block, run, wait_until
 
 ADA = ["--email", "ada@example.com", "--purpose", "marketing.email"]
+CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
 
 
 class Deployment:
@@ -28,10 +30,13 @@ class Deployment:
     def follow(self, marker, page="kubernetes.md"):
         """Runs a block of a guide, except for CLI commands that need the cluster's network."""
         script, _, remote = block(page, marker).partition("refrain cluster ")
-        variables = {"HOME": str(self.directory), "PATH": f"{self.refrain.parent}:{os.environ['PATH']}"}
-        run("bash", "-eo", "pipefail", "-c", script, cwd=self.directory, KUBECONFIG=self.plane.config, **variables)
+        self.run_script(script + (" true" if remote else ""))
         if remote:
             assert self.cli("cluster", *shlex.split(remote)).returncode == 0
+
+    def run_script(self, script):
+        variables = {"HOME": str(self.directory), "PATH": f"{self.refrain.parent}:{os.environ['PATH']}"}
+        run("bash", "-eo", "pipefail", "-c", script, cwd=self.directory, KUBECONFIG=self.plane.config, **variables)
 
     def cli(self, *args, token="admin.token", scheme="https"):
         endpoints = ",".join(f"{scheme}://refrain-{one}.refrain-peers.{self.namespace}.svc:7400" for one in range(3))
@@ -104,15 +109,16 @@ def test_default_values(deployment):
     assert [member["role"] for member in deployment.members()] == ["voter"] * 3
 
 
-def test_reinstall_after_losing_the_first_volume_keeps_opt_outs(deployment):
+def test_lost_volumes_never_lead_to_an_empty_cluster(deployment):
     plane = deployment.plane
     deployment.follow("helm install")
     deployment.follow("refrain-keys.yaml")
     deployment.verify()
     plane.helm("uninstall", "refrain", "-n", "refrain", "--wait", "--cascade=foreground")
     plane.kubectl("-n", "refrain", "delete", "pvc", "data-refrain-0")
-    plane.helm("install", "refrain", CHART, "-n", "refrain")
-    deployment.follow("refrain-keys.yaml")
+    assert "No cluster was formed" in plane.helm("install", "refrain", CHART, "-n", "refrain")
+    assert plane.get("-n", "refrain", "jobs")["items"] == []
+    plane.helm("upgrade", "refrain", CHART, "-n", "refrain", "--set=bootstrap=always")
 
     def init_log():
         pods = list(deployment.kubelet.pods.items())
@@ -124,6 +130,24 @@ def test_reinstall_after_losing_the_first_volume_keeps_opt_outs(deployment):
     assert deployment.cli("check", *ADA).returncode == 3
     assert attempt("helm", "test", "refrain", "-n", "refrain", KUBECONFIG=plane.config).returncode != 0
 
+    # Lose all volumes, and restore a backup.
+    home, refrain = deployment.directory, deployment.refrain
+    recipient = run(refrain, "backup", "key", home / "backup.key").strip()
+    assert deployment.cli("backup", "/client/backup", "--recipient", recipient).returncode == 0
+    (home / "token.key").touch(0o600)
+    (home / "token.key").write_text(deployment.secret("refrain-keys")["token.key"])
+    plane.helm("uninstall", "refrain", "-n", "refrain", "--wait", "--cascade=foreground")
+    plane.kubectl("-n", "refrain", "delete", "pods,pvc", "--all")
+    plane.apply("v1", "PersistentVolumeClaim", "data-refrain-0", "refrain", spec=CLAIM)
+    uid = plane.get("-n", "refrain", "pvc", "data-refrain-0")["metadata"]["uid"]
+    data = deployment.kubelet.directory / uid
+    run(refrain, "restore", "backup", "--key=backup.key", "--token-key-file=token.key", "--data", data, cwd=home)
+    run("chown", "-R", "65532:65532", data)
+    plane.helm("install", "refrain", CHART, "-n", "refrain", "--set=bootstrap=never")
+    wait_until(lambda: deployment.cli("check", *ADA).returncode == 3)
+    plane.helm("upgrade", "refrain", CHART, "-n", "refrain", "--set=bootstrap=always", "--wait")
+    assert [member["role"] for member in deployment.members()] == ["voter"] * 3
+
 
 def test_all_options(deployment):
     plane, kubelet, directory = deployment.plane, deployment.kubelet, deployment.directory
@@ -134,8 +158,7 @@ def test_all_options(deployment):
     webhook_key = os.urandom(24)
     literal = f"--from-literal=WEBHOOK_SECRET=whsec_{base64.b64encode(webhook_key).decode()}"
     plane.kubectl("-n", namespace, "create", "secret", "generic", "connectors", literal)
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    plane.apply("v1", "PersistentVolumeClaim", "backups", namespace, spec=claim)
+    plane.apply("v1", "PersistentVolumeClaim", "backups", namespace, spec=CLAIM)
     recipient = run(deployment.refrain, "backup", "key", directory / "backup.key").strip()
     plane.helm(
         "install", "refrain", CHART, "-n", namespace, "-f", ALL_OPTIONS, f"--set=backup.recipients[0]={recipient}"
@@ -205,3 +228,34 @@ def test_kustomize_overlay(deployment):
     deployment.credentials = deployment.directory / "refrain-setup"
     deployment.wait_for_rollout()
     deployment.verify()
+
+
+def test_insecure_cluster_moves_to_the_overlay_and_to_helm(deployment):
+    plane, home = deployment.plane, deployment.directory
+    plane.kubectl("create", "namespace", "refrain")
+    key = os.urandom(32).hex()
+    plane.kubectl(
+        "-n", "refrain", "create", "secret", "generic", "refrain-token-key", f"--from-literal=token.key={key}"
+    )
+    plane.kubectl("-n", "refrain", "apply", "-k", ROOT / "deploy/kubernetes")
+    plane.kubectl("-n", "refrain", "apply", "-f", ROOT / "deploy/kubernetes/init-job.yaml")
+    deployment.wait_for_rollout()
+    assert deployment.cli("opt-out", *ADA, token=None, scheme="http").returncode == 0
+
+    script = block("kubernetes.md", "kubernetes-secure").replace("> peer.key", f"> peer.key; echo {key} >> peer.key")
+    lines = [line for line in script.splitlines() if not re.search("token.key|init|create namespace", line)]
+    deployment.run_script("\n".join(lines))
+    deployment.wait_for_rollout()
+    deployment.credentials = home / "refrain-setup"
+    assert deployment.cli("check", *ADA).returncode == 3
+
+    files = [f"--from-literal=token.key={key}", f"--from-file={deployment.credentials}/peer.key"]
+    plane.kubectl("-n", "refrain", "create", "secret", "generic", "own-keys", *files)
+    plane.kubectl("-n", "refrain", "delete", "-k", ROOT / "deploy/kubernetes-secure", "--cascade=foreground")
+    plane.helm(
+        "install", "refrain", CHART, "-n", "refrain", "--set=keys.existingSecret=own-keys,bootstrap=never", "--wait"
+    )
+    deployment.credentials = home
+    (home / "ca.pem").write_text(deployment.secret("refrain-tls")["ca.crt"])
+    (home / "admin.token").write_text(deployment.secret("refrain-tokens")["admin"])
+    assert deployment.cli("check", *ADA).returncode == 3

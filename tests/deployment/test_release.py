@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import stat
 import subprocess
 import sys
 from pathlib import Path
@@ -18,37 +19,46 @@ def artifact(pattern):
     return path
 
 
+@pytest.fixture
+def root(tmp_path):
+    """An empty root directory, except for the device from which a static binary reads random bytes."""
+    (tmp_path / "dev").mkdir()
+    for name, minor in (("random", 8), ("urandom", 9)):
+        os.mknod(tmp_path / "dev" / name, stat.S_IFCHR | 0o444, os.makedev(1, minor))
+    return tmp_path
+
+
 def test_checksums_cover_every_file():
     directory = artifact("SHA256SUMS").parent
     verified = run("sha256sum", "--check", "SHA256SUMS", cwd=directory).splitlines()
     assert len(verified) == len(list(directory.iterdir())) - 1 == 9
 
 
-def test_debian_package_serves_checks_and_keeps_its_key(tmp_path):
+def test_debian_package_serves_checks_and_keeps_its_key(root):
     """Runs the unit's command in a new root and network namespace, because systemd is not available."""
-    (tmp_path / "var/lib/dpkg/updates").mkdir(parents=True)
-    dpkg = ["dpkg", f"--root={tmp_path}", f"--log={tmp_path}/dpkg.log", "--force-script-chrootless"]
+    (root / "var/lib/dpkg/updates").mkdir(parents=True)
+    dpkg = ["dpkg", f"--root={root}", f"--log={root}/dpkg.log", "--force-script-chrootless"]
     run(*dpkg, "--install", artifact("*.deb"))
     for path in (
         "man/man1/refrain-check.1.gz",
         "bash-completion/completions/refrain",
         "zsh/vendor-completions/_refrain",
     ):
-        assert (tmp_path / "usr/share" / path).stat().st_size > 100
-    key = tmp_path / "etc/refrain/token.key"
+        assert (root / "usr/share" / path).stat().st_size > 100
+    key = root / "etc/refrain/token.key"
     generated = key.read_text()
     assert key.stat().st_mode & 0o077 == 0
 
-    unit = (tmp_path / "lib/systemd/system/refrain.service").read_text().replace("%d", "/etc/refrain")
-    command = [*re.findall("^Environment=(.*)", unit, re.MULTILINE), "chroot", tmp_path]
+    unit = (root / "lib/systemd/system/refrain.service").read_text().replace("%d", "/etc/refrain")
+    command = [*re.findall("^Environment=(.*)", unit, re.MULTILINE), "chroot", root]
     command += re.search("^ExecStart=(.*)", unit, re.MULTILINE)[1].split()
     with subprocess.Popen(
         ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command]
     ) as node:
         try:
             # The node creates this directory only after it has entered its namespace.
-            wait_until(lambda: (tmp_path / "var/lib/refrain").exists() or node.poll() is not None)
-            cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", tmp_path, "/usr/bin/refrain"]
+            wait_until(lambda: (root / "var/lib/refrain").exists() or node.poll() is not None)
+            cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", root, "/usr/bin/refrain"]
             ada = ["--email", "ada@example.com", "--purpose", "sale", "--timeout", "60s"]
             assert run(*cli, "check", *ada).startswith("ALLOW")
             run(*cli, "opt-out", *ada)
@@ -59,14 +69,14 @@ def test_debian_package_serves_checks_and_keeps_its_key(tmp_path):
     run(*dpkg, "--install", artifact("*.deb"))
     run(*dpkg, "--purge", "refrain")
     assert key.read_text() == generated
-    assert not (tmp_path / "usr/bin/refrain").exists()
+    assert not (root / "usr/bin/refrain").exists()
 
 
 @pytest.mark.parametrize("scheme", ["nats", "amqp"])
-def test_binary_is_static_and_has_the_relays(tmp_path, scheme):
-    run("tar", "--strip-components=1", "-xf", artifact("refrain-[0-9]*.tar.gz"), cwd=tmp_path)
+def test_binary_is_static_and_has_the_relays(root, scheme):
+    run("tar", "--strip-components=1", "-xf", artifact("refrain-[0-9]*.tar.gz"), cwd=root)
     relay = ["relay", "--broker", f"{scheme}://127.0.0.1:1", "--from=a", "--to=b", "--aside=c", "--purpose=sale"]
-    isolated = ["timeout", "5", "unshare", "--net", "chroot", tmp_path, "/refrain"]
+    isolated = ["timeout", "5", "unshare", "--net", "chroot", root, "/refrain"]
     error = attempt(*isolated, *relay, "--person=email=json:email").stderr
     assert "connect" in error and "built without" not in error
 

@@ -9,7 +9,8 @@ image:
 # The number of nodes. Changing it does not change the cluster's membership.
 replicas: 3
 
-# When to run the Job that forms the cluster and adds missing nodes: install, always or never.
+# When to run the Job that forms the cluster and adds missing nodes: install, always or never. With
+# `install`, the Job does not run if the generated keys of an earlier installation exist.
 bootstrap: install
 
 # The ordinal of a failed pod. Unless it is -1, a Job replays the opt-outs spooled on its volume.
@@ -44,9 +45,11 @@ issuers: []
 # Other node settings, such as `log: debug`.
 settings: {}
 
-# The preference center's configuration, with the keys of pages.toml.
+# The preference center's configuration, with the keys of pages.toml. Give files as absolute paths
+# into extraVolumeMounts.
 pages: {}
 
+# Kubernetes does not allow changing these later. To grow a volume, edit its claim.
 persistence:
   size: 20Gi
   # Use a class that honors fsync.
@@ -67,7 +70,8 @@ tolerations: []
 priorityClassName: ""
 podAnnotations: {}
 
-# Further volumes for the nodes, such as a Secret with an OIDC client secret.
+# Further volumes for the nodes, such as a Secret with an OIDC client secret. Give Secrets
+# `defaultMode: 288` (0440), because the nodes reject world-readable secrets.
 extraVolumes: []
 extraVolumeMounts: []
 
@@ -106,6 +110,9 @@ sync:
   config: {}
   # A Secret with the connectors' credentials. It is mounted at /etc/refrain/secrets.
   existingSecret: ""
+  # Such as `gate`, in addition to check, import and watch.
+  extraPermissions: []
+  # Cannot be changed later.
   storage: 1Gi
   resources:
     requests:

@@ -1,7 +1,7 @@
 {{/* The prefix of all object names. The limit leaves room for suffixes within 63 characters. */}}
 {{- define "refrain.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-refrain" .Release.Name) (contains "refrain" .Release.Name) -}}
-{{- if gt (len $name) 46 }}{{ fail "the release name is too long; use at most 38 characters" }}{{ end -}}
+{{- if gt (len $name) 45 }}{{ fail "the release name is too long; use at most 37 characters" }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
@@ -43,4 +43,11 @@ labels:
 {{- define "refrain.dnsNames" -}}
 {{- $name := include "refrain.name" . -}}
 *.{{ include "refrain.domain" . }},{{ $name }}.{{ .Release.Namespace }}.svc,{{ $name }}-public.{{ .Release.Namespace }}.svc,localhost
+{{- end }}
+
+{{/* Not empty if the Job that forms the cluster runs. Kept keys show that a cluster has existed. */}}
+{{- define "refrain.bootstraps" -}}
+{{- $hasKeys := lookup "v1" "Secret" .Release.Namespace (printf "%s-keys" (include "refrain.name" .)) -}}
+{{- $isFirst := and .Release.IsInstall (not $hasKeys) -}}
+{{- if or (eq .Values.bootstrap "always") (and (eq .Values.bootstrap "install") $isFirst) }}true{{ end -}}
 {{- end }}

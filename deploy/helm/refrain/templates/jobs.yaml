@@ -1,6 +1,6 @@
 {{- $name := include "refrain.name" . }}
 {{- /* A hook would deadlock with `helm install --wait`, which waits for ready pods first. */}}
-{{- if or (eq .Values.bootstrap "always") (and (eq .Values.bootstrap "install") .Release.IsInstall) }}
+{{- if include "refrain.bootstraps" . }}
 {{- $args := list "cluster" "init" "--if-needed" "--check-endpoints" "--timeout=2m" }}
 {{- range untilStep 1 (int .Values.replicas) 1 }}
 {{- $args = append $args (printf "--with=%s-%d.%s:7401" $name . (include "refrain.domain" $)) }}

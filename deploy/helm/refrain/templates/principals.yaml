@@ -1,8 +1,8 @@
 {{- $grants := dict
   "admin" (list "check" "opt_out" "opt_in" "import" "watch" "audit" "registry" "override" "cluster" "metrics" "report" "erase" "evidence" "backup")
-  "jobs" (list "check" "cluster" "opt_out") }}
+  "jobs" (list "cluster" "opt_out") }}
 {{- if .Values.backup.enabled }}{{ $_ := set $grants "backup" (list "backup" "evidence") }}{{ end }}
-{{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (list "check" "import" "watch") }}{{ end }}
+{{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (concat (list "check" "import" "watch") .Values.sync.extraPermissions) }}{{ end }}
 {{- if .Values.monitoring.serviceMonitor }}{{ $_ := set $grants "metrics" (list "metrics") }}{{ end }}
 {{- $tokens := (lookup "v1" "Secret" .Release.Namespace (printf "%s-tokens" (include "refrain.name" .))).data | default dict }}
 {{- $principals := list }}
@@ -42,5 +42,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   {{- include "refrain.metadata" (list . "node" "-tokens") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
 data: {{ toJson $tokens }}
 {{- end }}

@@ -57,6 +57,8 @@ apiVersion: v1
 kind: Secret
 metadata:
   {{- include "refrain.metadata" (list . "node" "-tls") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
 type: kubernetes.io/tls
 data: {{ toJson $data }}
 {{- end }}

@@ -1,5 +1,9 @@
-{{- /* The first command needs a quorum, and the second fails if the cluster reports an alarm. */}}
-{{- range $name, $args := dict "read" (list "purpose" "list") "status" (list "cluster" "status") }}
+{{- /* Every node must be ready, and the cluster must accept the token and report no alarm. */}}
+{{- $tests := dict "status" (list "cluster" "status") }}
+{{- range $index, $endpoint := splitList "," (include "refrain.endpoints" .) }}
+{{- $_ := set $tests (printf "ready-%d" $index) (list "health" (printf "--endpoint=%s" $endpoint)) }}
+{{- end }}
+{{- range $name, $args := $tests }}
 ---
 apiVersion: v1
 kind: Pod
