@@ -116,6 +116,7 @@ fn integrate_guide_works() {
             ("grpcurl", "needs grpcurl"),
             ("pip install", "needs Python and a package registry"),
             ("--go_out", "needs protoc and its Go plugins"),
+            ("openapi-generator", "the conformance suite runs it"),
             ("curl -N", "never ends"),
         ],
         finish: "refrain check --id account:42 --purpose sale || test $? = 3
