@@ -213,8 +213,10 @@ async fn redeem(
 
 async fn keys(State(issuer): State<MockIssuer>, headers: HeaderMap) -> Result<String, StatusCode> {
     // Kubernetes rejects a request that accepts only `application/json`.
-    let accepted = headers["accept"].to_str().expect("ASCII header");
-    if !accepted.contains("application/jwk-set+json") {
+    if headers
+        .get("accept")
+        .is_some_and(|accepted| accepted == "application/json")
+    {
         return Err(StatusCode::NOT_ACCEPTABLE);
     }
     issuer.jwks_requests.fetch_add(1, Ordering::Relaxed);
