@@ -8,6 +8,8 @@ from nodes import ROOT, run
 def test_generated_client_checks_and_opts_out(cluster, tmp_path):
     section = (ROOT / "docs/guides/integrate.md").read_text().split("### Other languages")[1]
     section = section.replace("127.0.0.1:7400", cluster.leader_first()[0].address)
+    # Other tests share the cluster, and expect that Ada has not opted out.
+    section = section.replace("ada@", "generated@")
     generate, program, *_ = re.findall(r"^```\w+\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     run("bash", "-ec", generate, cwd=tmp_path)
     assert run("ruby", "-I", "refrain_api/lib", input=program, cwd=tmp_path) == "true\nfalse\n"
