@@ -17,7 +17,8 @@ def project(request, tmp_path, cluster, packages):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     text = (ROOT / "clients" / request.param / "README.md").read_text()
-    text = text.replace("8000", str(port)).replace("4711", tmp_path.name)
+    # The port comes last, because it can contain the account ID's digits.
+    text = text.replace("4711", tmp_path.name).replace("8000", str(port))
     install, *blocks = re.findall(r"^```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     shutil.copytree(packages, tmp_path, dirs_exist_ok=True)
     environment = ENVIRONMENT | {
