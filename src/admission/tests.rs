@@ -477,6 +477,7 @@ fn mixed_write_requires_opt_in_and_opt_out_permissions() {
             children: Vec::new(),
             list: None,
             opaque_key: None,
+            channel: None,
         })
     };
     for (opt_out, opt_in, allowed) in [

@@ -290,6 +290,7 @@ service! { WatchService {
 } }
 
 service! { AuditService {
+    get_statistics(GetStatisticsRequest) -> GetStatisticsResponse;
     ..
     type ExportStream = ResponseStream<v1::ExportResponse>;
 

@@ -100,6 +100,7 @@ struct Shared {
     snapshots: Arc<Semaphore>,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
+    census: calls::statistics::CensusCache,
 }
 
 /// The context of one API call: the authenticated caller, the deadline and the rate limiter.
@@ -168,6 +169,7 @@ impl Api {
             parts,
             snapshots: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SNAPSHOT_READS)),
             report_evaluation: Arc::new(Semaphore::new(1)),
+            census: calls::statistics::CensusCache::default(),
         }))
     }
 

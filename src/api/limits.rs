@@ -67,6 +67,17 @@ pub const SEARCH_SCAN_EVENTS: u64 = 200_000;
 /// Number of events that a search reads per batch.
 pub const SEARCH_BATCH_EVENTS: u64 = 512;
 
+// Statistics
+
+/// Maximum time that a call waits for a new count of people.
+pub const CENSUS_TIMEOUT: Duration = Duration::from_secs(1);
+/// A count of people that takes less than this is repeated whenever the state has changed.
+pub const CHEAP_CENSUS: Duration = Duration::from_millis(50);
+/// Time for which any other count is reused, as a multiple of the time that it took.
+pub const CENSUS_PAUSE_FACTOR: u32 = 99;
+/// Time for which a count is reused if the state has not changed. Consents can expire meanwhile.
+pub const CENSUS_MAX_AGE: Duration = Duration::from_secs(600);
+
 // Violations and anomalies
 
 /// Maximum number of processing reports evaluated per acquisition of the state lock.

@@ -242,6 +242,11 @@ impl Authority {
         self.consensus.with_state(State::has_durable_proof)
     }
 
+    /// Returns whether opt-outs can have a channel and a reference at the current feature level.
+    pub fn records_channels(&self) -> bool {
+        self.consensus.with_state(State::feature_level) >= refrain_domain::CHANNEL_LEVEL
+    }
+
     /// Returns whether violation events record every affected subject at the current feature level.
     pub fn records_all_violation_subjects(&self) -> bool {
         self.consensus
@@ -339,13 +344,13 @@ impl Authority {
         })
     }
 
-    /// Retains evaluated reports in memory for `ListProcessing`.
+    /// Queues evaluated reports for storage, for `ListProcessing`.
     pub fn retain_reports<'a>(
         &self,
         caller: &Caller,
         evaluated: impl Iterator<Item = (&'a ProcessingReport, ReportVerdict)>,
     ) {
-        self.consensus.cache_reports(caller.principal(), evaluated);
+        self.consensus.store_reports(caller.principal(), evaluated);
     }
 
     /// Collects the retained reports about a person from all nodes. Also returns the number of
@@ -355,6 +360,7 @@ impl Authority {
         caller: &Caller,
         namespace: &Namespace,
         tokens: &[Token],
+        limit: usize,
         deadline: Instant,
     ) -> Result<(ReportedReply, u32), PermissionDenied> {
         self.authorize(
@@ -363,7 +369,7 @@ impl Authority {
         )?;
         Ok(self
             .consensus
-            .find_reports(namespace, tokens, deadline)
+            .find_reports(namespace, tokens, limit, deadline)
             .await)
     }
 

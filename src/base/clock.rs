@@ -5,6 +5,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use prost_types::Timestamp;
 use rand::RngCore as _;
 
+/// The number of milliseconds in a day.
+pub const DAY_MS: u64 = 86_400_000;
+
 /// Milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Millis(pub u64);

@@ -352,13 +352,24 @@ pub const MAX_PERMIT_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum interval between permit renewals.
 pub const MIN_PERMIT_RENEWAL_INTERVAL: Duration = Duration::from_millis(50);
 
+// Statistics
+
+/// Maximum number of daily aggregates that a node keeps in memory. Each takes about 100 bytes. The
+/// oldest days are discarded first.
+pub const MAX_STATISTICS_ENTRIES: usize = 2_000_000;
+/// Maximum number of imports in a statistics response. The same limit applies to overrides and to
+/// groups of violations.
+pub const MAX_STATISTICS_ROWS: usize = 500;
+
 // Processing reports
 
 /// Maximum number of processing reports in a batch.
 pub const MAX_REPORTS_PER_BATCH: usize = 1_000;
-/// Memory budget for a node's recent processing reports, in bytes. Each identifier takes 48 bytes
-/// and each batch about 650. The oldest reports are evicted first.
-pub const MAX_RETAINED_REPORT_BYTES: usize = 64 << 20;
+/// Memory budget for processing reports that are waiting to be written to disk, in bytes. If the
+/// disk cannot keep up, further reports are still evaluated but are not stored.
+pub const MAX_UNWRITTEN_REPORT_BYTES: usize = 16 << 20;
+/// Maximum number of processing reports in a person's dossier. The same limit applies to events.
+pub const MAX_DOSSIER_ENTRIES: usize = 500;
 /// Maximum number of reports listed for one person. The same limit applies to violations.
 pub const MAX_LISTED_REPORTS: usize = 50;
 /// Maximum time that the timestamp in a processing report may be ahead of the cluster's clock, in

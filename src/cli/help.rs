@@ -19,7 +19,7 @@ const GROUPS: [(&str, &str); 8] = [
     ),
     (
         "Compliance and audit",
-        "report processing violations score anomalies receipt verify journal audit",
+        "statistics report processing violations score anomalies receipt verify journal audit",
     ),
     (
         "Operations",

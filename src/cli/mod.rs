@@ -36,7 +36,7 @@ use tokio::runtime::Builder;
 
 use self::{
     cluster::{ClusterCommand, cert, doctor, health, principal, serve},
-    monitor::{anomalies, processing, report, violations, watch},
+    monitor::{anomalies, processing, report, statistics, violations, watch},
     preferences::{change, check, evidence, history, identifiers, link, stamp},
     proof::{export, journal, verify},
     registry::{changes, namespace, overrides, purpose, schema},
@@ -92,7 +92,7 @@ enum ClientCommand {
     #[command(after_help = exit::HELP)]
     Check(check::CheckArgs),
     /// Opt a person out of purposes
-    OptOut(change::ChangeArgs),
+    OptOut(change::OptOutArgs),
     /// Record a person's opt-in to one or more purposes, with evidence of consent
     OptIn(change::OptInArgs),
     /// Show a person's preferences and the decision for each purpose
@@ -153,6 +153,7 @@ enum ClientCommand {
     Score(violations::ScoreArgs),
     /// List anomalies and configure their thresholds
     Anomalies(anomalies::AnomaliesArgs),
+    Statistics(statistics::StatisticsArgs),
 
     /// Get a receipt that proves an event was recorded
     ///
@@ -284,7 +285,7 @@ impl ClientCommand {
     async fn run(self, session: &Session) -> CommandResult {
         match self {
             Self::Check(args) => args.run(session).await,
-            Self::OptOut(args) => args.opt_out(session).await,
+            Self::OptOut(args) => args.run(session).await,
             Self::OptIn(args) => args.run(session).await,
             Self::Preferences(args) => args.run(session).await,
             Self::History(args) => args.run(session).await,
@@ -312,6 +313,7 @@ impl ClientCommand {
             Self::Violations(args) => args.run(session).await,
             Self::Score(args) => args.run(session).await,
             Self::Anomalies(args) => args.run(session).await,
+            Self::Statistics(args) => args.run(session).await,
             Self::Receipt(args) => args.run(session).await,
             Self::Journal(command) => command.run(session).await,
             Self::Audit(command) => command.run(session).await,

@@ -1,4 +1,4 @@
-//! Calls for the journal: event exports, checkpoints, verification keys and receipts.
+//! Calls for the journal: statistics, event exports, checkpoints, verification keys and receipts.
 
 use futures::stream::BoxStream;
 use refrain_proto::v1::{
@@ -12,6 +12,16 @@ use super::{
 };
 
 impl Client {
+    /// Returns request counts, imports, overrides and violations for a period. Covers all
+    /// namespaces unless the request specifies one.
+    pub async fn statistics(
+        &self,
+        request: v1::GetStatisticsRequest,
+    ) -> Result<v1::GetStatisticsResponse, Error> {
+        let method = AuditServiceClient::get_statistics;
+        self.call(Effect::Read, request, method).await
+    }
+
     /// Returns the latest checkpoint of the responding node, as a signed note.
     pub async fn checkpoint(&self) -> Result<String, Error> {
         let method = JournalServiceClient::get_checkpoint;

@@ -191,6 +191,15 @@ pub struct ServeArgs {
     #[arg(long, value_name = "MS")]
     pub usage_report_ms: Option<String>,
 
+    /// Number of days for which this node keeps processing reports; 0 keeps none [default: 90]
+    #[arg(long, value_name = "DAYS")]
+    pub report_retention_days: Option<String>,
+
+    /// Maximum disk space for processing reports, in bytes. The oldest reports are deleted first
+    /// [default: 1073741824]
+    #[arg(long, value_name = "BYTES")]
+    pub report_max_bytes: Option<String>,
+
     /// Lifetime of the stamps that this node issues, in minutes, from 1 to 15 [default: 15]
     #[arg(long, value_name = "MINUTES")]
     pub stamp_minutes: Option<String>,

@@ -106,6 +106,10 @@ pub struct Config {
     pub override_max_minutes: u32,
     /// Interval between usage reports to the cluster.
     pub usage_report: Duration,
+    /// Time for which this node keeps processing reports. Zero disables their storage.
+    pub report_retention: Duration,
+    /// Maximum disk space for processing reports on this node.
+    pub report_max_bytes: u64,
     /// Lifetime of the stamps that this node issues.
     pub stamp_life: Duration,
     /// Rotation interval of this node's stamp signing key, measured with the timestamps in the Raft
@@ -214,6 +218,8 @@ impl Config {
             drain_timeout: Duration::from_secs(10),
             override_max_minutes: 24 * 60,
             usage_report: Duration::from_secs(60),
+            report_retention: Duration::from_secs(90 * 24 * 60 * 60),
+            report_max_bytes: 1 << 30,
             stamp_life: Duration::from_secs(limits::MAX_STAMP_SECONDS),
             stamp_key_life: Duration::from_secs(30 * 24 * 60 * 60),
             accept_loss: None,

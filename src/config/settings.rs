@@ -94,6 +94,16 @@ impl Config {
             ),
             duration("usage_report_ms", &mut self.usage_report, 100..=60_000),
             duration(
+                "report_retention_days",
+                &mut self.report_retention,
+                0..=3_660,
+            ),
+            number(
+                "report_max_bytes",
+                &mut self.report_max_bytes,
+                1 << 22..=1 << 36,
+            ),
+            duration(
                 "stamp_minutes",
                 &mut self.stamp_life,
                 1..=MAX_STAMP_SECONDS / 60,

@@ -51,6 +51,7 @@ pub use self::core::{
     Core, Parts, SettingsFn,
     connectors::ConnectorError,
     drift::{NodeSettings, drift},
+    report_store::Retention,
     usage::Usage,
 };
 pub use errors::{AdminError, Health, Unavailable, WriteError};
@@ -125,5 +126,8 @@ impl Consensus {
             std::mem::take(&mut *tasks)
         };
         tasks.shutdown().await;
+        if let Err(error) = self.core.write_reports().await {
+            tracing::warn!(%error, "cannot store the latest processing reports");
+        }
     }
 }

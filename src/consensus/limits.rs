@@ -149,3 +149,15 @@ pub const EXPORT_RECORD_MS: u64 = 60 * 60 * 1_000;
 
 /// Time for which a node remembers that a connector was removed, in milliseconds.
 pub const CONNECTOR_TOMBSTONE_MS: u64 = 24 * 3_600_000;
+
+// Stored processing reports
+
+/// Interval at which queued processing reports are written to disk.
+pub const REPORT_FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Size at which a file of processing reports is closed.
+pub const REPORT_SEGMENT_BYTES: u64 = 1 << 20;
+/// Free disk space that processing reports never use. It exceeds the threshold at which writes are
+/// rejected.
+pub const REPORT_DISK_RESERVE: u64 = 256 << 20;
+/// Maximum number of concurrent lookups in the stored processing reports.
+pub const MAX_REPORT_LOOKUPS: usize = 2;

@@ -1,5 +1,5 @@
 //! Queries all members for the processing reports about a person. No single node has them all,
-//! because each node caches only the reports that were sent to it.
+//! because each node stores only the reports that were sent to it.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use super::core::Core;
 use crate::limits;
 
 impl Core {
-    pub fn cache_reports<'a>(
+    pub fn store_reports<'a>(
         &self,
         principal: &Principal,
         evaluated: impl Iterator<Item = (&'a ProcessingReport, ReportVerdict)>,
     ) {
-        self.report_cache.insert(principal, evaluated, self.now());
+        self.report_store.insert(principal, evaluated, self.now());
     }
 
     /// Returns the merged reports from all members, and the number of members that did not respond.
@@ -27,6 +27,7 @@ impl Core {
         &self,
         namespace: &Namespace,
         tokens: &[Token],
+        limit: usize,
         deadline: Instant,
     ) -> (ReportedReply, u32) {
         let request = ReportedRequest {
@@ -36,6 +37,7 @@ impl Core {
                 .map(|token| token.bytes.to_vec().into())
                 .collect(),
             namespace: namespace.to_string(),
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
         };
         let deadline = deadline.min(Instant::now() + limits::DESCRIBE_TIMEOUT);
         let others = self.other_members().into_iter().map(|(id, peer, _)| {
@@ -49,20 +51,21 @@ impl Core {
                 Some(reply.ok()?.ok()?.into_inner())
             }
         });
-        let (others, own) = join(join_all(others), self.find_local_reports(request.clone())).await;
+        let own = timeout_at(deadline, self.find_local_reports(request.clone()));
+        let (others, own) = join(join_all(others), own).await;
         let (mut merged, mut missing) = (ReportedReply::default(), 0);
-        for reply in others.into_iter().chain([own]) {
+        for reply in others.into_iter().chain([own.ok().flatten()]) {
             missing += u32::from(reply.is_none());
             let reply = reply.unwrap_or_default();
             merged.since_ms = merged.since_ms.max(reply.since_ms);
             merged.reports.extend(reply.reports);
         }
         merged.reports.sort_by_key(|report| Reverse(report.at_ms));
-        merged.reports.truncate(limits::MAX_LISTED_REPORTS);
+        merged.reports.truncate(limit);
         (merged, missing)
     }
 
-    /// Searches the local cache. Returns `None` if the node is shutting down.
+    /// Searches this node's reports. Returns `None` if the node is shutting down.
     pub(super) async fn find_local_reports(
         &self,
         request: ReportedRequest,
@@ -72,9 +75,20 @@ impl Core {
             .iter()
             .filter_map(|token| token[..].try_into().ok());
         let tokens: Vec<[u8; 16]> = tokens.collect();
-        let cache = Arc::clone(&self.report_cache);
-        off_thread(move || cache.find(&request.namespace, &tokens))
+        let limit = match request.limit as usize {
+            0 => limits::MAX_LISTED_REPORTS,
+            limit => limit.min(limits::MAX_DOSSIER_ENTRIES),
+        };
+        // A lookup continues after its caller has given up, so limit the number that run at once.
+        let permit = Arc::clone(&self.report_lookups)
+            .acquire_owned()
             .await
-            .ok()
+            .ok()?;
+        let (store, now) = (Arc::clone(&self.report_store), self.now());
+        let found = off_thread(move || {
+            let _permit = permit;
+            store.find(&request.namespace, &tokens, limit, now)
+        });
+        found.await.ok()
     }
 }

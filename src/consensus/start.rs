@@ -11,7 +11,7 @@ use refrain_storage::{
     journal::Journal,
     secrets::{EVIDENCE, JOURNAL, STAMPS},
 };
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +24,7 @@ use super::core::{
     leader_contact::LeaderContact,
     peer_table::PeerTable,
     read_queue::ReadQueue,
-    report_cache::ReportCache,
+    report_store::ReportStore,
     usage::Usage,
     violations::ViolationBuffer,
 };
@@ -142,6 +142,9 @@ impl Consensus {
             parts.accept_loss,
         )?;
         let spool = Arc::new(Spool::open(files.clone())?);
+        let report_store =
+            ReportStore::open(files.clone(), parts.report_retention, parts.clock.now())
+                .map_err(open_error("reports"))?;
         let initial_key_fingerprint =
             tasks::spool::initial_key_fingerprint(&*log).map_err(open_error("log"))?;
         let replaced = ReplacedStore::open(files, journal).map_err(open_error("replaced"))?;
@@ -198,10 +201,8 @@ impl Consensus {
             usage: Usage::new(incarnation),
             violations: ViolationBuffer::new(incarnation),
             connectors: ConnectorTable::default(),
-            report_cache: Arc::new(ReportCache::new(
-                crate::limits::MAX_RETAINED_REPORT_BYTES,
-                parts.clock.now(),
-            )),
+            report_store: Arc::new(report_store),
+            report_lookups: Arc::new(Semaphore::new(crate::limits::MAX_REPORT_LOOKUPS)),
             stamp_keys: SigningKeys::new(SigningKind::Stamps, STAMPS, stamp_keys),
             journal_keys: SigningKeys::new(SigningKind::Checkpoints, JOURNAL, journal_keys),
             wrapping_keys,

@@ -5,7 +5,7 @@ use refrain_proto::v1::Leaf;
 
 use super::anomaly::{Anomaly, AnomalySettings};
 use super::change::{Basis, NamespaceSettings, ProposedChange, SchemaFloor};
-use super::command::{Change, Create, Decision, ReplaceKey, Signal};
+use super::command::{Change, Channel, Create, Decision, ReplaceKey, Signal};
 use super::encoding::{self, DecodeError};
 use super::erasure::ErasedEvidence;
 use super::evidence_access::EvidenceRead;
@@ -127,6 +127,7 @@ pub struct Event {
     /// Whether the event was propagated from the parent namespace.
     pub from_parent: bool,
     pub list: Option<ListRef>,
+    pub channel: Option<Channel>,
     /// The decision for each affected purpose after this event, evaluated over all of the event's
     /// tokens. These decisions are not stored in the state.
     pub decisions: Vec<(PurposeName, Decision)>,
@@ -166,6 +167,7 @@ impl Event {
             decisions: Vec::new(),
             from_parent: false,
             list: None,
+            channel: None,
         }
     }
 

@@ -50,17 +50,17 @@ pub use change::{
     Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
-    AddNamespace, AppendRows, Body, Change, Command, ConfigureNamespace, Create, DatePurposes,
-    Decision, EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk, ImportRow, LinkIdentifiers,
-    Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose,
-    RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
-    TokensByNamespace,
+    AddNamespace, AppendRows, Body, CHANNEL_LEVEL, Change, Channel, Command, ConfigureNamespace,
+    Create, DatePurposes, Decision, EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk,
+    ImportRow, LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks,
+    RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetPreference,
+    SetSchemaFloor, Signal, TokensByNamespace,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
 pub use erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 pub use escape::escaped;
-pub use event::{Detail, Event, EventKind};
+pub use event::{Detail, Event, EventKind, ListRef};
 pub use evidence::{
     DataKey, Evidence, SEALING_RANDOM_BYTES, SealedEvidence, Sealer, SealingKey,
     WRAPPING_RANDOM_BYTES, WrappedKey, WrappingId,
@@ -84,8 +84,8 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, CheckPlan, DecisionQuery, JournalKey, PartialReplica, Preferences, Reason,
-    RestoreError, Rewind, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
+    ChangeLog, CheckPlan, DecisionQuery, JournalKey, PartialReplica, PeopleCounts, Preferences,
+    Reason, RestoreError, Rewind, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};

@@ -56,7 +56,7 @@ impl ExportFilter {
 ///
 /// An event matches if it records a write or a violation by the service, or if it refers to an
 /// override that covers the service.
-fn select_event(
+pub(super) fn select_event(
     journal: &Journal,
     event: Event,
     service: Option<&ServiceName>,

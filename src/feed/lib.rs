@@ -1,4 +1,4 @@
-//! Watches, subject histories and exports, all read from the journal.
+//! Watches, subject histories, exports and statistics, all read from the journal.
 
 mod export;
 mod filter;
@@ -6,6 +6,7 @@ mod follow;
 mod history;
 mod limits;
 mod proofs;
+mod statistics;
 mod stored;
 mod violations;
 
@@ -21,7 +22,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
-    export::ExportFilter, filter::Filter, follow::current, history::Head, stored::Entry,
+    export::ExportFilter, filter::Filter, follow::current, history::Head,
+    statistics::StatisticsQuery, stored::Entry,
 };
 
 /// Read access to the journal, with notification of new events.
@@ -33,6 +35,7 @@ pub struct Feed {
     /// Ends all streams when canceled.
     stop: CancellationToken,
     violation_subjects: violations::ViolationSubjects,
+    statistics: statistics::SharedIndex,
 }
 
 /// An item of a watch stream.
@@ -59,6 +62,8 @@ pub enum FeedError {
         requested: Revision,
         earliest: Revision,
     },
+    #[error("this node is still counting its journal for statistics ({percent}% done)")]
+    StatisticsNotReady { percent: u64 },
     #[error("the node is shutting down")]
     Stopping,
     #[error("the deadline was exceeded")]
@@ -80,6 +85,7 @@ impl Feed {
             committed,
             stop,
             violation_subjects: Arc::default(),
+            statistics: Arc::default(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Sizes, intervals and timeouts used by this crate, including the shared limits.
 
+use std::time::Duration;
+
 pub use refrain_base::limits::*;
 
 // Exports
@@ -7,3 +9,14 @@ pub use refrain_base::limits::*;
 /// Maximum number of journal reads for one export batch. If no event matches by then, an empty
 /// batch is returned.
 pub const MAX_READS_PER_EXPORT_BATCH: usize = 64;
+
+// Statistics
+
+/// Interval at which the background task looks for new events.
+pub const STATISTICS_INTERVAL: Duration = Duration::from_secs(2);
+/// Length of the pause after each batch of events, as a multiple of the time spent on it.
+pub const STATISTICS_PAUSE_FACTOR: u32 = 9;
+/// Time until an unreadable batch is read again.
+pub const STATISTICS_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// Maximum number of events that a query counts itself.
+pub const MAX_STATISTICS_LAG: u64 = 200_000;

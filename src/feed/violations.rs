@@ -18,11 +18,12 @@ pub type ViolationSubjects = Arc<Mutex<BTreeMap<Revision, Vec<Token>>>>;
 
 impl Feed {
     /// Searches the `candidates` revisions for events that refer to any of `tokens`. Returns the
-    /// events in the order of `candidates`, up to the listing limit.
+    /// events in the order of `candidates`, up to `limit`.
     pub async fn violations_of(
         &self,
         tokens: Vec<Token>,
         candidates: Vec<Revision>,
+        limit: usize,
         deadline: Instant,
     ) -> Result<Vec<Event>, FeedError> {
         let cache = Arc::clone(&self.violation_subjects);
@@ -47,7 +48,7 @@ impl Feed {
                 if subjects.iter().any(|token| tokens.contains(token)) {
                     found.push(event(journal, revision)?);
                 }
-                if found.len() == limits::MAX_LISTED_REPORTS {
+                if found.len() == limit {
                     break;
                 }
             }

@@ -1,9 +1,10 @@
 //! Display labels and value formatting shared by the CLI and the console.
 
 use prost_types::Timestamp;
+use refrain_base::clock::DAY_MS;
 use refrain_proto::v1::{
-    AnomalyKind, EventKind, Identifier, MembershipAct, NamespaceSettings, Pending, Purpose, Reason,
-    Signal, ViolationKind, identifier::Form, pending_change::Change,
+    AnomalyKind, Channel, Event, EventKind, Identifier, MembershipAct, NamespaceSettings, Pending,
+    Purpose, PurposeRule, Reason, Signal, ViolationKind, identifier::Form, pending_change::Change,
 };
 
 /// Formats a number with thousands separators: `12,345`.
@@ -31,6 +32,12 @@ pub fn rfc3339(time: Option<&Timestamp>) -> String {
 pub fn utc_minute(time: &Timestamp) -> String {
     let time = time.to_string();
     time.get(..16).unwrap_or(&time).replace('T', " ") + " UTC"
+}
+
+/// Formats the UTC date of a timestamp as `YYYY-MM-DD`.
+pub fn day(time: &Timestamp) -> String {
+    let time = time.to_string();
+    time.split('T').next().unwrap_or_default().to_owned()
 }
 
 /// Strips the prefix from a protobuf enum value, so that `REASON_OPTED_OUT` becomes `OPTED_OUT`.
@@ -88,11 +95,122 @@ pub fn event_kind(kind: EventKind) -> &'static str {
         EventKind::JournalKey => "Checkpoint signing key changed",
         EventKind::Linked => "Identifiers linked",
         EventKind::Unlinked => "Identifiers unlinked",
-        EventKind::Released => "Inherited opt-out (from a linked identifier) removed for",
+        EventKind::Released => "Inherited or imported opt-out removed for",
         EventKind::NamespaceRemoved => "Namespace removed",
         EventKind::ImportUndone => "Import undone",
         EventKind::Restored => "Cluster restored from a backup",
     }
+}
+
+/// Like [`event_kind`], but distinguishes the causes of an event where the kind is ambiguous.
+pub fn event_label(event: &Event) -> &'static str {
+    match (event.kind(), event.signal()) {
+        (EventKind::Released, Signal::Import) if event.follows.is_empty() => {
+            "Removed from a list for"
+        }
+        (EventKind::Released, Signal::Import) => "Import undone: opt-out removed for",
+        (EventKind::Released, _) => "Inherited opt-out (from a linked identifier) removed for",
+        (EventKind::OptOut, Signal::Unconfirmed) => "Asked to opt in to",
+        (kind, _) => event_kind(kind),
+    }
+}
+
+/// Describes an event in one line of plain text.
+pub fn describe_event(event: &Event) -> String {
+    let names = |names: &[String]| names.join(", ").replace('*', "all purposes");
+    let mut text = format!("{} {}", event_label(event), names(&event.purposes));
+    text.truncate(text.trim_end().len());
+    let details = [
+        (!event.opted_in_purposes.is_empty())
+            .then(|| format!("opted in to {}", names(&event.opted_in_purposes))),
+        (event.violations.as_ref()).map(|found| {
+            let times = pluralize(found.count, "time");
+            format!("{} {} ({times})", found.service, violation(found.kind()))
+        }),
+        (event.anomaly.as_ref()).map(|found| anomaly(found.kind()).to_owned()),
+        (event.membership.as_ref())
+            .map(|node| format!("{} {}", membership_action(node.act()), node.node_id)),
+        (event.schema_floor.as_ref()).map(|floor| format!("version {}", floor.version)),
+        (event.purpose_rule.as_ref()).map(|rule| purpose_rule(rule).to_owned()),
+        (event.override_terms.as_ref()).map(|terms| {
+            let scope = if terms.subject.is_some() {
+                "one person"
+            } else {
+                "everyone"
+            };
+            format!(
+                "applies to {scope} until {}",
+                rfc3339(terms.expires_at.as_ref())
+            )
+        }),
+    ];
+    let parts: Vec<_> = [text]
+        .into_iter()
+        .chain(details.into_iter().flatten())
+        .collect();
+    parts.join("; ")
+}
+
+/// Summarizes the rule of a purpose after a change.
+pub fn purpose_rule(rule: &PurposeRule) -> &'static str {
+    match rule {
+        PurposeRule { removed: true, .. } => "removed",
+        PurposeRule {
+            essential: true, ..
+        } => "essential",
+        PurposeRule {
+            default_deny: true, ..
+        } => "denied by default",
+        _ => "allowed by default",
+    }
+}
+
+/// Returns the label for the channel through which a request reached staff.
+pub fn channel(channel: Channel) -> &'static str {
+    match channel {
+        Channel::Email => "Email",
+        Channel::Phone => "Phone",
+        Channel::Letter => "Letter",
+        Channel::Chat => "Chat or support form",
+        Channel::InPerson => "In person",
+        Channel::Agent => "Authorized agent",
+        Channel::Other | Channel::Unspecified => "Other",
+    }
+}
+
+/// Returns the label for the source of a change, such as `Staff: Phone`.
+pub fn source(signal: Signal, through: Channel) -> String {
+    let source = match signal {
+        Signal::Unspecified | Signal::User => "Website or app",
+        Signal::Gpc => "Global Privacy Control",
+        Signal::ListUnsubscribe => "Unsubscribe link",
+        Signal::Import => "Import or connector",
+        Signal::Operator => "Staff",
+        Signal::Probe => "Probe",
+        Signal::Link => "Linked identifier",
+        Signal::Unconfirmed => "Unconfirmed opt-in",
+    };
+    match through {
+        Channel::Unspecified => source.to_owned(),
+        through => format!("{source}: {}", channel(through)),
+    }
+}
+
+/// Formats a delay in the largest unit that fits: `Immediate`, `45 minutes`, `2.5 days`.
+pub fn delay(ms: u64) -> String {
+    match ms {
+        0..1_000 => "Immediate".to_owned(),
+        1_000..120_000 => pluralize(ms / 1_000, "second"),
+        120_000..7_200_000 => pluralize(ms / 60_000, "minute"),
+        7_200_000..172_800_000 => pluralize(ms / 3_600_000, "hour"),
+        _ => format!("{}.{} days", ms / DAY_MS, ms % DAY_MS * 10 / DAY_MS),
+    }
+}
+
+/// Formats a delay in days, rounded to two decimal places: `0.25`.
+pub fn days(ms: u64) -> String {
+    let hundredths = ms.saturating_add(DAY_MS / 200) / (DAY_MS / 100);
+    format!("{}.{:02}", hundredths / 100, hundredths % 100)
 }
 
 /// Returns the label for an event kind in a form that needs no purposes after it.
@@ -102,20 +220,6 @@ pub fn event_type(kind: EventKind) -> &'static str {
         .iter()
         .find_map(|suffix| label.strip_suffix(suffix))
         .unwrap_or(label)
-}
-
-/// Describes the source of a change. Returns an empty string for ordinary user and operator
-/// changes.
-pub fn signal(signal: Signal) -> &'static str {
-    match signal {
-        Signal::Unspecified | Signal::User | Signal::Operator => "",
-        Signal::Gpc => "via browser signal (Global Privacy Control)",
-        Signal::ListUnsubscribe => "via unsubscribe link",
-        Signal::Import => "via list import",
-        Signal::Probe => "via probe",
-        Signal::Link => "via linked identifier",
-        Signal::Unconfirmed => "(awaiting confirmation)",
-    }
 }
 
 /// Describes a violation as a verb phrase that can follow the service's name in a sentence.

@@ -4,3 +4,4 @@
 pub mod json;
 pub mod labels;
 pub mod receipt;
+pub mod statistics;

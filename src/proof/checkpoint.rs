@@ -47,7 +47,7 @@ impl Checkpoint {
         format!("{}\n{}\n{root}\n", self.origin, self.size)
     }
 
-    fn parse(text: &str) -> Result<Self, CheckpointInvalid> {
+    pub(crate) fn parse(text: &str) -> Result<Self, CheckpointInvalid> {
         let malformed = |detail| CheckpointInvalid::Text(detail);
         let mut lines = text.lines();
         let origin = lines.next().filter(|line| !line.is_empty());
@@ -96,10 +96,20 @@ impl Checkpoint {
     ) -> Result<(Self, VerifierKey), CheckpointInvalid> {
         let (text, signed_by) = note::verify(signed, &keys.iter().collect::<Vec<_>>())?;
         let checkpoint = Self::parse(&text)?;
+        let key = checkpoint.valid_signer(signed_by, keys)?;
+        Ok((checkpoint, key))
+    }
+
+    /// Returns the first key in `signed_by` that is valid for this checkpoint.
+    pub(crate) fn valid_signer(
+        &self,
+        signed_by: Vec<VerifierKey>,
+        keys: &VerifierKeys,
+    ) -> Result<VerifierKey, CheckpointInvalid> {
         let mut first_error = None;
         for key in signed_by {
-            match checkpoint.check_signer(&key, keys) {
-                Ok(()) => return Ok((checkpoint, key)),
+            match self.check_signer(&key, keys) {
+                Ok(()) => return Ok(key),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }

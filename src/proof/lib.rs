@@ -10,6 +10,7 @@
 //! [signed-note]: https://c2sp.org/signed-note
 
 mod checkpoint;
+pub mod document;
 pub mod growing;
 mod keys;
 pub mod merkle;

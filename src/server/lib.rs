@@ -168,6 +168,10 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         meters: meters.clone(),
         settings: active_config.settings(),
         accept_loss: config.accept_loss,
+        report_retention: consensus::Retention {
+            max_age_ms: milliseconds(config.report_retention),
+            max_bytes: config.report_max_bytes,
+        },
     })
     .await
     .map_err(|error| match error {
@@ -178,9 +182,10 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     })?;
     let drain = CancellationToken::new();
     let peer_key = peer_keys.first().context("no peer key is configured")?;
+    let feed = Feed::new(consensus.journal(), consensus.committed(), drain.clone());
     let parts = ApiParts {
         authority: Authority::new(consensus.clone()),
-        feed: Feed::new(consensus.journal(), consensus.committed(), drain.clone()),
+        feed: feed.clone(),
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
@@ -211,6 +216,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let node = Node {
         consensus,
         edge,
+        feed,
         clients: acceptor.let_in(deps.client_listener.incoming()),
         public,
         peers: Door::for_peers(peers, plain).let_in(deps.peer_listener.incoming()),
@@ -250,6 +256,7 @@ fn milliseconds(duration: std::time::Duration) -> u64 {
 struct Node {
     consensus: Consensus,
     edge: ApiServer,
+    feed: Feed,
     clients: Incoming,
     public: Option<Incoming>,
     peers: Incoming,
@@ -269,6 +276,7 @@ impl Node {
         let _certificate_watcher = self.certificate.map(|certificate| {
             AbortOnDropHandle::new(tokio::spawn(encryption::watch_certificate(certificate)))
         });
+        let _statistics = AbortOnDropHandle::new(tokio::spawn(self.feed.maintain_statistics()));
         let serve = self.edge.serve(
             self.clients,
             self.public,

@@ -1,9 +1,12 @@
 //! Formats events as table rows for export.
 
-use refrain_formats::{json::event, labels::rfc3339};
+use refrain_formats::{
+    json::event,
+    labels::{self, rfc3339},
+};
 use refrain_proto::v1::Event;
 
-use super::escape_formula;
+use super::{csv_line, escape_formula};
 
 /// A column name and a function that extracts its value from an event.
 type Column = (&'static str, fn(&Event) -> String);
@@ -30,6 +33,40 @@ const COLUMNS: [Column; 14] = [
     ("proposed_by", |event| event.proposed_by.clone()),
     ("event", |event| event::as_json(event).to_string()),
 ];
+
+/// The columns that replace the JSON column `event` in a readable export.
+const READABLE_COLUMNS: [Column; 6] = [
+    ("description", labels::describe_event),
+    ("source", |event| {
+        if event.tokens.is_empty() {
+            return String::new();
+        }
+        labels::source(event.signal(), event.channel())
+    }),
+    ("requested_at", |event| rfc3339(event.expressed_at.as_ref())),
+    ("list", |event| event.list.clone()),
+    ("import_id", |event| event.import_id.clone()),
+    ("reason", |event| {
+        let terms = event.override_terms.as_ref().map(|terms| &terms.reason);
+        let read = event.evidence_read.as_ref().map(|read| &read.reason);
+        terms.or(read).unwrap_or(&event.reason).clone()
+    }),
+];
+
+fn readable_columns() -> impl Iterator<Item = Column> {
+    let plain = COLUMNS.into_iter().filter(|(name, _)| *name != "event");
+    plain.chain(READABLE_COLUMNS)
+}
+
+/// Returns the header line of a CSV file for spreadsheet users, which has no JSON column.
+pub fn readable_header() -> String {
+    csv_line(readable_columns().map(|(name, _)| name))
+}
+
+/// Returns the line for one event under [`readable_header`].
+pub fn readable_line(event: &Event) -> String {
+    csv_line(readable_columns().map(|(_, extract)| extract(event)))
+}
 
 /// Returns the value of the services column. For an override or violation event, this is the
 /// services that the event concerns. For any other event, it is the service that submitted the

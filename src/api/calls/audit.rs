@@ -60,28 +60,25 @@ impl Api {
         }))
     }
 
-    /// Returns up to `limit` events that match `request` and `predicate`, newest first.
+    /// Passes the events that match `request` to `accept`, newest first, until it returns `false`.
     ///
-    /// The search starts below revision `before`, or at the newest event if `before` is 0. Also
-    /// returns the `before` value for the next page, which is 0 if no events remain.
+    /// The search starts below revision `before`, or at the newest event if `before` is 0. Returns
+    /// the `before` value for the next page, which starts with the event that was not accepted, or
+    /// 0 if no events remain.
     pub async fn search(
         &self,
         call: Call,
         request: ExportRequest,
         before: Revision,
-        limit: usize,
-        predicate: impl Fn(&Event) -> bool,
-    ) -> Result<(Vec<Event>, Revision), Failure> {
+        mut accept: impl FnMut(Event) -> bool,
+    ) -> Result<Revision, Failure> {
         let (selection, newest) = self.resolve_selection(&call, request, false).await?;
         let feed = &self.parts().feed;
         let newest = before
             .checked_sub(1)
             .map_or(newest, |last| last.min(newest));
         let Range { start, mut end } = feed.span(&selection, newest).await?;
-        let (mut found, last) = (
-            Vec::new(),
-            start.max(end.saturating_sub(limits::SEARCH_SCAN_EVENTS)),
-        );
+        let last = start.max(end.saturating_sub(limits::SEARCH_SCAN_EVENTS));
         while end > last {
             let from = last.max(end.saturating_sub(limits::SEARCH_BATCH_EVENTS));
             let batches: Vec<_> = feed
@@ -89,14 +86,15 @@ impl Api {
                 .try_collect()
                 .await?;
             let events = batches.into_iter().flat_map(|batch| batch.events).rev();
-            found.extend(events.map(responses::audit_event).filter(&predicate));
-            if let Some(next) = found.get(limit).map(|event| event.revision) {
-                found.truncate(limit);
-                return Ok((found, next + 1));
+            for event in events.map(responses::audit_event) {
+                let revision = event.revision;
+                if !accept(event) {
+                    return Ok(revision + 1);
+                }
             }
             end = from;
         }
-        Ok((found, if end > start { end } else { 0 }))
+        Ok(if end > start { end } else { 0 })
     }
 
     /// Authorizes and validates an export request, and returns its event selection and the current

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use refrain_admission::{Permission, PermissionDenied, Requirement};
 use refrain_domain::{Event, JournalKey, Namespace, NodeId, Recorded, Rejection, Revision};
 use refrain_formats::receipt;
-use refrain_proof::{Checkpoint, JournalSigner, KnownKey, VerifierKey, origin, path::Resource};
+use refrain_proof::{
+    Checkpoint, JournalSigner, KnownKey, VerifierKey, document, origin, path::Resource,
+};
 use refrain_proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournalKeysResponse};
 use tokio::time::Instant;
 
@@ -35,6 +37,22 @@ impl Api {
         let (signer, checkpoint) = self.prepare_checkpoint(size, root, deadline).await?;
         checkpoint.sign(&signer).map_err(|error| {
             tracing::error!(%error, "cannot sign a checkpoint");
+            Failure::Panicked
+        })
+    }
+
+    /// Signs an HTML document with this node's checkpoint key. The caller must have been authorized
+    /// to read everything that the document states.
+    pub async fn sign_document(
+        &self,
+        html: &str,
+        summary: &[(&str, &str)],
+        deadline: Instant,
+    ) -> Result<String, Failure> {
+        let (size, root) = self.parts().feed.head();
+        let (signer, checkpoint) = self.prepare_checkpoint(size, root, deadline).await?;
+        document::sign(html, summary, &checkpoint, &signer).map_err(|error| {
+            tracing::error!(%error, "cannot sign a document");
             Failure::Panicked
         })
     }

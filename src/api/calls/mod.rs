@@ -23,6 +23,7 @@ pub mod registry;
 pub mod reports;
 mod set_preferences;
 mod stamps;
+pub mod statistics;
 mod sync;
 mod watch;
 

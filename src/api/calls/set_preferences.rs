@@ -6,14 +6,15 @@ use refrain_domain::{
     SetPreference,
 };
 use refrain_proto::v1::{
-    ReportSignalRequest, ReportSignalResponse, SetOptInRequest, SetOptInResponse, SetOptOutRequest,
-    SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
+    Evidence, ReportSignalRequest, ReportSignalResponse, SetOptInRequest, SetOptInResponse,
+    SetOptOutRequest, SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
 };
 
 use crate::{
     Api, Call,
     convert::{self, responses},
-    status::{Failure, OptOutsTaken},
+    limits,
+    status::{Failure, Input, OptOutsTaken},
 };
 
 /// Returns a copy of the signal command with the schema version cleared. This lets the cluster
@@ -51,6 +52,8 @@ impl Api {
             confirm: false,
             list: String::new(),
             return_at_commit: request.return_at_commit,
+            channel: request.channel,
+            reference: request.reference,
         };
         Ok(self.set_preferences(call, request).await?.into())
     }
@@ -79,7 +82,7 @@ impl Api {
             consent_text: request.consent_text,
             confirm: request.confirm,
             list: request.list,
-            return_at_commit: false,
+            ..SetPreferencesRequest::default()
         };
         Ok(self.set_preferences(call, request).await?.into())
     }
@@ -115,13 +118,25 @@ impl Api {
             }
             .into());
         }
+        let channel = convert::channel(request.channel)?;
+        let is_valid = match channel {
+            Some(_) => request.evidence.is_none() && !request.confirm,
+            None => request.reference.is_empty(),
+        };
+        if !is_valid || request.reference.len() > limits::MAX_EVIDENCE_STATEMENT_BYTES {
+            return Err(Input::ChannelInvalid.into());
+        }
         if request.confirm {
             return Box::pin(self.request_confirmation(call, request)).await;
         }
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
         let deadline = call.deadline.step();
-        let evidence = match request.evidence {
+        let reference = (!request.reference.trim().is_empty()).then(|| Evidence {
+            statement: request.reference,
+            ..Evidence::default()
+        });
+        let evidence = match request.evidence.or(reference) {
             Some(evidence) => Some(Box::pin(self.encrypt_evidence(evidence, deadline)).await?),
             None => None,
         };
@@ -164,6 +179,7 @@ impl Api {
             children,
             list,
             opaque_key,
+            channel,
         };
         let written = self
             .write_preference(

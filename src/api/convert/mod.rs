@@ -168,6 +168,12 @@ pub fn time(at: &Timestamp) -> Result<Millis, Input> {
     millis.ok_or(Input::TimeInvalid)
 }
 
+/// Converts a protobuf `Channel`. Returns `None` for the unspecified value.
+pub fn channel(number: i32) -> Result<Option<refrain_domain::Channel>, Input> {
+    let channel = (number != 0).then(|| number.try_into());
+    channel.transpose().map_err(|_| Input::ChannelInvalid)
+}
+
 /// Converts a protobuf `Signal`, which indicates how a preference was expressed. An unspecified
 /// value defaults to `User`.
 pub fn signal(number: i32) -> Result<Signal, Rejection> {

@@ -104,6 +104,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"MonitorService/ListAnomalies"
         | b"MonitorService/GetAnomalySettings"
         | b"AuditService/Export"
+        | b"AuditService/GetStatistics"
         | b"RegistryService/ListServices"
         | b"JournalService/GetReceipt" => &[Audit],
         b"RegistryService/PutPurpose"

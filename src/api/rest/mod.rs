@@ -153,6 +153,9 @@ pub(super) fn routes(api: Api, pages: Router) -> Router {
              /admin/v1/violations?namespace&service&since&limit&before_revision",
             "MonitorService/ListViolations" => api(list_violations);
         scores: "GET /admin/v1/scores?service&hours", "MonitorService/GetScores" => api(get_scores);
+        statistics: "GET \
+             /admin/v1/statistics?namespace&since&until&purpose=purposes&signal&totals&checkpoint",
+            "AuditService/GetStatistics" => api(get_statistics);
         list_anomalies: "GET /admin/v1/anomalies?namespace&kind&since&limit&before_revision",
             "MonitorService/ListAnomalies" => api(list_anomalies);
         settings: "GET /admin/v1/anomaly-settings",

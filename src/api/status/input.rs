@@ -27,6 +27,13 @@ failures! {
             ("the heartbeat interval must be {} to {} ms, or 0 for the default of {} ms",
              limits::MIN_WATCH_HEARTBEAT_MS, limits::MAX_WATCH_HEARTBEAT_MS,
              limits::DEFAULT_WATCH_HEARTBEAT_MS);
+        ChannelInvalid "CHANNEL_INVALID"
+            ("`channel` must be a known value and cannot be combined with `evidence` or `confirm`; \
+              `reference` requires `channel` and must be at most {} bytes",
+             limits::MAX_EVIDENCE_STATEMENT_BYTES);
+        CompanyRequired "COMPANY_REQUIRED"
+            ("a signed document needs the company's name; enter it, or set `company.name` in the \
+              pages file");
         ConnectorInvalid "CONNECTOR_INVALID"
             ("the connector's name and kind must each have 1 to {} characters from a-z, A-Z, 0-9, \
               `.`, `_` and `-`", limits::MAX_SERVICE_BYTES);

@@ -239,6 +239,8 @@ fn feed(end: &FeedError) -> StatusRow {
         FeedError::Deadline => unavailable(Unavailable::Deadline);
         FeedError::Stopping => Unavailable Unavailable::Draining.reason(),
             "resume on another node, starting after the last revision received";
+        FeedError::StatisticsNotReady { .. } => Unavailable "STATISTICS_NOT_READY",
+            "wait until the node has caught up, or use another node";
         FeedError::Unreadable => DataLoss "JOURNAL_UNREADABLE",
             "use another node, and check this node's log";
     }

@@ -8,7 +8,7 @@ use std::{
 
 use refrain::{
     client::{Client, Error, identifier},
-    proto::v1::{CheckRequest, SetOptOutRequest},
+    proto::v1::{CheckRequest, SetOptOutRequest, Signal},
 };
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -101,7 +101,10 @@ async fn write(
 ) {
     let mut number = first;
     while !stop.is_cancelled() {
-        let outcome = client.opt_out(opt_out_request(&address(number))).await;
+        // The signal keeps the load out of the statistics.
+        let mut request = opt_out_request(&address(number));
+        request.set_signal(Signal::Probe);
+        let outcome = client.opt_out(request).await;
         let mut results = lock(&results);
         if let Err(error) = outcome {
             results.failed = Some(error);

@@ -1,6 +1,7 @@
 //! `refrain demo`: runs a local three-node cluster, imports a suppression list and shows that
 //! opt-outs survive a leader failure.
 
+mod history;
 mod load;
 mod node;
 mod providers;
@@ -29,8 +30,9 @@ const ABOUT: &str = "Run a demo cluster of three nodes on this machine\n\nStarts
     cluster. The demo then imports opt-outs for 12,000 hashed email addresses, records an opt-out \
     and then an opt-in for one person, and kills the leader. It verifies that no check returns \
     ALLOW for a person whose opt-out is in effect.\n\nAfterward, the cluster keeps running so \
-    that you can experiment with it. Press Ctrl-C to stop it. With --once, the demo exits as soon \
-    as it finishes. The exit status is 0 if all guarantees held and 1 otherwise.";
+    that you can experiment with it, and its console shows several months of made-up activity. \
+    Press Ctrl-C to stop it. With --once, the demo records no such history and exits as soon as \
+    it finishes. The exit status is 0 if all guarantees held and 1 otherwise.";
 
 #[derive(Debug, Args)]
 #[command(about = "Run a demo cluster of three nodes on this machine", long_about = ABOUT)]
@@ -106,7 +108,12 @@ impl DemoArgs {
             dir.path().join(node::RULES_FILE),
             include_str!("../../../deploy/proxies/rules.toml"),
         )?;
+        let pages = "[company]\nname = \"Example Shop\"\n";
+        std::fs::write(dir.path().join(node::PAGES_FILE), pages)?;
         reporter.section("Starting a cluster")?;
+        if !(self.once || self.shop || self.providers) {
+            Box::pin(history::record(&mut nodes[0], dir.path(), &reporter)).await?;
+        }
         scenario::start(&mut nodes, &reporter).await?;
         scenario::form_cluster(&nodes, &reporter).await?;
         let delays = match (self.shop, self.providers) {
@@ -137,7 +144,7 @@ impl DemoArgs {
             let data = if self.keep { "keeps" } else { "removes" };
             let end = format!("\nCtrl-C stops the nodes and {data} their data.");
             reporter.print(output.paint.text(Dim, end))?;
-            std::future::pending::<()>().await;
+            services::report_connectors(&client_builder(&nodes).build()?).await;
         }
         Ok(())
     }

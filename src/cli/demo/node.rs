@@ -22,6 +22,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Name of the proxy rules file, which is stored next to the nodes' data directories.
 pub const RULES_FILE: &str = "rules.toml";
 
+/// Name of the pages file, which is stored next to the rules file.
+pub const PAGES_FILE: &str = "pages.toml";
+
 const LOG_TAIL_BYTES: u64 = 2_048;
 
 pub struct DemoNode {
@@ -30,10 +33,10 @@ pub struct DemoNode {
     pub client: String,
     /// Peer listen address, as `host:port`.
     pub peer: String,
-    data: PathBuf,
+    pub data: PathBuf,
     ready_file: PathBuf,
     log: PathBuf,
-    token_key: PathBuf,
+    pub token_key: PathBuf,
     process: Option<Child>,
 }
 
@@ -76,6 +79,8 @@ impl DemoNode {
             .arg(&self.token_key)
             .arg("--ready-file")
             .arg(&self.ready_file)
+            .arg("--pages")
+            .arg(self.data.with_file_name(PAGES_FILE))
             .arg("--proxies")
             .arg(self.data.with_file_name(RULES_FILE));
         self.process = Some(command.spawn()?);

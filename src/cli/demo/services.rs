@@ -3,11 +3,13 @@
 
 use refrain::{
     client::{Client, identifier},
-    proto::v1::{CheckRequest, CreatePageLinkRequest, Processing, ReportProcessingRequest},
+    proto::v1::{
+        CheckRequest, ConnectorStatus, CreatePageLinkRequest, Processing, ReportProcessingRequest,
+    },
 };
 use refrain_base::limits::{MAX_PAGE_LINK_MINUTES, VIOLATION_GRACE_MS};
 use refrain_table::now;
-use tokio::time::{Duration, Instant, sleep_until};
+use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};
 use crate::cli::{preferences::check::split_decision, shared::Failure};
@@ -74,4 +76,25 @@ pub async fn preference_center_path(client: &Client) -> Result<String, Failure> 
         ..Default::default()
     };
     Ok(client.create_page_link(request).await?.path)
+}
+
+/// Reports the status of two made-up connectors for as long as the demo runs.
+pub async fn report_connectors(client: &Client) {
+    loop {
+        for (name, kind) in [
+            ("sample-warehouse", "postgres"),
+            ("sample-mail", "sendgrid"),
+        ] {
+            let status = ConnectorStatus {
+                name: name.to_owned(),
+                kind: kind.to_owned(),
+                lag_ms: Some(0),
+                max_lag_ms: 60_000,
+                ..Default::default()
+            };
+            // The user may have killed nodes. The console then shows the connectors as behind.
+            let _ = client.report_connector(status).await;
+        }
+        sleep(Duration::from_secs(5)).await;
+    }
 }

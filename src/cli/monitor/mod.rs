@@ -3,5 +3,6 @@
 pub mod anomalies;
 pub mod processing;
 pub mod report;
+pub mod statistics;
 pub mod violations;
 pub mod watch;

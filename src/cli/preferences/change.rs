@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use prost_types::Timestamp;
 use refrain::proto::v1::{
-    Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
+    Channel, Evidence, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse, Signal,
 };
 
 use crate::cli::{
@@ -20,15 +20,41 @@ use crate::cli::{
 const STATEMENT_BYTES_MAX: u64 = 4_096;
 
 const SIGNALS: [(&str, &str); 5] = [
-    (
-        "user",
-        "A choice that the person made in a product's UI or through customer support",
-    ),
+    ("user", "A choice that the person made in a product's UI"),
     ("gpc", "Global Privacy Control"),
     ("list-unsubscribe", "One-click unsubscribe"),
-    ("operator", "A cluster operator"),
+    ("operator", "A member of staff or a cluster operator"),
     ("probe", "A synthetic change that tests the cluster"),
 ];
+
+const CHANNELS: [(&str, &str); 7] = [
+    ("email", "An email"),
+    ("phone", "A phone call"),
+    ("letter", "A letter or a paper form"),
+    ("chat", "A chat or a support form"),
+    ("in-person", "A request made in person"),
+    ("agent", "The person's authorized agent"),
+    ("other", "Any other channel"),
+];
+
+#[derive(Debug, Args)]
+pub struct OptOutArgs {
+    /// Channel through which the request reached staff; sets the signal to `operator`
+    #[arg(
+        long,
+        value_name = "CHANNEL",
+        conflicts_with = "signal",
+        value_parser = one_of("CHANNEL_", &CHANNELS, Channel::from_str_name)
+    )]
+    channel: Option<Channel>,
+
+    /// Ticket number or other reference, which is stored encrypted like evidence
+    #[arg(long, value_name = "TEXT", requires = "channel")]
+    reference: Option<String>,
+
+    #[command(flatten)]
+    change: ChangeArgs,
+}
 
 /// Flags shared by `opt-out` and `opt-in`.
 #[derive(Debug, Args)]
@@ -41,7 +67,7 @@ pub struct ChangeArgs {
     #[arg(long)]
     all: bool,
 
-    /// Channel through which the person's choice was received
+    /// Source of the person's choice
     #[arg(
         long,
         default_value = "user",
@@ -139,15 +165,22 @@ pub struct OptInArgs {
     change: ChangeArgs,
 }
 
-impl ChangeArgs {
-    pub async fn opt_out(self, session: &Session) -> CommandResult {
-        let receipt = self.receipt.clone();
-        let request = self.request(session)?;
+impl OptOutArgs {
+    pub async fn run(self, session: &Session) -> CommandResult {
+        let receipt = self.change.receipt.clone();
+        let mut request = self.change.request(session)?;
+        if let Some(channel) = self.channel {
+            request.set_signal(Signal::Operator);
+            request.set_channel(channel);
+            request.reference = self.reference.unwrap_or_default();
+        }
         let purposes = request.purposes.clone();
         let response = session.client.opt_out(request).await?;
         finish(response, "opted out of", &purposes, receipt, session)
     }
+}
 
+impl ChangeArgs {
     fn request(self, session: &Session) -> Result<SetOptOutRequest, Failure> {
         let mut purposes = self.purpose;
         purposes.extend(self.all.then(|| "*".to_owned()));
@@ -172,9 +205,9 @@ impl ChangeArgs {
             service: self.caller.service,
             if_last_revision: self.if_last_revision,
             receipt: self.receipt.is_some(),
-            return_at_commit: false,
             expressed_at: self.said_at,
             region: self.region,
+            ..SetOptOutRequest::default()
         })
     }
 }

@@ -291,7 +291,7 @@ async fn confirm_sibling_opt_outs(
         &siblings,
         [
             ("PURPOSE", &|sibling| Bold.cell(&sibling.purpose)),
-            ("OPTED OUT", &|sibling| {
+            ("IDENTIFIERS OPTED OUT", &|sibling| {
                 Plain.cell(group_digits(sibling.opted_out))
             }),
             ("BY SIGNAL", &|sibling| {

@@ -37,6 +37,7 @@ pub struct Pages {
     pub forms: BTreeMap<String, Form>,
     texts: Texts,
     purposes: Texts,
+    titles: Texts,
 }
 
 #[derive(Default, Deserialize)]

@@ -28,6 +28,7 @@ fn built_in_languages_have_all_texts_and_purposes() {
         );
         for purpose in default_purposes() {
             assert!(BUILT_IN.purposes[language].contains_key(purpose.name.as_str()));
+            assert!(BUILT_IN.titles[language].contains_key(purpose.name.as_str()));
         }
     }
 }

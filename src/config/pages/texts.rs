@@ -82,6 +82,26 @@ impl Pages {
             .unwrap_or(registered)
     }
 
+    /// Returns the localized title of a purpose. Without one, derives a title from the last part of
+    /// the name, so that `marketing.weekly_news` becomes "Weekly news".
+    pub fn purpose_title(&self, language: &str, name: &str) -> String {
+        let lookup = |language| {
+            find(&self.titles, language, name).or(find(&BUILT_IN.titles, language, name))
+        };
+        if let Some(title) = lookup(language).or_else(|| lookup(ENGLISH)) {
+            return title.to_owned();
+        }
+        let mut title = name
+            .rsplit('.')
+            .next()
+            .unwrap_or(name)
+            .replace(['_', '-'], " ");
+        if let Some(first) = title.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        title
+    }
+
     pub(super) fn check_texts(&self) -> Result<(), String> {
         for (language, texts) in &self.texts {
             if language.is_empty()
@@ -106,7 +126,8 @@ impl Pages {
                 ));
             }
         }
-        let mut named = self.purposes.keys().chain(&self.language);
+        let named = self.purposes.keys().chain(self.titles.keys());
+        let mut named = named.chain(&self.language);
         match named.find(|language| !self.languages().contains(language.as_str())) {
             Some(language) => Err(format!(
                 "no translations for language `{language}`: add [texts.{language}]"

@@ -11,7 +11,7 @@ pub mod leader_contact;
 pub mod leases;
 pub mod peer_table;
 pub mod read_queue;
-pub mod report_cache;
+pub mod report_store;
 pub mod usage;
 pub mod violations;
 
@@ -41,7 +41,7 @@ use self::{
     leases::Leases,
     peer_table::PeerTable,
     read_queue::ReadQueue,
-    report_cache::ReportCache,
+    report_store::{ReportStore, Retention},
     usage::Usage,
     violations::ViolationBuffer,
 };
@@ -89,6 +89,7 @@ pub struct Parts {
     /// The value of `--accept-loss`: the node incarnation whose lost log entries the operator has
     /// agreed to abandon. See `peers::log_loss`.
     pub accept_loss: Option<u64>,
+    pub report_retention: Retention,
 }
 
 /// The state shared by a node's request handlers and background tasks.
@@ -119,7 +120,8 @@ pub struct Core {
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,
-    pub(super) report_cache: Arc<ReportCache>,
+    pub(super) report_store: Arc<ReportStore>,
+    pub(super) report_lookups: Arc<tokio::sync::Semaphore>,
     pub(super) stamp_keys: SigningKeys,
     pub(super) journal_keys: SigningKeys,
     pub(super) wrapping_keys: SecretKeys<WrappingKey>,

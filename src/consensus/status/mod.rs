@@ -62,7 +62,7 @@ pub enum Role {
 }
 
 /// Operator-facing descriptions of the features that each feature level enables.
-const LEVEL_FEATURES: [(u32, &str); 7] = [
+const LEVEL_FEATURES: [(u32, &str); 8] = [
     (
         2,
         "a retried or delayed opt-in no longer overrides a more recent opt-out",
@@ -91,6 +91,10 @@ const LEVEL_FEATURES: [(u32, &str); 7] = [
         9,
         "consent evidence is replicated and backed up; repeated opt-outs are preserved when a \
          backup is restored; idempotency keys can be opaque strings",
+    ),
+    (
+        12,
+        "an opt-out that staff enter can have a channel and a ticket reference",
     ),
 ];
 

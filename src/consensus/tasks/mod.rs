@@ -43,6 +43,7 @@ pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(spool::replay(core.clone()));
     tasks.spawn(reports::report_usage(core.clone()));
     tasks.spawn(reports::commit_violations(core.clone()));
+    tasks.spawn(reports::store_reports(core.clone()));
     tasks.spawn(backfill::run(core.clone()));
     tasks.spawn(import_undo::run(core.clone()));
     tasks.spawn(gates::evict_silent(core.clone()));

@@ -1,16 +1,19 @@
-//! Commits this node's usage counts and the violations that it finds in processing reports.
+//! Commits this node's usage counts and the violations that it finds in processing reports, and
+//! writes the reports themselves to disk.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use refrain_domain::{Body, ServiceName, State, Violations};
-use tokio::time::{Instant, timeout_at};
+use refrain_storage::off_thread;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::ticks;
 use crate::{
     core::Core,
     errors::Unavailable,
-    limits::{USAGE_REPORT_TIMEOUT, VIOLATION_FLUSH_INTERVAL},
+    limits::{REPORT_FLUSH_INTERVAL, USAGE_REPORT_TIMEOUT, VIOLATION_FLUSH_INTERVAL},
 };
 
 impl Core {
@@ -41,6 +44,15 @@ impl Core {
     pub async fn flush_reports(&self) {
         self.send_usage(false).await;
         self.send_violations(true).await;
+    }
+
+    /// Writes the queued processing reports to disk.
+    pub(crate) async fn write_reports(&self) -> io::Result<()> {
+        let (store, clock) = (
+            Arc::clone(&self.report_store),
+            Arc::clone(&self.parts.clock),
+        );
+        off_thread(move || store.flush(|| clock.now())).await?
     }
 
     /// Commits the pending usage reports. Reports that fail are retried on the next call.
@@ -121,5 +133,29 @@ pub async fn commit_violations(core: Arc<Core>) {
             counts_sent = Instant::now();
         }
         core.send_violations(flush_counts).await;
+    }
+}
+
+/// Writes processing reports to disk, and builds the filters of closed segments.
+pub async fn store_reports(core: Arc<Core>) {
+    let mut ticks = ticks(REPORT_FLUSH_INTERVAL);
+    let mut last_warning = None::<Instant>;
+    loop {
+        let started_at = ticks.tick().await;
+        if let Err(error) = core.write_reports().await
+            && last_warning.is_none_or(|at| at.elapsed() >= Duration::from_secs(60))
+        {
+            tracing::warn!(%error, "cannot store processing reports; they are still evaluated");
+            last_warning = Some(Instant::now());
+        }
+        // After a restart, every segment needs a filter. Use at most a tenth of one CPU.
+        while started_at.elapsed() < REPORT_FLUSH_INTERVAL {
+            let (store, now, read_at) =
+                (Arc::clone(&core.report_store), core.now(), Instant::now());
+            if !matches!(off_thread(move || store.index_segment(now)).await, Ok(true)) {
+                break;
+            }
+            sleep(read_at.elapsed() * 9).await;
+        }
     }
 }

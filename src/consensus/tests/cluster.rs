@@ -140,6 +140,10 @@ impl Node {
             meters: Meters::default(),
             settings: Arc::new(Vec::new),
             accept_loss: None,
+            report_retention: crate::Retention {
+                max_age_ms: 0,
+                max_bytes: 0,
+            },
         };
         let start = async move {
             let listener = listen(listener).await;

@@ -49,5 +49,6 @@ pub fn opt_out(subject: u8) -> Proposal {
         children: Vec::new(),
         list: None,
         opaque_key: None,
+        channel: None,
     }))
 }

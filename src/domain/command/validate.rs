@@ -127,6 +127,12 @@ impl SetPreference {
         let signal = |why| Err(Rejection::SignalInvalid { why });
         let evidence = |why| Err(Rejection::EvidenceInvalid { why });
         let can_opt_in = matches!(self.signal, Signal::User | Signal::Operator | Signal::Probe);
+        if self.channel.is_some() {
+            if self.signal != Signal::Operator || !self.opt_in.is_empty() {
+                return signal("`channel` requires the signal `operator` and only opt-outs");
+            }
+            return self.evidence.as_ref().map_or(Ok(()), check_sealed);
+        }
         match (self.signal, &self.evidence) {
             (Signal::Import, _) => signal("the `import` signal can only be set by a bulk import"),
             (Signal::Link, _) => signal(

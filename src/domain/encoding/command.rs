@@ -81,6 +81,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
             children: self.children.store(),
             list: self.list.store(),
             opaque_key: self.opaque_key.store(),
+            channel: self.channel.store(),
         }
     }
 
@@ -124,6 +125,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
             children: Stored::load(&stored.children)?,
             list: Stored::load(&stored.list)?,
             opaque_key: Stored::load(&stored.opaque_key)?,
+            channel: Stored::load(&stored.channel)?,
         })
     }
 }

@@ -46,6 +46,7 @@ pub fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
         consent_text,
         from_parent,
         list,
+        channel,
         decisions,
     } = event;
     let leaf = &mut Writer(buffer);
@@ -95,6 +96,7 @@ pub fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
             message.number(3, list.number);
         });
     }
+    leaf.optional(33, channel.map(|channel| channel as u64));
 }
 
 fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {

@@ -8,7 +8,7 @@ use super::{DecodeError, Stored};
 use crate::{
     anomaly::AnomalyKind,
     change::{ChangeKind, Credential, Parent},
-    command::{Change, Decision, Signal},
+    command::{Change, Channel, Decision, Signal},
     event::EventKind,
     evidence::WrappingId,
     ids::{EventId, Millis, OpaqueKey, RequestId},
@@ -100,6 +100,7 @@ macro_rules! numbers {
 numbers!(
     AnomalyKind,
     Change,
+    Channel,
     Decision,
     EventKind,
     RejectionKind,

@@ -227,6 +227,7 @@ pub(super) fn set_preferences() -> impl Strategy<Value = SetPreference> {
                     children,
                     list: None,
                     opaque_key: None,
+                    channel: None,
                 }
             },
         )

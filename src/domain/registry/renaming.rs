@@ -44,6 +44,13 @@ impl Registry {
             || ids.is_some_and(|(id, ancestor)| self.path(id).any(|step| step == ancestor))
     }
 
+    /// Returns whether a request that names `named` concerns `purpose`, in whole or in part.
+    pub fn overlaps(&self, named: &PurposeName, purpose: &PurposeName) -> bool {
+        let is_essential = || self.get(purpose).is_some_and(|found| found.essential);
+        self.is_within(named, purpose)
+            || self.is_within(purpose, named) && !(named.is_root() && is_essential())
+    }
+
     /// Returns whether a preference recorded for the purpose `stated` affects decisions for
     /// `purpose`, either through the purpose tree or through `also_denied_by`.
     pub fn decides(&self, stated: &PurposeName, purpose: &PurposeName) -> bool {

@@ -181,6 +181,10 @@ fn preference(set: &SetPreference, parts: impl Fn(u8) -> PartHasher) -> PartHash
         .optional_part(&days.unwrap_or_default())
         .optional_part(&set.consent_text)
         .optional_part(set.list.as_ref().map_or("", ListName::as_str));
+    let parts = match set.channel {
+        Some(channel) => parts.part([channel as u8]),
+        None => parts,
+    };
     match &set.evidence {
         Some(sealed) => parts.part(sealed.digest),
         None => parts,

@@ -168,6 +168,7 @@ impl Apply<'_> {
                         opt_out,
                         opt_in: Vec::new(),
                         signal: Signal::Import,
+                        channel: None,
                         expressed_at: *expressed_at,
                         evidence: None,
                         service: &no_service,

@@ -56,6 +56,7 @@ pub fn event(event: Event) -> v1::Event {
         consent_text: event.consent_text,
         decisions: decisions.collect(),
         from_parent: event.from_parent,
+        channel: event.channel.map(i32::from),
         list: text(event.list.as_ref().map(|list| &list.name)),
         import_id: text(event.list.as_ref().and_then(|list| list.import_id.as_ref())),
         ..v1::Event::default()

@@ -9,7 +9,8 @@ use refrain_proto::v1::{Event, ListAnomaliesRequest};
 
 use super::{
     chart,
-    components::{NavItem, Notice, day, table, time},
+    components::{NavItem, Notice, capitalize, empty_state, table, time, with_code_spans},
+    icons::Icon,
     person,
     visitor::Visitor,
 };
@@ -34,8 +35,13 @@ pub async fn show(visitor: Visitor) -> Response {
             p.soft { "Anomalies are unusual patterns of changes. They are flagged for review \
                 only; the changes themselves are never blocked or delayed." }
             section {
-                @if anomalies.is_empty() { p.none { "No anomalies detected." } } @else {
-                    (chart::bars("Listed anomalies per day (UTC)", &by_day(&anomalies)))
+                @if anomalies.is_empty() {
+                    (empty_state(Icon::PULSE, "No anomalies detected", &with_code_spans("Bursts of \
+                        changes and unusually large imports will appear here. To adjust the \
+                        thresholds, run `refrain anomalies settings`.")))
+                } @else {
+                    @let days = by_day(&anomalies);
+                    @if days.len() > 1 { (chart::bars("Listed anomalies per day (UTC)", &days)) }
                     (list(&anomalies))
                 }
             }
@@ -48,7 +54,7 @@ pub async fn show(visitor: Visitor) -> Response {
 fn by_day(newest_first: &[Event]) -> Vec<(String, u64)> {
     let days: Vec<String> = newest_first
         .iter()
-        .filter_map(|event| event.received_at.as_ref().map(day))
+        .filter_map(|event| event.received_at.as_ref().map(labels::day))
         .collect();
     let days = days.chunk_by(|one, other| one == other).take(7);
     days.map(|same| (same[0].clone(), same.len() as u64))
@@ -64,12 +70,12 @@ pub async fn newest(visitor: &Visitor, limit: u32) -> Result<Vec<Event>, Failure
     Ok(response.await?.events)
 }
 
-pub fn list(events: &[Event]) -> Markup {
+fn list(events: &[Event]) -> Markup {
     let rows = events.iter().map(|event| {
         let anomaly = event.anomaly.clone().unwrap_or_default();
         vec![
             time(event.received_at.as_ref()),
-            html! { (labels::anomaly(anomaly.kind())) },
+            html! { (capitalize(labels::anomaly(anomaly.kind()))) },
             html! {
                 (anomaly.count)
                 @if anomaly.window_s > 0 {

@@ -10,12 +10,13 @@ use refrain_formats::labels;
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
     ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
-    WithdrawChangeRequest,
+    WithdrawChangeRequest, pending_change::Change,
 };
 
 use super::{
     changes,
-    components::{NavItem, Notice, age, capitalize, if_permitted, time},
+    components::{NavItem, Notice, age, capitalize, empty_state, if_permitted, names, time},
+    icons::Icon,
     overrides,
     visitor::Visitor,
 };
@@ -54,12 +55,11 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
     for pending in &changes {
         cards.push(change(visitor, pending).await?);
     }
-    cards.extend(proposed.iter().map(|proposal| {
-        html! {
-            (overrides::summary(proposal, visitor.now()))
-            (action_buttons(visitor, "override", &proposal.override_id, &proposal.proposed_by))
-        }
-    }));
+    cards.extend(
+        proposed
+            .iter()
+            .map(|proposal| override_card(visitor, proposal)),
+    );
     Ok(html! {
         h1 { "Approvals" }
         p.soft { "Changes that permit additional use of personal data must be approved by a \
@@ -67,9 +67,12 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         @if visitor.has_permission(&[Override]) && !visitor.has_global_permission(Override) {
             section { p.none { (overrides::HIDDEN_NOTICE) } }
         } @else if cards.is_empty() {
-            section { p.none { "No pending approvals." } }
+            section {
+                (empty_state(Icon::CHECK, "No pending approvals", &html! { "A proposal appears here \
+                    when someone requests an override, undoes an import or loosens a purpose." }))
+            }
         }
-        @for card in cards { section { (card) } }
+        @for card in cards { (card) }
     })
 }
 
@@ -91,13 +94,38 @@ pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Ov
     Ok((changes, proposed))
 }
 
+fn override_card(visitor: &Visitor, proposal: &v1::Override) -> Markup {
+    let scope = proposal.scope.clone().unwrap_or_default();
+    let warning = scope.subject.is_none().then(|| {
+        html! {
+            "If you approve, " (names(&scope.services)) " may use the data of every person who opted \
+             out of " (names(&scope.purposes)) ", from now until "
+            (time(proposal.expires_at.as_ref())) ". Processing during that time cannot be undone."
+        }
+    });
+    let details = overrides::summary(proposal, visitor.now());
+    let (id, proposed_by) = (&proposal.override_id, &proposal.proposed_by);
+    card(
+        visitor,
+        ("override", id, proposed_by),
+        warning.as_ref(),
+        &details,
+    )
+}
+
 async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure> {
-    Ok(html! {
+    let change = (pending.change.as_ref()).and_then(|wrapper| wrapper.change.as_ref());
+    let warning = match change {
+        Some(Change::Purpose(purpose)) if purpose.essential => Some(html! {
+            "If you approve, every existing opt-out of " (names([&purpose.name])) " stops applying, \
+             and no one can opt out of it. The change does not expire."
+        }),
+        _ => None,
+    };
+    let details = html! {
         h2 { (capitalize(&labels::describe_pending(pending))) }
         dl {
-            @if let Some(change) =
-                pending.change.as_ref().and_then(|wrapper| wrapper.change.as_ref())
-            {
+            @if let Some(change) = change {
                 dt { "Effect" } dd { (changes::effect(visitor, change).await?) }
             }
             dt { "Reason" }
@@ -109,32 +137,59 @@ async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure>
                 }
             }
             dt { "Proposed by" }
-            dd {
-                (pending.proposed_by) ", " (age(pending.proposed_at.as_ref(), visitor.now())) ": "
-                (time(pending.proposed_at.as_ref()))
-            }
+            dd { (pending.proposed_by) ", " (age(pending.proposed_at.as_ref(), visitor.now())) }
             dt { "Expires" } dd { (time(pending.lapses_at.as_ref())) }
         }
-        (action_buttons(visitor, "change", &pending.change_id, &pending.proposed_by))
-    })
+    };
+    let proposal = ("change", &*pending.change_id, &*pending.proposed_by);
+    Ok(card(visitor, proposal, warning.as_ref(), &details))
 }
 
-fn action_buttons(visitor: &Visitor, kind: &str, id: &str, proposed_by: &str) -> Markup {
+/// Renders a proposal with its buttons. `warning` is set if approving it would suspend everyone's
+/// opt-outs.
+fn card(
+    visitor: &Visitor,
+    (kind, id, proposed_by): (&str, &str, &str),
+    warning: Option<&Markup>,
+    details: &Markup,
+) -> Markup {
     let is_proposer = proposed_by == visitor.name();
     let permission = if kind == "change" { Registry } else { Override };
+    let can_approve = !is_proposer && visitor.has_global_permission(permission);
     html! {
-        form.acts method="post" action=(NAV_ITEM.path) {
-            input type="hidden" name="id" value=(id);
-            @if is_proposer {
-                p.soft { "You submitted this proposal, so someone else must approve it." }
-            } @else if !visitor.has_global_permission(permission) {
-                p.soft { "To approve this proposal, you must have the required permission for all \
-                    namespaces and purposes." }
-            } @else {
-                button type="submit" name="what" value={ "approve-" (kind) } { "Approve" }
+        section.danger[warning.is_some()] {
+            @if let Some(warning) = warning {
+                div.notice.bad {
+                    p { strong { (Icon::WARNING) "This suspends everyone's opt-outs" } }
+                    p { (warning) }
+                }
             }
-            button.quiet type="submit" name="what" value={ "withdraw-" (kind) } {
-                @if is_proposer { "Withdraw" } @else { "Reject" }
+            (details)
+            form method="post" action=(NAV_ITEM.path) {
+                input type="hidden" name="id" value=(id);
+                @if is_proposer {
+                    p.soft { "You submitted this proposal, so someone else must approve it." }
+                } @else if !can_approve {
+                    p.soft { "To approve this proposal, you must have the required permission for \
+                        all namespaces and purposes." }
+                } @else if warning.is_some() {
+                    label.tick {
+                        input type="checkbox" required;
+                        "I understand that people who opted out will have their data used"
+                    }
+                }
+                div.acts {
+                    @if can_approve {
+                        button.danger[warning.is_some()] type="submit" name="what"
+                            value={ "approve-" (kind) } {
+                            @if warning.is_some() { "Suspend opt-outs" } @else { "Approve" }
+                        }
+                    }
+                    button.quiet type="submit" name="what" value={ "withdraw-" (kind) }
+                        formnovalidate {
+                        @if is_proposer { "Withdraw" } @else { "Reject" }
+                    }
+                }
             }
         }
     }

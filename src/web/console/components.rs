@@ -12,10 +12,13 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use prost_types::Timestamp;
 use refrain_admission::Permission;
-use refrain_api::status::Failure;
+use refrain_api::status::{Failure, Input};
+use refrain_base::clock;
 use refrain_domain::escaped;
 use refrain_formats::labels;
 use sha2::{Digest as _, Sha256};
+
+use super::icons::Icon;
 
 const STYLE: &str = include_str!("style.css");
 pub const SCRIPT: &str = include_str!("script.js");
@@ -66,7 +69,7 @@ pub fn standalone_page(status: StatusCode, title: &str, content: &Markup) -> Res
     let body = html! {
         body.bare {
             main #main {
-                p.brand { "Refrain" }
+                p.brand { (Icon::LOGO) "Refrain" }
                 h1 { (title) }
                 (content)
             }
@@ -194,6 +197,8 @@ fn console_message(reason: &str) -> Option<&'static str> {
             "This proposal is no longer pending. It has been approved or withdrawn, or has expired."
         }
         "CHANGE_WIDENS_NOTHING" => "This change does not need approval. Preview it, then save it.",
+        "TIME_INVALID" => "Enter a valid date. The date of a request cannot be in the future.",
+        "SPAN_EMPTY" => "The end of the period must not be before its start.",
         "IMPORT_UNKNOWN" => "This import was not found, was already undone, or cannot be undone.",
         "MESSAGE_TOO_LARGE" => "The request is too large. Shorten the text or split the file.",
         "OUTCOME_UNKNOWN" => {
@@ -251,10 +256,37 @@ pub fn age(at: Option<&Timestamp>, now: i64) -> String {
     }
 }
 
-/// Formats the UTC date of a timestamp as `YYYY-MM-DD`.
-pub fn day(at: &Timestamp) -> String {
-    let at = at.to_string();
-    at.get(..10).unwrap_or(&at).to_owned()
+/// Parses the value of a date input as midnight UTC. Returns `None` if the value is empty.
+pub fn parse_day(text: &str) -> Result<Option<Timestamp>, Input> {
+    let midnight = || clock::moment(&format!("{text}T00:00:00Z")).ok_or(Input::TimeInvalid);
+    (!text.is_empty()).then(midnight).transpose()
+}
+
+/// Renders the placeholder for an empty list: what is missing, and the next step.
+pub fn empty_state(icon: Icon, title: &str, next_step: &Markup) -> Markup {
+    html! { div.empty { (icon) p { strong { (title) } } p { (next_step) } } }
+}
+
+/// Renders a headline figure, as an entry of a `dl.figures` list.
+pub fn figure(label: &str, value: &str, note: &str) -> Markup {
+    html! { div { dt { (label) } dd { strong { (value) } small { (note) } } } }
+}
+
+/// Renders a number for a table cell. Zeros are dimmed.
+pub fn number(value: u64) -> Markup {
+    html! { span.number.zero[value == 0] { (labels::group_digits(value)) } }
+}
+
+/// Responds with a file download.
+pub fn attachment(name: &str, content_type: &str, body: impl Into<Body>) -> Response {
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let headers = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CONTENT_DISPOSITION, &disposition),
+        (header::CACHE_CONTROL, "no-store"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ];
+    (headers, body.into()).into_response()
 }
 
 /// Renders a responsive table whose cells stack on narrow screens.

@@ -5,7 +5,10 @@ use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind};
 
-use super::components::{names, table, time};
+use super::{
+    components::{capitalize, names, table, time},
+    visitor::SERVICE,
+};
 
 /// Renders a table of violation events.
 pub fn violations(events: &[Event]) -> Markup {
@@ -15,7 +18,7 @@ pub fn violations(events: &[Event]) -> Markup {
             time(details.last_at.as_ref()),
             html! { strong { (details.service) } },
             html! {
-                (labels::violation(details.kind()))
+                (capitalize(labels::violation(details.kind())))
                 @if details.count > 1 { " (" (details.count) " times)" }
             },
             names(&event.purposes),
@@ -32,7 +35,7 @@ pub fn violations(events: &[Event]) -> Markup {
 /// Renders a human-readable description of an event.
 pub fn describe_event(event: &Event) -> Markup {
     html! {
-        (labels::event_kind(event.kind()))
+        (labels::event_label(event))
         @if !event.purposes.is_empty() { " " (names(&event.purposes)) }
         @if !event.opted_in_purposes.is_empty() {
             ", opted in to " (names(&event.opted_in_purposes))
@@ -47,10 +50,7 @@ pub fn describe_event(event: &Event) -> Markup {
         }
         @if let Some(details) = &event.anomaly { ": " (labels::anomaly(details.kind())) }
         @if let Some(floor) = &event.schema_floor { ": version " (floor.version) }
-        @if let Some(rule) = &event.purpose_rule {
-            ": " @if rule.removed { "removed" } @else if rule.essential { "essential" }
-            @else if rule.default_deny { "denied by default" } @else { "allowed by default" }
-        }
+        @if let Some(rule) = &event.purpose_rule { ": " (labels::purpose_rule(rule)) }
         @if let Some(terms) = &event.override_terms {
             small.more {
                 "For " (names(&terms.services)) " until " (time(terms.expires_at.as_ref())) ": "
@@ -59,18 +59,26 @@ pub fn describe_event(event: &Event) -> Markup {
         }
         @if let Some(read) = &event.evidence_read { small.more { (escaped(&read.reason)) } }
         @if !event.reason.is_empty() { small.more { (escaped(&event.reason)) } }
-        @if !event.list.is_empty() { small { " List " code { (escaped(&event.list)) } } }
-        @if let Some(at) = &event.expressed_at { small { " Stated on " (time(Some(at))) } }
+        @if !event.list.is_empty() { small.more { "List " code { (escaped(&event.list)) } } }
+        @if let Some(at) = &event.expressed_at {
+            @let delay = event.received_at.unwrap_or_default().seconds - at.seconds;
+            @if event.channel.is_some() {
+                small.more { "Requested on " (labels::day(at)) }
+            } @else if delay >= 60 {
+                small.more { "Stated on " (time(Some(at))) }
+            }
+        }
     }
 }
 
 /// Renders the principal, service and source of an event.
 pub fn event_actor(event: &Event) -> Markup {
-    let signal = labels::signal(event.signal());
     html! {
         (event.principal)
-        @if !event.service.is_empty() { ", " (event.service) }
-        @if !signal.is_empty() { small { " " (signal) } }
+        @if !event.service.is_empty() && event.service != SERVICE { ", " (event.service) }
+        @if !event.tokens.is_empty() {
+            " " small.source { (labels::source(event.signal(), event.channel())) }
+        }
     }
 }
 

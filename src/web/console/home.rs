@@ -1,14 +1,26 @@
-//! The Overview page: items that need attention, filtered by the user's permissions.
+//! The Overview page: headline figures, items that need attention and health, filtered by the
+//! user's permissions.
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::status::Failure;
-use refrain_proto::v1::OverrideState;
+use refrain_admission::Permission::Audit;
+use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_formats::labels::{self, group_digits, pluralize};
+use refrain_proto::v1::{
+    Connector, Event, GetStatisticsRequest, GetStatisticsResponse, ListConnectorsRequest, Override,
+    OverrideState, ServiceScore, StatusResponse,
+};
 
 use super::{
-    anomalies, approvals, cluster,
-    components::{NavItem, Notice, error_notice, if_permitted},
-    events, overrides, person, services,
+    anomalies, approvals,
+    chart::Trend,
+    cluster,
+    components::{
+        DAY, NavItem, Notice, capitalize, empty_state, error_notice, figure, if_permitted, names,
+        time, with_code_spans, with_query,
+    },
+    icons::Icon,
+    overrides, person, reports, services,
     visitor::Visitor,
 };
 
@@ -17,6 +29,7 @@ pub const NAV_ITEM: NavItem = NavItem {
     name: "Overview",
     permissions: &refrain_admission::Permission::ALL,
     equivalents: &[
+        "refrain statistics",
         "refrain changes list",
         "refrain violations",
         "refrain cluster status",
@@ -25,102 +38,281 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-/// Maximum number of entries to show in each of the violation and anomaly lists.
-const RECENT_ITEMS: u32 = 5;
+const CONNECTORS: CallPolicy = CallPolicy::of("SyncService/ListConnectors");
+
+/// Maximum number of services, and of connectors, that are listed by name.
+const MAX_NAMED: usize = 5;
+
+/// Maximum number of anomalies that are counted.
+const MAX_ANOMALIES: u32 = 100;
+
+/// The data on the page. A part is `None` or empty if the user may not see it, or if it failed to
+/// load.
+#[derive(Default)]
+struct Overview {
+    status: Option<StatusResponse>,
+    connectors: Option<Vec<Connector>>,
+    pending: usize,
+    overrides: Vec<Override>,
+    scores: Option<Vec<ServiceScore>>,
+    anomalies: Vec<Event>,
+    statistics: Option<GetStatisticsResponse>,
+    /// The last error in a part that feeds the list of items that need attention.
+    failure: Option<Failure>,
+    statistics_failure: Option<Failure>,
+}
 
 pub async fn show(visitor: Visitor) -> Response {
-    let content = content(&visitor).await;
+    let content = Overview::load(&visitor).await.render(&visitor);
     visitor.page(&NAV_ITEM, &Notice::None, Ok(content))
 }
 
-/// Returns the loaded value, or the default on error. Permission errors are ignored. Any other
-/// error is stored in `failure`, replacing the previous one.
-fn section_or_default<T: Default>(result: Result<T, Failure>, failure: &mut Option<Failure>) -> T {
-    match if_permitted(result) {
-        Ok(result) => result.unwrap_or_default(),
-        Err(error) => {
-            *failure = Some(error);
-            T::default()
+/// Returns the loaded value. Permission errors are ignored, and any other error is stored in
+/// `failure`.
+fn loaded<T>(result: Result<T, Failure>, failure: &mut Option<Failure>) -> Option<T> {
+    if_permitted(result).unwrap_or_else(|error| {
+        *failure = Some(error);
+        None
+    })
+}
+
+async fn connectors(visitor: &Visitor) -> Result<Vec<Connector>, Failure> {
+    let call = visitor.call(CONNECTORS)?;
+    let response = visitor.web.list_connectors(call, ListConnectorsRequest {});
+    let mut connectors = response.await?.connectors;
+    connectors.sort_by_key(|connector| connector.healthy);
+    Ok(connectors)
+}
+
+impl Overview {
+    /// Loads all parts concurrently. If one fails, the others are still shown, because the alarms
+    /// in particular may explain the failure.
+    async fn load(visitor: &Visitor) -> Self {
+        let request = GetStatisticsRequest {
+            totals: true,
+            ..Default::default()
+        };
+        let (status, connectors, pending, overrides, scores, anomalies, statistics) = tokio::join!(
+            cluster::status(visitor),
+            connectors(visitor),
+            approvals::list_pending(visitor),
+            overrides::list_decided(visitor),
+            services::scores(visitor),
+            anomalies::newest(visitor, MAX_ANOMALIES),
+            reports::statistics(visitor, request),
+        );
+        let mut page = Self::default();
+        let failure = &mut page.failure;
+        page.status = loaded(status, failure);
+        page.connectors = loaded(connectors, failure);
+        let pending = loaded(pending, failure).unwrap_or_default();
+        page.pending = pending.0.len() + pending.1.len();
+        page.overrides = loaded(overrides, failure).unwrap_or_default();
+        (page.overrides).retain(|entry| entry.state() == OverrideState::Active);
+        page.scores = loaded(scores, failure);
+        page.anomalies = loaded(anomalies, failure).unwrap_or_default();
+        let week_ago = visitor.now() - 7 * DAY;
+        (page.anomalies).retain(|event| event.received_at.is_some_and(|at| at.seconds >= week_ago));
+        page.statistics = loaded(statistics, &mut page.statistics_failure);
+        page
+    }
+
+    fn render(&self, visitor: &Visitor) -> Markup {
+        let attention = self.attention();
+        html! {
+            div.heading {
+                h1 { "Overview" }
+                @if visitor.has_permission(person::NAV_ITEM.permissions) {
+                    form.row method="post" action=(person::NAV_ITEM.path) {
+                        input name="who" required maxlength="512" autocomplete="off"
+                            spellcheck="false" aria-label="Look up a person's preferences"
+                            placeholder="Email, phone number or account ID";
+                        button type="submit" { "Look up" }
+                    }
+                }
+            }
+            @if let Some(failure) = self.failure.as_ref().or(self.statistics_failure.as_ref()) {
+                (error_notice(failure))
+            }
+            @if let Some(statistics) = &self.statistics { (figures(statistics)) }
+            section aria-labelledby="now" {
+                h2 #now { "Needs attention" }
+                @if !attention.is_empty() {
+                    ul.attention { @for item in attention { (item) } }
+                } @else if self.failure.is_some() {
+                    p.none { "Some checks could not be made. See the error above." }
+                } @else if visitor.has_global_permission(Audit) {
+                    p.none { "Nothing needs your attention. No violations or anomalies were \
+                        recorded in the last 7 days." }
+                } @else {
+                    p.none { "Nothing needs your attention in the areas that you can access." }
+                }
+            }
+            @if let Some(statistics) = &self.statistics {
+                section aria-labelledby="trend" {
+                    div.heading {
+                        h2 #trend { "Last 30 days" }
+                        a href=(reports::NAV_ITEM.path) { "View reports" }
+                    }
+                    (reports::trend_or_empty_state(statistics, &Trend::new(statistics, false)))
+                }
+            }
+            div.columns {
+                @if let Some(status) = &self.status { (cluster_health(status)) }
+                @if let Some(connectors) = &self.connectors { (connector_health(connectors)) }
+            }
+        }
+    }
+
+    /// Returns the items that need attention, the most urgent first.
+    fn attention(&self) -> Vec<Markup> {
+        let item = |urgent: bool, text: Markup, path: &str, action: &str| {
+            html! {
+                li.urgent[urgent] {
+                    (if urgent { Icon::WARNING } else { Icon::CLOCK })
+                    span { (text) }
+                    a href=(path) { (action) }
+                }
+            }
+        };
+        let mut items = Vec::new();
+        for alarm in self.status.iter().flat_map(|status| &status.alarms) {
+            let text = with_code_spans(&capitalize(alarm));
+            items.push(item(true, text, cluster::NAV_ITEM.path, "View cluster"));
+        }
+        let scores = self.scores.iter().flatten();
+        let mut violators: Vec<_> = scores
+            .filter(|score| !score.violations.is_empty())
+            .collect();
+        violators.sort_by_key(|score| services::rank(Some(score)));
+        for score in violators.iter().take(MAX_NAMED) {
+            let kinds = score.violations.iter().map(|tally| {
+                let times = pluralize(tally.count, "time");
+                format!("{} ({times})", labels::violation(tally.kind()))
+            });
+            let name = if score.service.is_empty() {
+                "Other services"
+            } else {
+                &score.service
+            };
+            let text = html! {
+                strong { (name) } " " (kinds.collect::<Vec<_>>().join(" and ")) " in the last 7 days."
+            };
+            let path = with_query(services::NAV_ITEM.path, &[("service", &score.service)]);
+            items.push(item(true, text, &path, "View violations"));
+        }
+        if violators.len() > MAX_NAMED {
+            let text = html! { (violators.len()) " services have violations in total." };
+            items.push(item(true, text, services::NAV_ITEM.path, "View services"));
+        }
+        for entry in &self.overrides {
+            let scope = entry.scope.clone().unwrap_or_default();
+            let text = html! {
+                "An override suspends "
+                @if scope.subject.is_some() { "one person's" } @else { "everyone's" }
+                " opt-outs of " (names(&scope.purposes)) " until " (time(entry.expires_at.as_ref())) "."
+            };
+            items.push(item(true, text, overrides::NAV_ITEM.path, "View overrides"));
+        }
+        let connectors = self.connectors.iter().flatten();
+        let unhealthy = connectors.filter(|connector| !connector.healthy).count() as u64;
+        if unhealthy > 0 {
+            let text = html! { (pluralize(unhealthy, "connector")) " may not be enforcing recent opt-outs." };
+            items.push(item(true, text, "#connectors", "View connectors"));
+        }
+        if self.pending > 0 {
+            let text = html! { (pluralize(self.pending as u64, "proposal")) " awaiting approval." };
+            items.push(item(false, text, approvals::NAV_ITEM.path, "Review"));
+        }
+        if let Some(latest) = self
+            .anomalies
+            .first()
+            .and_then(|event| event.anomaly.as_ref())
+        {
+            let text = html! {
+                "Unusual activity: " (labels::anomaly(latest.kind()))
+                @if self.anomalies.len() > 1 { ", among others" } "."
+            };
+            items.push(item(
+                false,
+                text,
+                anomalies::NAV_ITEM.path,
+                "View anomalies",
+            ));
+        }
+        items
+    }
+}
+
+fn figures(statistics: &GetStatisticsResponse) -> Markup {
+    let total = statistics.total.unwrap_or_default();
+    let violations = statistics.violations.iter().map(|found| found.count).sum();
+    html! {
+        dl.figures {
+            @match &statistics.totals {
+                Some(totals) => (figure(
+                    "People opted out",
+                    &group_digits(totals.opted_out),
+                    "of at least one purpose",
+                )),
+                None => (figure("People opted out", "–", "still counting")),
+            }
+            (figure("Opt-out requests", &group_digits(total.opt_outs), "in the last 30 days"))
+            (figure("Opt-ins", &group_digits(total.opt_ins), "in the last 30 days"))
+            (figure("Violations", &group_digits(violations), "in the last 30 days"))
         }
     }
 }
 
-async fn content(visitor: &Visitor) -> Markup {
-    let can_view = |item: &NavItem| visitor.has_permission(item.permissions);
-    let (mut alarms, mut pending, mut active_overrides) = (Vec::new(), 0, Vec::new());
-    // If one section fails to load, still render the others. The alarms section in particular may
-    // explain the failure.
-    let mut failure = None;
-    if can_view(&cluster::NAV_ITEM) {
-        alarms = section_or_default(cluster::status(visitor).await, &mut failure).alarms;
-    }
-    if can_view(&approvals::NAV_ITEM) {
-        let (changes, proposed) =
-            section_or_default(approvals::list_pending(visitor).await, &mut failure);
-        pending = changes.len() + proposed.len();
-    }
-    if can_view(&overrides::NAV_ITEM) {
-        active_overrides = section_or_default(overrides::list_decided(visitor).await, &mut failure);
-        active_overrides.retain(|entry| entry.state() == OverrideState::Active);
-    }
-    // Violations and anomalies require the audit permission in all namespaces. Without it, omit
-    // both sections, because empty lists would wrongly suggest that there are no problems.
-    let recent = async {
-        Ok(Some((
-            services::violations(visitor, "", RECENT_ITEMS).await?,
-            anomalies::newest(visitor, RECENT_ITEMS).await?,
-        )))
-    };
-    let recent = section_or_default(recent.await, &mut failure);
-    let is_complete = failure.is_none();
-    let all_clear = is_complete && alarms.is_empty() && pending == 0 && active_overrides.is_empty();
+fn cluster_health(status: &StatusResponse) -> Markup {
     html! {
-        h1 { "Overview" }
-        @if let Some(failure) = &failure { (error_notice(failure)) }
-        @if can_view(&person::NAV_ITEM) {
-            section {
-                form.row method="post" action=(person::NAV_ITEM.path) {
-                    label.wide { "Look up a person's preferences"
-                        input name="who" required maxlength="512" autocomplete="off"
-                            spellcheck="false" placeholder="Email, phone number or account ID";
-                    }
-                    button type="submit" { "Look up" }
-                }
-            }
-        }
-        (cluster::alarms(&alarms))
-        section aria-labelledby="now" {
-            h2 #now { "Needs attention" }
-            @if all_clear { p.none { "Nothing needs your attention." } }
-            @if pending > 0 {
-                p { a href=(approvals::NAV_ITEM.path) { "Pending approvals: " (pending) } }
-            }
-            @if !active_overrides.is_empty() {
-                p {
-                    a href=(overrides::NAV_ITEM.path) {
-                        "Active overrides: " (active_overrides.len())
+        section aria-labelledby="health" {
+            div.heading { h2 #health { "Cluster" } a href=(cluster::NAV_ITEM.path) { "Details" } }
+            ul.health {
+                @for node in &status.members {
+                    @let ready = node.health.as_ref().is_some_and(|health| health.ready);
+                    li {
+                        span {
+                            (node.client_address) " "
+                            small { @if node.node_id == status.leader_id { "leader" } @else { (node.role) } }
+                        }
+                        @if !node.reachable { span.no { "Unreachable" } }
+                        @else if ready { span.yes { "Ready" } }
+                        @else { span.no { "Not ready" } }
                     }
                 }
             }
-            @if !alarms.is_empty() {
-                p { a href=(cluster::NAV_ITEM.path) { "Cluster alarms: " (alarms.len()) } }
-            }
         }
-        @if let Some((violations, recent_anomalies)) = recent {
-            section aria-labelledby="against" {
-                h2 #against { "Recent violations" }
-                @if violations.is_empty() {
-                    p.none { "No violations were found in the processing reports from services." }
-                } @else {
-                    (events::violations(&violations))
-                    p { a href=(services::NAV_ITEM.path) { "View all violations" } }
-                }
-            }
-            section aria-labelledby="odd" {
-                h2 #odd { "Recent anomalies" }
-                @if recent_anomalies.is_empty() { p.none { "No anomalies detected." } } @else {
-                    (anomalies::list(&recent_anomalies))
-                    p { a href=(anomalies::NAV_ITEM.path) { "View all anomalies" } }
+    }
+}
+
+fn connector_health(connectors: &[Connector]) -> Markup {
+    let unhealthy = connectors
+        .iter()
+        .filter(|connector| !connector.healthy)
+        .count();
+    let shown = unhealthy.max(MAX_NAMED);
+    html! {
+        section aria-labelledby="connectors" {
+            h2 #connectors { "Connectors" }
+            @if connectors.is_empty() {
+                (empty_state(Icon::SERVICES, "No connectors yet", &with_code_spans("Run `refrain \
+                    sync` to enforce opt-outs in a database, a mail server or an email provider.")))
+            } @else {
+                ul.health {
+                    @for connector in connectors.iter().take(shown) {
+                        @let status = connector.status.clone().unwrap_or_default();
+                        li {
+                            span {
+                                (status.name) " " small { (status.kind) }
+                                @if !status.error.is_empty() { small.more { (with_code_spans(&status.error)) } }
+                            }
+                            @if connector.healthy { span.yes { "In sync" } }
+                            @else if status.error.is_empty() { span.no { "Behind" } }
+                            @else { span.no { "Failing" } }
+                        }
+                    }
+                    @if connectors.len() > shown { li.soft { (connectors.len() - shown) " more in sync" } }
                 }
             }
         }

@@ -8,8 +8,9 @@ use maud::{Markup, PreEscaped, html};
 use refrain_api::status::Failure;
 
 use super::{
-    NAV_ITEMS,
+    MENU,
     components::{self, NavItem, Notice, SCRIPT, document, respond},
+    icons::Icon,
     visitor::Visitor,
 };
 
@@ -52,26 +53,37 @@ impl Visitor {
         respond(StatusCode::OK, Body::from_stream(body))
     }
 
+    fn navigation(&self, current: &NavItem) -> Markup {
+        html! {
+            nav aria-label="Console" {
+                @for (group, items) in MENU {
+                    @let items = items.iter();
+                    @let items: Vec<_> =
+                        items.filter(|(item, _)| self.has_permission(item.permissions)).collect();
+                    @if !group.is_empty() && !items.is_empty() { p { (group) } }
+                    @for (item, icon) in items {
+                        a href=(item.path)
+                            aria-current=[(item.path == current.path).then_some("page")] {
+                            (icon) (item.name)
+                        }
+                    }
+                }
+            }
+        }
+    }
+
     fn render_layout(&self, nav_item: &NavItem, notice: &Notice, content: &Markup) -> String {
         let body = html! {
             body data-revision=(self.revision) {
                 a.skip href="#main" { "Skip to content" }
                 header {
-                    a.brand href="/console" { "Refrain" }
-                    nav aria-label="Console" {
-                        @for other in
-                            NAV_ITEMS.iter().filter(|item| self.has_permission(item.permissions))
-                        {
-                            a href=(other.path)
-                                aria-current=[(other.path == nav_item.path).then_some("page")] {
-                                (other.name)
-                            }
-                        }
-                    }
-                    form.me method="post" action="/console/sign-out" {
-                        span { (self.name()) }
-                        @if self.signed_in {
-                            button.link type="submit" { "Sign out" }
+                    a.brand href="/console" { (Icon::LOGO) "Refrain" }
+                    button.quiet.menu type="button" popovertarget="menu" { (Icon::MENU) "Menu" }
+                    div #menu popover {
+                        (self.navigation(nav_item))
+                        form.me method="post" action="/console/sign-out" {
+                            span { (Icon::PERSON) (self.name()) }
+                            @if self.signed_in { button.link type="submit" { "Sign out" } }
                         }
                     }
                 }

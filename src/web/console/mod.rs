@@ -13,7 +13,9 @@ mod chart;
 mod cluster;
 mod components;
 mod events;
+mod filters;
 mod home;
+mod icons;
 mod layout;
 mod lists;
 mod namespaces;
@@ -21,6 +23,7 @@ mod overrides;
 mod person;
 mod purposes;
 mod receipts;
+mod reports;
 mod services;
 pub mod session;
 mod sign_in;
@@ -38,22 +41,43 @@ use axum::{
 use refrain_admission::OIDC_CALLBACK_PATH;
 use refrain_api::EXPORT_PATH;
 
-use self::{components::NavItem, visitor::Visitor};
+use self::{components::NavItem, icons::Icon, visitor::Visitor};
 use super::WebState;
 
-/// The navigation menu, in display order.
-const NAV_ITEMS: [&NavItem; 11] = [
-    &home::NAV_ITEM,
-    &person::NAV_ITEM,
-    &lists::NAV_ITEM,
-    &approvals::NAV_ITEM,
-    &overrides::NAV_ITEM,
-    &purposes::NAV_ITEM,
-    &namespaces::NAV_ITEM,
-    &services::NAV_ITEM,
-    &anomalies::NAV_ITEM,
-    &audit::NAV_ITEM,
-    &cluster::NAV_ITEM,
+/// The navigation menu, in display order: groups of pages, each with its icon.
+const MENU: [(&str, &[(&NavItem, Icon)]); 4] = [
+    (
+        "",
+        &[
+            (&home::NAV_ITEM, Icon::HOME),
+            (&person::NAV_ITEM, Icon::PERSON),
+            (&lists::NAV_ITEM, Icon::LIST),
+        ],
+    ),
+    (
+        "Compliance",
+        &[
+            (&reports::NAV_ITEM, Icon::CHART),
+            (&services::NAV_ITEM, Icon::SERVICES),
+            (&anomalies::NAV_ITEM, Icon::PULSE),
+            (&audit::NAV_ITEM, Icon::CLOCK),
+        ],
+    ),
+    (
+        "Governance",
+        &[
+            (&approvals::NAV_ITEM, Icon::CHECK),
+            (&overrides::NAV_ITEM, Icon::PAUSE),
+        ],
+    ),
+    (
+        "Settings",
+        &[
+            (&purposes::NAV_ITEM, Icon::TAG),
+            (&namespaces::NAV_ITEM, Icon::FOLDER),
+            (&cluster::NAV_ITEM, Icon::SERVER),
+        ],
+    ),
 ];
 
 pub fn routes() -> Router<WebState> {
@@ -62,6 +86,7 @@ pub fn routes() -> Router<WebState> {
         .route(home::NAV_ITEM.path, get(home::show))
         .route("/console/", get(home::show))
         .merge(person::routes())
+        .merge(reports::routes())
         .route(lists::NAV_ITEM.path, get(lists::show).post(lists::undo))
         .route(
             lists::import::PATH,

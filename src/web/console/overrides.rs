@@ -17,7 +17,8 @@ use refrain_proto::v1::{
 };
 
 use super::{
-    components::{NavItem, Notice, age, if_permitted, names, time, unix_timestamp},
+    components::{NavItem, Notice, age, empty_state, if_permitted, names, time, unix_timestamp},
+    icons::Icon,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -66,7 +67,10 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
             None => section { p.none { (HIDDEN_NOTICE) } },
             Some(overrides)
                 if overrides.iter().any(|entry| entry.state() == OverrideState::Active) => {}
-            Some(_) => section { p.none { "No active overrides." } },
+            Some(_) => section {
+                (empty_state(Icon::PAUSE, "No active overrides", &html! { "Every opt-out is being \
+                    enforced. In an emergency, such as a product recall, request an override below." }))
+            },
         }
         @for entry in overrides.iter().flatten() {
             section {
@@ -105,9 +109,9 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
         h2 {
             @match entry.state() {
                 OverrideState::Active => span.no { "Active" },
-                OverrideState::Proposed => "Proposed",
-                OverrideState::Revoked => "Revoked",
-                _ => "Expired",
+                OverrideState::Proposed => span.warn { "Proposed override" },
+                OverrideState::Revoked => span.badge { "Revoked" },
+                _ => span.badge { "Expired" },
             }
             " " (escaped(&entry.reason))
         }
@@ -124,18 +128,15 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
                 @if !scope.namespace.is_empty() { " in " code { (scope.namespace) } }
             }
             dt { "Services" } dd { (names(&scope.services)) }
-            dt { "Expires" } dd { (time(entry.expires_at.as_ref())) }
+            dt { "Until" } dd { (time(entry.expires_at.as_ref())) }
             dt { "Proposed by" }
-            dd {
-                (entry.proposed_by) ", " (age(entry.proposed_at.as_ref(), now)) ": "
-                (time(entry.proposed_at.as_ref()))
-            }
+            dd { (entry.proposed_by) ", " (age(entry.proposed_at.as_ref(), now)) }
             @if !entry.approved_by.is_empty() {
                 dt { "Approved by" } dd { (entry.approved_by) }
                 dt { "Checks allowed" }
                 dd {
                     (total)
-                    @for usage in &entry.lifted { " " small { (usage.service) " " (usage.count) } }
+                    @for usage in &entry.lifted { " " small { "(" (usage.service) ": " (usage.count) ")" } }
                 }
             }
         }

@@ -16,7 +16,7 @@ use refrain_proto::v1::{
 
 use super::{
     changes::{self, FormOutcome},
-    components::{NavItem, Notice, table},
+    components::{NavItem, Notice, capitalize, table},
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -73,13 +73,13 @@ async fn content(
                     } @else {
                         (purpose.name)
                     }
-                    small { " " (escaped(&purpose.description)) }
+                    " " small.more { (escaped(&purpose.description)) }
                 }
             },
             html! {
-                (labels::describe_default(purpose)) small { (labels::purpose_annotations(purpose)) }
+                (capitalize(&labels::describe_default(purpose))) small { (labels::purpose_annotations(purpose)) }
             },
-            html! { @if purpose.schema_floor > 0 { (purpose.schema_floor) } @else { "None" } },
+            html! { @if purpose.schema_floor > 0 { (purpose.schema_floor) } @else { span.soft { "None" } } },
         ]
     });
     Ok(html! {
@@ -267,13 +267,14 @@ async fn put(visitor: &Visitor, purpose: Purpose, dry_run: bool) -> Result<Marku
         @if !siblings.is_empty() {
             p { "If a person opts out of the parent purpose, the opt-out also applies to this \
                 purpose. By default, opting out of a sibling purpose does not affect this \
-                purpose. Some people have opted out of the following parent or sibling purposes:" }
+                purpose. These parent or sibling purposes have opt-outs. The numbers count \
+                identifiers, and one person can have several:" }
             ul {
                 @for sibling in siblings {
                     li {
                         code { (sibling.purpose) }
-                        ": " (sibling.opted_out) " opted out, " (sibling.signalled)
-                        " via browser signal"
+                        ": " (labels::pluralize(sibling.opted_out, "identifier")) " opted out, "
+                        (sibling.signalled) " via browser signal"
                     }
                 }
             }

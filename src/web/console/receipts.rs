@@ -1,15 +1,15 @@
 //! Receipt downloads.
 
-use axum::{
-    extract::Path,
-    http::header,
-    response::{IntoResponse as _, Response},
-};
+use axum::{extract::Path, response::Response};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_formats::receipt;
 use refrain_proto::v1::GetReceiptRequest;
 
-use super::{audit, components::Notice, visitor::Visitor};
+use super::{
+    audit,
+    components::{Notice, attachment},
+    visitor::Visitor,
+};
 use crate::fields::Fields;
 
 const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
@@ -26,13 +26,8 @@ pub async fn download(visitor: Visitor, Path(revision): Path<u64>, fields: Field
     };
     match result.await {
         Ok(receipt) => {
-            let name = format!("attachment; filename=\"receipt-{revision}.json\"");
-            let headers = [
-                (header::CONTENT_TYPE, "application/json".to_owned()),
-                (header::CONTENT_DISPOSITION, name),
-                (header::CACHE_CONTROL, "no-store".to_owned()),
-            ];
-            (headers, format!("{receipt:#}\n")).into_response()
+            let name = format!("receipt-{revision}.json");
+            attachment(&name, "application/json", format!("{receipt:#}\n"))
         }
         Err(failure) => visitor.page(&audit::NAV_ITEM, &Notice::None, Err(failure)),
     }

@@ -4,21 +4,28 @@
   const parse = text => new DOMParser().parseFromString(text, 'text/html');
   let format;
   const local = within => {
-    for (const it of within.querySelectorAll('time:not([title])')) {
-      const at = new Date(it.dateTime);
+    for (const time of within.querySelectorAll('time:not([title])')) {
+      const at = new Date(time.dateTime);
       if (!at.getTimezoneOffset()) continue;
       format ??= new Intl.DateTimeFormat(undefined, { dateStyle: 'medium', timeStyle: 'short' });
-      it.title = it.textContent;
+      time.title = time.textContent;
       const utc = document.createElement('small');
-      utc.textContent = it.dateTime.slice(11, 16) + ' UTC';
-      it.replaceChildren(format.format(at), ' ', utc);
+      // Include the UTC date whenever it differs from the local one.
+      utc.textContent = at.getDate() === at.getUTCDate() ? time.title.slice(11) : time.title;
+      time.replaceChildren(format.format(at), ' ', utc);
     }
   };
+
+  const printButton = one('#print');
+  if (printButton) {
+    printButton.hidden = false;
+    printButton.addEventListener('click', () => print());
+  }
 
   const live = one('#live') || one('#content');
   let seen = document.body.dataset.revision, got = Date.now(), pointed = 0;
   // A form result cannot be refreshed by fetching its URL.
-  const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces]');
+  const stays = 'typed' in live.dataset && !one('[data-again]') || one('[data-pieces], [data-static]');
   let typed = false, shown = live.textContent;
   // Defer until after the first paint, because loading locale data is slower than rendering.
   requestAnimationFrame(() => setTimeout(() => {

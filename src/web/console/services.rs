@@ -1,7 +1,7 @@
 //! The Services page: call counts, schema versions, compliance scores and violations for each
 //! service.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::response::Response;
 use maud::{Markup, html};
@@ -10,12 +10,14 @@ use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_formats::labels;
 use refrain_proto::v1::{
     Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore, ServiceSeen,
+    ViolationKind,
 };
 
 use super::{
     chart,
-    components::{NavItem, Notice, capitalize, table, time},
+    components::{NavItem, Notice, capitalize, empty_state, number, table, time, with_code_spans},
     events,
+    icons::Icon,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -50,11 +52,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
     let web = &visitor.web;
     let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
     let mut services = services.await?.services;
-    let request = GetScoresRequest {
-        service: String::new(),
-        hours: SCORE_WINDOW_HOURS,
-    };
-    let scores = web.get_scores(visitor.call(SCORES)?, request).await?.scores;
+    let scores = scores(visitor).await?;
     let scores: BTreeMap<&str, &ServiceScore> = scores
         .iter()
         .map(|entry| (entry.service.as_str(), entry))
@@ -70,6 +68,10 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             });
         }
     }
+    services.sort_by_key(|seen| {
+        let score = scores.get(seen.service.as_str()).copied();
+        (rank(score), Reverse(seen.below_floor), Reverse(seen.calls))
+    });
     let mut kinds = BTreeMap::<String, u64>::new();
     let chosen = scores
         .values()
@@ -80,28 +82,37 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             .or_default() += tally.count;
     }
     let rows = services.iter().map(|seen| {
+        let scored = scores.get(seen.service.as_str());
         vec![
             html! {
                 @if seen.service.is_empty() { "Unnamed" } @else {
-                    a href={ (NAV_ITEM.path) "?service=" (seen.service) } { (seen.service) }
+                    a href={ (NAV_ITEM.path) "?service=" (seen.service) "#violations" } {
+                        (seen.service)
+                    }
                 }
             },
-            html! { @if seen.schema_version == 0 { "Unknown" } @else { (seen.schema_version) } },
-            html! { (labels::group_digits(seen.calls)) },
-            html! { @if seen.below_floor > 0 { span.no { (seen.below_floor) } } @else { "0" } },
-            time(seen.last_seen.as_ref()),
-            scores
-                .get(seen.service.as_str())
-                .map_or_else(Markup::default, |entry| score(entry)),
+            scored.map_or_else(|| html! { span.soft { "No reports" } }, |entry| status(entry)),
+            scored.map_or_else(Markup::default, |entry| score(entry)),
+            number(seen.calls),
+            html! {
+                @if seen.schema_version == 0 { span.soft { "Unknown" } } @else { (seen.schema_version) }
+                @if seen.below_floor > 0 {
+                    " " span.no { (labels::pluralize(seen.below_floor, "call")) " below floor" }
+                }
+            },
+            html! {
+                @if seen.last_seen.is_none() { span.soft { "Never" } }
+                (time(seen.last_seen.as_ref()))
+            },
         ]
     });
     let columns = [
         "Service",
-        "Schema version",
+        "Last 7 days",
+        "Score",
         "Calls",
-        "Calls below floor",
-        "Last seen",
-        "Score (7 days)",
+        "Schema version",
+        "Last call",
     ];
     Ok(html! {
         h1 { "Services" }
@@ -109,9 +120,11 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             which services have violated those preferences. A service's score is based only on \
             its own reports of data use." }
         section aria-labelledby="asking" {
-            h2 #asking { "Activity" " " small { "Call counts update once a minute." } }
+            h2 #asking { "Activity" " " small { "Worst first. Call counts update once a minute." } }
             @if services.is_empty() {
-                p.none { "No service has checked preferences yet." }
+                (empty_state(Icon::SERVICES, "No service has called yet", &with_code_spans("A service \
+                    appears here within a minute of its first check. Try `refrain check --service \
+                    shop --email ada@example.com --purpose sale`.")))
             } @else {
                 (table("Services", &columns, rows))
             }
@@ -120,11 +133,13 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             h2 #violations {
                 "Violations"
                 @if !service.is_empty() {
-                    " by " (service) " " a href=(NAV_ITEM.path) { "Show all" }
+                    " by " (service) " " small { a href=(NAV_ITEM.path) { "Show all" } }
                 }
             }
             @if violations.is_empty() {
-                p.none { "No violations reported." }
+                (empty_state(Icon::CHECK, "No violations reported", &with_code_spans("Violations are \
+                    found in the processing reports that services send, for example with `refrain \
+                    report`. A service that sends none cannot be assessed.")))
             } @else {
                 @if !kinds.is_empty() { (chart::bars("Last 7 days", &Vec::from_iter(kinds))) }
                 (events::violations(&violations))
@@ -134,11 +149,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
 }
 
 /// Returns the most recent violations of `service`, or of all services if `service` is empty.
-pub async fn violations(
-    visitor: &Visitor,
-    service: &str,
-    limit: u32,
-) -> Result<Vec<Event>, Failure> {
+async fn violations(visitor: &Visitor, service: &str, limit: u32) -> Result<Vec<Event>, Failure> {
     let request = ListViolationsRequest {
         service: service.to_owned(),
         limit,
@@ -150,17 +161,53 @@ pub async fn violations(
     Ok(response.await?.events)
 }
 
-/// Renders a score as a meter, followed by the previous week's score.
-fn score(score: &ServiceScore) -> Markup {
-    let Some(current) = score.score else {
-        return html! { "No reports" };
+/// Returns each service's score for the last week.
+pub async fn scores(visitor: &Visitor) -> Result<Vec<ServiceScore>, Failure> {
+    let request = GetScoresRequest {
+        service: String::new(),
+        hours: SCORE_WINDOW_HOURS,
     };
+    let response = visitor.web.get_scores(visitor.call(SCORES)?, request);
+    Ok(response.await?.scores)
+}
+
+/// Returns the number of violations that ignored an opt-out, and the number of all violations.
+fn count_violations(score: &ServiceScore) -> (u64, u64) {
+    use ViolationKind::{AfterOptOut, ExpiredOverride, StaleStamp};
+    score
+        .violations
+        .iter()
+        .fold((0, 0), |(ignored, all), tally| {
+            let is_ignored = matches!(tally.kind(), AfterOptOut | StaleStamp | ExpiredOverride);
+            (
+                ignored + tally.count * u64::from(is_ignored),
+                all + tally.count,
+            )
+        })
+}
+
+/// Returns a key that sorts the worst service first.
+pub fn rank(score: Option<&ServiceScore>) -> Reverse<(u64, u64)> {
+    Reverse(score.map(count_violations).unwrap_or_default())
+}
+
+fn status(score: &ServiceScore) -> Markup {
     html! {
-        meter aria-label="Score" min="0" max="100" low="99" high="100" optimum="100"
-            value=(current) {
-            (current)
+        @match count_violations(score) {
+            (0, 0) if score.judged == 0 => span.soft { "No reports" },
+            (0, 0) => span.yes { "Compliant" },
+            (0, all) => span.warn { (labels::pluralize(all, "violation")) },
+            (ignored, _) => span.no { "Ignored " (labels::pluralize(ignored, "opt-out")) },
         }
-        " " (current)
-        @if let Some(before) = score.score_before { small { " previous week: " (before) } }
+    }
+}
+
+/// Renders a score, followed by the previous week's score.
+fn score(score: &ServiceScore) -> Markup {
+    html! {
+        @if let Some(current) = score.score {
+            (current)
+            @if let Some(before) = score.score_before { " " small { "was " (before) } }
+        }
     }
 }

@@ -15,7 +15,7 @@ use refrain_domain::Millis;
 use zeroize::Zeroizing;
 
 use super::{
-    NAV_ITEMS,
+    MENU,
     components::{self, standalone_page, with_code_spans, with_query},
     session::{self, CookieContents, SESSION},
 };
@@ -133,7 +133,10 @@ pub fn start_session(
     // After sign-in, redirect to the top-level page for the URL in `next`, never to an action URL
     // such as an export. The original form fields are no longer available, so an export would run
     // without its filters and include every person's events.
-    let pages = NAV_ITEMS.iter().map(|item| item.path);
+    let pages = MENU
+        .iter()
+        .flat_map(|(_, items)| *items)
+        .map(|(item, _)| item.path);
     let page = pages
         .filter(|path| next.starts_with(path))
         .max_by_key(|path| path.len());

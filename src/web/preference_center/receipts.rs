@@ -10,7 +10,7 @@ use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_domain::{Change, Event};
 use refrain_formats::{labels, receipt};
-use refrain_proof::VerifierKeys;
+use refrain_proof::{VerifierKeys, document};
 use refrain_proto::v1::Receipt;
 
 use super::context::PageContext;
@@ -59,7 +59,16 @@ async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
     );
     let keys = VerifierKeys::read(&keys).map_err(|_| Failure::JournalKeyMissing)?;
     let verified = match upload.await {
-        Ok((_, file)) => receipt::verify_json(&file.bytes, &keys).ok(),
+        Ok((_, file)) if document::is_document(&file.bytes) => {
+            let verified = document::verify(&file.bytes, &keys).ok();
+            verified.map(|verified| {
+                html! { ul { @for (name, value) in &verified.summary { li { (name) ": " (value) } } } }
+            })
+        }
+        Ok((_, file)) => {
+            let verified = receipt::verify_json(&file.bytes, &keys).ok();
+            verified.map(|verified| event_summary(ctx, &verified.event))
+        }
         Err(Failure::Input(Input::FileRequired)) => {
             return Ok(ctx.page(StatusCode::OK, "verify", &form));
         }
@@ -67,11 +76,7 @@ async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
         Err(failure) => return Err(failure),
     };
     Ok(match verified {
-        Some(verified) => ctx.page(
-            StatusCode::OK,
-            "genuine",
-            &event_summary(ctx, &verified.event),
-        ),
+        Some(summary) => ctx.page(StatusCode::OK, "genuine", &summary),
         None => ctx.page(StatusCode::UNPROCESSABLE_ENTITY, "forged", &form),
     })
 }

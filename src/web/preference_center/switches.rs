@@ -22,6 +22,7 @@ pub struct Switches {
 
 struct Switch {
     name: String,
+    title: String,
     description: String,
     consent_text: String,
     allowed: bool,
@@ -68,6 +69,7 @@ impl Switches {
             } else {
                 switches.push(Switch {
                     name: name.to_owned(),
+                    title: ctx.pages().purpose_title(&ctx.language, name),
                     description,
                     consent_text: purpose.consent_text.clone(),
                     allowed: decisions
@@ -119,10 +121,14 @@ impl Switches {
     /// evidence must quote exactly the text that the person saw, so a form with an outdated hash is
     /// rejected.
     fn digest(&self, ctx: &PageContext) -> String {
-        let texts = self
-            .items
-            .iter()
-            .map(|switch| (&switch.name, &switch.description, &switch.consent_text));
+        let texts = self.items.iter().map(|switch| {
+            (
+                &switch.name,
+                &switch.title,
+                &switch.description,
+                &switch.consent_text,
+            )
+        });
         let displayed = format!("{} {:?}", heading(ctx), texts.collect::<Vec<_>>());
         hex::encode(&Sha256::digest(displayed)[..16])
     }
@@ -139,7 +145,10 @@ impl Switches {
             statement: heading(ctx),
         };
         for switch in self.group(name).take(limits::MAX_PURPOSES_PER_REQUEST) {
-            let line = format!("\n{}: {}", switch.name, switch.description);
+            let line = format!(
+                "\n{} ({}): {}",
+                switch.name, switch.title, switch.description
+            );
             let fits = consent.statement.len() + line.len() <= limits::MAX_EVIDENCE_STATEMENT_BYTES;
             let text = &switch.consent_text;
             let same_text = text.is_empty() || consent.text.is_empty() || *text == consent.text;
@@ -176,7 +185,12 @@ impl Switches {
                                 name=(if on { "off" } else { "on" }) value=(switch.name)
                                 disabled[ctx.for_site && !on]
                                 autofocus[switch.name == pressed && !ctx.for_site] {
-                                (switch.description)
+                                span {
+                                    strong { (switch.title) }
+                                    @if switch.description != switch.name {
+                                        " " span { (switch.description) }
+                                    }
+                                }
                                 small aria-hidden="true" {
                                     (ctx.text(if on { "on" } else { "off" }))
                                 }

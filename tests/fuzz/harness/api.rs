@@ -111,6 +111,10 @@ async fn service() -> Service {
         meters: Meters::default(),
         settings: Arc::new(Vec::new),
         accept_loss: None,
+        report_retention: refrain_consensus::Retention {
+            max_age_ms: 60_000,
+            max_bytes: 1 << 22,
+        },
     };
     let consensus = Consensus::start(parts)
         .await

@@ -62,6 +62,7 @@ impl Api {
             consent_text: request.consent_text,
             children: Vec::new(),
             list: None,
+            channel: None,
             opaque_key,
         };
         let confirmed = SetPreference {

@@ -9,6 +9,7 @@ use crate::{
     Api, Call,
     calls::{check_namespace, preferences::resolve_tokens},
     convert::{Subject, responses},
+    limits,
     status::Failure,
 };
 
@@ -17,6 +18,17 @@ impl Api {
         &self,
         call: Call,
         request: ListProcessingRequest,
+    ) -> Result<ListProcessingResponse, Failure> {
+        self.list_latest_processing(call, request, limits::MAX_LISTED_REPORTS)
+            .await
+    }
+
+    /// Like `list_processing`, but returns up to `limit` reports and violations.
+    pub async fn list_latest_processing(
+        &self,
+        call: Call,
+        request: ListProcessingRequest,
+        limit: usize,
     ) -> Result<ListProcessingResponse, Failure> {
         let Subject { namespace, tokens } =
             self.subject(&request.namespace, request.identifiers)?;
@@ -43,14 +55,18 @@ impl Api {
         let violations =
             self.parts()
                 .feed
-                .violations_of(person_tokens.clone(), violations, deadline);
+                .violations_of(person_tokens.clone(), violations, limit, deadline);
         let mut violations = violations.await?;
         for event in &mut violations {
             responses::redact_other_subjects(event, &person_tokens);
         }
-        let retained =
-            self.authority()
-                .retained_reports(&call.caller, &namespace, &person_tokens, deadline);
+        let retained = self.authority().retained_reports(
+            &call.caller,
+            &namespace,
+            &person_tokens,
+            limit,
+            deadline,
+        );
         let (retained, nodes_missing) = retained.await?;
         let time = |ms| (ms > 0).then(|| responses::timestamp(Millis(ms)));
         let reports = retained

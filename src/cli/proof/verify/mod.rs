@@ -11,7 +11,7 @@ use refrain::proof::{KnownKey, VerifierKey, VerifierKeys};
 
 use crate::cli::shared::{ClientArgs, CommandResult, Failure, Output, exit};
 
-/// Verify a receipt offline, or a journal against an earlier checkpoint
+/// Verify a receipt or confirmation offline, or a journal against an earlier checkpoint
 ///
 /// A receipt is verified without contacting any node. The exit status is 0 if the receipt proves
 /// that the event was recorded, and 1 if it does not.
@@ -23,7 +23,8 @@ use crate::cli::shared::{ClientArgs, CommandResult, Failure, Output, exit};
 #[derive(Debug, Args)]
 #[command(after_help = exit::HELP)]
 pub struct VerifyArgs {
-    /// Receipt file from `refrain receipt`, `refrain opt-out --receipt` or the REST API
+    /// Receipt file from `refrain receipt`, `refrain opt-out --receipt` or the REST API, or a
+    /// confirmation or dossier from the console
     #[arg(value_name = "RECEIPT", required_unless_present = "log")]
     receipt: Option<PathBuf>,
 

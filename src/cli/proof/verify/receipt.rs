@@ -1,10 +1,11 @@
-//! Offline verification of a receipt.
+//! Offline verification of a receipt or a signed document.
 
-use std::path::Path;
+use std::{collections::BTreeMap, path::Path};
 
 use refrain::proof::VerifierKeys;
 use refrain_domain::{Change, Event};
 use refrain_formats::receipt::{self, VerifiedReceipt};
+use refrain_proof::document;
 use serde_json::json;
 
 use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits};
@@ -12,6 +13,11 @@ use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits};
 pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResult {
     let file_name = path.display();
     let bytes = std::fs::read(path).map_err(Failure::file("read", path))?;
+    if document::is_document(&bytes) {
+        let verified = document::verify(&bytes, keys)
+            .map_err(|error| Failure::other(format!("cannot verify {file_name}: {error}")))?;
+        return show_document(&verified, output);
+    }
     let VerifiedReceipt {
         event,
         checkpoint,
@@ -54,6 +60,29 @@ pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResul
         "size": checkpoint.size,
         "root": hex::encode(checkpoint.root),
         "signed_by": key.to_string(),
+    });
+    output.show(lines.join("\n"), json)
+}
+
+fn show_document(verified: &document::VerifiedDocument, output: &Output) -> CommandResult {
+    let paint = output.paint;
+    let summary = verified.summary.iter();
+    let summary: Vec<_> = summary
+        .map(|(name, value)| (name.to_lowercase(), value))
+        .collect();
+    let mut lines = vec![format!(
+        "{}  the document is unchanged",
+        paint.text(Good, "genuine")
+    )];
+    lines.extend(summary.iter().map(|(name, value)| paint.field(name, value)));
+    lines.push(paint.field("signed by", &verified.key));
+    let json = json!({
+        "verified": true,
+        "document": summary.into_iter().collect::<BTreeMap<_, _>>(),
+        "origin": verified.checkpoint.origin,
+        "size": verified.checkpoint.size,
+        "root": hex::encode(verified.checkpoint.root),
+        "signed_by": verified.key.to_string(),
     });
     output.show(lines.join("\n"), json)
 }

@@ -61,7 +61,8 @@ impl Apply<'_> {
         }
         let purposes = self.state.names(&change.opt_out);
         let recorded = self.apply_change(change)?;
-        let fully_applied = set.opt_in.is_empty() && purposes.len() == set.opt_out.len();
+        let fully_applied =
+            set.opt_in.is_empty() && set.evidence.is_none() && purposes.len() == set.opt_out.len();
         Ok(if fully_applied && is_request_id_error(&rejection) {
             // The request was rejected only because of its request ID. It contained nothing but
             // valid opt-outs, and all of them have been applied. Opt-outs are idempotent, so report
@@ -89,6 +90,7 @@ impl Apply<'_> {
             opt_out: valid.collect(),
             opt_in: Vec::new(),
             signal: set.signal,
+            channel: set.channel,
             expressed_at: set.expressed_at,
             evidence: None,
             service: &set.service,

@@ -10,7 +10,7 @@ use super::record::{Key, Record, RecordKind};
 use super::records::Records;
 use crate::command::PERSON_WIDE_OPT_OUTS_LEVEL;
 use crate::{
-    command::{Body, Change, ReportSignal, SetPreference, Signal, TokensByNamespace},
+    command::{Body, Change, Channel, ReportSignal, SetPreference, Signal, TokensByNamespace},
     event::{Detail, Event, EventKind, EventToken},
     evidence::SealedEvidence,
     ids::{EventId, Millis},
@@ -31,6 +31,7 @@ pub struct SubjectChange<'a> {
     pub(crate) opt_out: Vec<PurposeId>,
     pub(crate) opt_in: Vec<PurposeId>,
     pub signal: Signal,
+    pub channel: Option<Channel>,
     /// The time at which the person expressed the preference, if the request specifies it.
     pub expressed_at: Option<Millis>,
     pub evidence: Option<&'a SealedEvidence>,
@@ -136,6 +137,7 @@ impl Apply<'_> {
             opt_out,
             opt_in,
             signal: set.signal,
+            channel: set.channel,
             expressed_at: set.expressed_at.or(requested_at),
             evidence: set.evidence.as_ref(),
             service: &set.service,
@@ -162,6 +164,7 @@ impl Apply<'_> {
             opt_out: self.state.preferable(&purposes)?,
             opt_in: Vec::new(),
             signal: report.signal,
+            channel: None,
             expressed_at: None,
             evidence: None,
             service: &report.service,
@@ -302,6 +305,7 @@ impl Apply<'_> {
             tokens: affected.iter().map(previous).collect(),
             purposes,
             signal: change.signal,
+            channel: change.channel,
             evidence_sha256: change.evidence.map(SealedEvidence::sha256),
             service: change.service.clone(),
             expressed_at: change.expressed_at,

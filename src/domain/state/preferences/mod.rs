@@ -6,6 +6,7 @@
 //! slots: one for the person's stated preference and one for browser signals.
 
 mod accept_opt_outs;
+mod census;
 mod change;
 mod decide;
 mod event_decisions;
@@ -27,6 +28,7 @@ mod row_plan;
 mod stale_opt_ins;
 mod table;
 
+pub use census::PeopleCounts;
 pub use change::SubjectChange;
 pub use decide::{CheckPlan, DecisionQuery, Reason, Verdict};
 pub use links::linkable_identifiers;

@@ -43,14 +43,15 @@ impl State {
         if let Some(newer) = self.superseding_consent(change) {
             return Some(newer);
         }
-        // A change that specifies an expiry, a consent text or a new region is not redundant, even
-        // if the preference itself stays the same.
+        // A change that specifies an expiry, a consent text, a channel or a new region is not
+        // redundant, even if the preference itself stays the same.
         let region_unchanged = |subject: &SubjectToken| {
             let key = Key::new(change.namespace_id, subject.token);
             change.region.is_none() || self.records.region(&key) == change.region
         };
         let has_new_details = change.valid_for_days > 0
             || !change.consent_text.is_empty()
+            || change.channel.is_some()
             || !change.tokens.iter().all(region_unchanged);
         if change.is_direct_statement() && has_new_details {
             return None;

@@ -4,13 +4,16 @@
 use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_base::limits;
-use refrain_formats::labels::{group_digits, pluralize};
+use refrain_formats::labels::{day, group_digits, pluralize};
 use refrain_proto::v1::{ListImportsRequest, ListedImport};
 
 use super::NAV_ITEM;
 use crate::console::{
     changes::{PROPOSE, reason_input},
-    components::{DAY, day, if_permitted, names, table, time, unix_timestamp, with_code_spans},
+    components::{
+        DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
+    },
+    icons::Icon,
     visitor::Visitor,
 };
 
@@ -63,7 +66,12 @@ pub async fn render(
                     (namespace_input) button.quiet type="submit" { "Show" }
                 }
             }
-            @if imports.is_empty() { p.none { "No imports in " (names([namespace])) "." } } @else {
+            @if imports.is_empty() {
+                (empty_state(Icon::LIST, "No imports yet", &html! {
+                    "Upload a suppression list above to add its opt-outs to " (names([namespace]))
+                    ". You see a preview first, and an import can be undone."
+                }))
+            } @else {
                 (table("Imports", &["Time", "List", "Rows", "Imported by", "Actions"], rows))
             }
         }

@@ -3,19 +3,20 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
+use prost_types::Timestamp;
 use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
 use refrain_base::{clock, limits};
 use refrain_domain::escaped;
-use refrain_formats::receipt;
+use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
-    Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
+    Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
     ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
 };
 
-use super::{PersonQuery, render};
+use super::{PersonQuery, lookup::kind_noun, render};
 use crate::{
     console::{
-        components::{Notice, names},
+        components::{DAY, Notice, names, parse_day},
         visitor::{SERVICE, Visitor},
     },
     download::download,
@@ -37,11 +38,65 @@ fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
                     format!("{receipt:#}\n").as_bytes(),
                     "Download the receipt"
                 ))
-                " to share with the person. Anyone can "
-                a href="/u/verify" target="_blank" { "verify it in a browser" }
-                "."
+                " for your records, or send the person a confirmation."
             }
         }
+    }
+}
+
+/// Returns the channels that the form offers, each with its form value.
+fn channels() -> impl Iterator<Item = (&'static str, Channel)> {
+    let channels = (1..).map_while(|number| Channel::try_from(number).ok());
+    channels.map(|channel| {
+        (
+            labels::short_enum_name(channel.as_str_name(), "CHANNEL_"),
+            channel,
+        )
+    })
+}
+
+/// Renders the opt-out form, with the values in `entered` if there are any.
+pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fields>) -> Markup {
+    let value = |name| entered.map_or("", |fields| fields.get(name));
+    html! {
+        section aria-labelledby="record" {
+            h2 #record { "Record an opt-out" }
+            form #opt-out method="post" action="/console/person/opt-out" {
+                (person.hidden_inputs())
+                @if visitor.web.authority().records_channels() {
+                    label { "Received by"
+                        select name="channel" required {
+                            option value="" { "Select a channel" }
+                            @for (name, channel) in channels() {
+                                option value=(name) selected[name == value("channel")] {
+                                    (labels::channel(channel))
+                                }
+                            }
+                        }
+                    }
+                    label { "Ticket reference " small { "Optional. Stored encrypted." }
+                        input name="reference" value=(value("reference")) maxlength="1024"
+                            autocomplete="off";
+                    }
+                }
+                label { "Date of request " small { "Leave empty for today." }
+                    input type="date" name="requested_on" value=(value("requested_on"));
+                }
+                // Pressing Enter in a field activates the first button. This one prevents an
+                // accidental opt-out of everything.
+                button hidden disabled {}
+                button type="submit" name="what" value="all" { "Opt out of all" }
+            }
+        }
+    }
+}
+
+/// Returns the time of a request that was made on an earlier day, or `None` for today.
+fn requested_at(fields: &Fields, now: i64) -> Result<Option<Timestamp>, Input> {
+    match parse_day(fields.get("requested_on"))? {
+        // The user's local date can be up to 14 hours ahead of UTC.
+        Some(day) if day.seconds > now + 14 * 3_600 || day.seconds < 0 => Err(Input::TimeInvalid),
+        day => Ok(day.filter(|day| day.seconds + DAY <= now)),
     }
 }
 
@@ -64,50 +119,47 @@ pub fn opt_in_form(
     texts.sort_unstable();
     texts.dedup();
     html! {
-        section {
-            h2 { "Record consent" }
-            details {
-                summary { "Opt this person in" }
-                form method="post" action="/console/person/opt-in" {
-                    (person.hidden_inputs())
-                    // If the user resubmits this form later, `last_revision` keeps the opt-in from
-                    // revoking an opt-out made after the page was rendered.
-                    input type="hidden" name="last_revision" value=(preferences.last_revision);
-                    fieldset {
-                        legend { "Purposes" }
-                        @for purpose in &denied {
-                            label.tick {
-                                input type="checkbox" name="purpose" value=(purpose); (purpose)
-                            }
+        details {
+            summary { "Opt this person in" }
+            form method="post" action="/console/person/opt-in" {
+                (person.hidden_inputs())
+                // If the user resubmits this form later, `last_revision` keeps the opt-in from
+                // revoking an opt-out made after the page was rendered.
+                input type="hidden" name="last_revision" value=(preferences.last_revision);
+                fieldset {
+                    legend { "Purposes" }
+                    @for purpose in &denied {
+                        label.tick {
+                            input type="checkbox" name="purpose" value=(purpose); (purpose)
                         }
                     }
-                    label { "Evidence of consent"
-                        small { "Describe the consent text that was shown to the person and how \
-                            they gave consent (up to 4,096 bytes). The description is stored \
-                            in encrypted form." }
-                        textarea name="statement" required maxlength="4096" {}
-                    }
-                    // Use the page's render time as the consent time, so that resubmitting the form
-                    // does not make the consent appear newer.
-                    label.tick {
-                        input type="checkbox" name="shown_at"
-                            value=(responses::timestamp(visitor.web.parts().clock.now()));
-                        "The person is giving consent now"
-                    }
-                    label { "Or enter the time of consent (UTC)"
-                        small { "Opt-outs made after this time remain in effect." }
-                        input type="datetime-local" name="said_at";
-                    }
-                    @if !texts.is_empty() {
-                        label { "Consent text version"
-                            select name="consent_text" {
-                                option value="" { "None" }
-                                @for text in texts { option { (text) } }
-                            }
-                        }
-                    }
-                    button type="submit" { "Record consent" }
                 }
+                label { "Evidence of consent"
+                    small { "Describe the consent text that was shown to the person and how \
+                        they gave consent (up to 4,096 bytes). The description is stored \
+                        in encrypted form." }
+                    textarea name="statement" required maxlength="4096" {}
+                }
+                // Use the page's render time as the consent time, so that resubmitting the form
+                // does not make the consent appear newer.
+                label.tick {
+                    input type="checkbox" name="shown_at"
+                        value=(responses::timestamp(visitor.web.parts().clock.now()));
+                    "The person is giving consent now"
+                }
+                label { "Or enter the time of consent (UTC)"
+                    small { "Opt-outs made after this time remain in effect." }
+                    input type="datetime-local" name="said_at";
+                }
+                @if !texts.is_empty() {
+                    label { "Consent text version"
+                        select name="consent_text" {
+                            option value="" { "None" }
+                            @for text in texts { option { (text) } }
+                        }
+                    }
+                }
+                button type="submit" { "Record consent" }
             }
         }
     }
@@ -115,17 +167,14 @@ pub fn opt_in_form(
 
 pub fn erase_form(person: &PersonQuery) -> Markup {
     html! {
-        section {
-            h2 { "Consent evidence" }
-            details {
-                summary { "Permanently erase evidence" }
-                p { "This cannot be undone. If you have the audit permission, this action also \
-                    erases the evidence for all of this person's linked identifiers. The person's \
-                    opt-ins and history are not affected." }
-                form method="post" action="/console/person/erase" {
-                    (person.hidden_inputs())
-                    button.stop type="submit" { "Erase evidence" }
-                }
+        details {
+            summary { "Permanently erase evidence" }
+            p { "This erases consent evidence and ticket references, and cannot be undone. If you \
+                have the audit permission, it covers all of this person's linked identifiers. The \
+                person's preferences and history are not affected." }
+            form method="post" action="/console/person/erase" {
+                (person.hidden_inputs())
+                button.stop type="submit" { "Erase evidence" }
             }
         }
     }
@@ -138,16 +187,26 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
     } else {
         fields.all("purpose")
     };
-    let request = SetOptOutRequest {
-        namespace: person.namespace.clone(),
-        identifiers: person.identifiers(),
-        purposes: purposes.clone(),
-        schema_version: visitor.schema_version(),
-        service: SERVICE.to_owned(),
-        receipt: true,
-        ..Default::default()
-    };
     let response = async {
+        let channel = channels().find(|(name, _)| *name == fields.get("channel"));
+        let channel = match channel {
+            Some((_, channel)) => channel,
+            None if fields.has("reference") => Channel::Other,
+            None => Channel::Unspecified,
+        };
+        let request = SetOptOutRequest {
+            namespace: person.namespace.clone(),
+            identifiers: person.identifiers(),
+            purposes: purposes.clone(),
+            signal: Signal::Operator.into(),
+            channel: channel.into(),
+            reference: fields.get("reference").to_owned(),
+            expressed_at: requested_at(&fields, visitor.now())?,
+            schema_version: visitor.schema_version(),
+            service: SERVICE.to_owned(),
+            receipt: true,
+            ..Default::default()
+        };
         visitor
             .web
             .set_opt_out(visitor.call(OPT_OUT)?, request)
@@ -158,6 +217,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             p {
                 @if response.changed { "Opted out of " } @else { "Already opted out of " }
                 @if purposes == ["*"] { "all non-essential purposes" } @else { (names(&purposes)) }
+                " for the " (kind_noun(&person.kind)) " " strong { (escaped(&person.value)) }
                 ". The opt-out is in effect on all nodes."
             }
             (receipt_link(response.revision, response.receipt.as_ref()))
@@ -228,19 +288,24 @@ pub async fn read_evidence(visitor: Visitor, fields: Fields) -> Response {
             .await
     };
     let notice = Notice::from_result(response.await, |response| {
-        let evidence = response.evidence.unwrap_or_default();
         html! {
-            p { "This is the evidence recorded with the opt-in. Your access has been logged." }
-            blockquote { @for line in evidence.statement.lines() { (escaped(line)) "\n" } }
-            @if !evidence.ip_address.is_empty() {
-                p.soft { "IP address: " (escaped(&evidence.ip_address)) }
-            }
-            @if !evidence.user_agent.is_empty() {
-                p.soft { "User agent: " (escaped(&evidence.user_agent)) }
-            }
+            p { "This text was recorded with the request. Your access has been logged." }
+            (evidence_text(&response.evidence.unwrap_or_default()))
         }
     });
     render(&visitor, &fields, notice).await
+}
+
+pub fn evidence_text(evidence: &Evidence) -> Markup {
+    html! {
+        blockquote { @for line in evidence.statement.lines() { (escaped(line)) "\n" } }
+        @if !evidence.ip_address.is_empty() {
+            small.more { "IP address: " (escaped(&evidence.ip_address)) }
+        }
+        @if !evidence.user_agent.is_empty() {
+            small.more { "User agent: " (escaped(&evidence.user_agent)) }
+        }
+    }
 }
 
 pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
@@ -269,10 +334,9 @@ pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
         Ok(erased)
     };
     let notice = Notice::from_result(erased.await, |erased: u64| match erased {
-        0 => html! { p { "No consent evidence to erase." } },
-        1 => html! { p { "Permanently erased the consent evidence for 1 opt-in." } },
+        0 => html! { p { "No evidence to erase." } },
         count => {
-            html! { p { "Permanently erased the consent evidence for " (count) " opt-ins." } }
+            html! { p { "Permanently erased the evidence for " (labels::pluralize(count, "request")) "." } }
         }
     });
     render(&visitor, &fields, notice).await

@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use refrain_api::status::Failure;
-use refrain_proto::v1::{GetPreferencesRequest, Identifier, identifier::Form};
+use refrain_proto::v1::{
+    GetPreferencesRequest, GetPreferencesResponse, Identifier, identifier::Form,
+};
 
 use super::{LOOK_UP, NAV_ITEM};
 use crate::{
@@ -72,7 +74,15 @@ impl PersonQuery {
             .collect())
     }
 
-    pub fn preferences_request(&self, visitor: &Visitor) -> GetPreferencesRequest {
+    pub async fn preferences(&self, visitor: &Visitor) -> Result<GetPreferencesResponse, Failure> {
+        let request = self.preferences_request(visitor);
+        visitor
+            .web
+            .get_preferences(visitor.call(LOOK_UP)?, request)
+            .await
+    }
+
+    fn preferences_request(&self, visitor: &Visitor) -> GetPreferencesRequest {
         GetPreferencesRequest {
             namespace: self.namespace.clone(),
             identifiers: self.identifiers(),
@@ -92,15 +102,15 @@ impl PersonQuery {
     }
 }
 
-/// Infers the identifier type. Returns an empty string if `value` could be either a phone number or
-/// an account ID.
+/// Returns the identifier type if the syntax of `value` leaves no doubt, and otherwise an empty
+/// string. Any text could be an account ID, so that type is never inferred.
 fn infer_kind(value: &str) -> &'static str {
     if value.contains('@') {
         "email"
-    } else if looks_like_phone(value) {
-        if value.starts_with('+') { "phone" } else { "" }
+    } else if looks_like_phone(value) && value.starts_with('+') {
+        "phone"
     } else {
-        "account"
+        ""
     }
 }
 
@@ -135,6 +145,12 @@ pub fn kind_label(kind: &str) -> &str {
     known.map_or(kind, |(_, caption)| caption)
 }
 
+/// Returns the label of an identifier type for use within a sentence.
+pub fn kind_noun(kind: &str) -> String {
+    let (first, rest) = kind_label(kind).split_at_checked(1).unwrap_or(("", kind));
+    first.to_lowercase() + rest
+}
+
 /// Renders the lookup form.
 pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
     let namespace = namespaces::selector(visitor, &person.namespace).await;
@@ -146,7 +162,7 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
         &person.kind
     };
     html! {
-        section {
+        div.search {
             form.row method="post" action=(NAV_ITEM.path) {
                 label.wide { "Email, phone number or account ID"
                     input name="who" value=(person.value) required maxlength="512"
@@ -165,6 +181,41 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
                 }
                 (namespace)
                 button type="submit" { "Look up" }
+            }
+        }
+    }
+}
+
+/// Returns whether `value` consists of several words without digits, like a person's name.
+pub fn looks_like_name(value: &str) -> bool {
+    value.contains(char::is_whitespace) && !value.contains(|c: char| c.is_numeric() || c == '@')
+}
+
+/// Asks for the type of an identifier whose syntax does not reveal it.
+pub fn type_question(person: &PersonQuery) -> Markup {
+    html! {
+        section role="status" {
+            h2 { "Which type of identifier is this?" }
+            p {
+                @if looks_like_name(&person.value) {
+                    strong { "This looks like a name. " }
+                    "Refrain does not know people by name, so an opt-out under a name would not stop \
+                     anything. Ask the person for their email address, phone number or account ID."
+                } @else {
+                    "An opt-out only works if it has the same type that your services use in checks."
+                }
+            }
+            form.acts method="post" action=(NAV_ITEM.path) {
+                input type="hidden" name="namespace" value=(person.namespace);
+                input type="hidden" name="who" value=(person.value);
+                @for (kind, caption) in KINDS {
+                    @let fits = match kind {
+                        "email" => is_token(&person.value),
+                        "phone" => is_token(&person.value) || looks_like_phone(&person.value),
+                        _ => true,
+                    };
+                    @if fits { button.quiet type="submit" name="type" value=(kind) { (caption) } }
+                }
             }
         }
     }

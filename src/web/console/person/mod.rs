@@ -2,11 +2,12 @@
 //! on their behalf.
 
 mod actions;
-mod history;
+mod decisions;
+mod documents;
 mod lookup;
 mod reports;
-
-use std::collections::HashMap;
+mod timeline;
+mod typos;
 
 use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
@@ -16,19 +17,17 @@ use refrain_admission::{Permission::Check, Requirement};
 use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Failure};
 use refrain_domain::{SubjectToken, escaped};
 use refrain_formats::labels;
-use refrain_proto::v1::{
-    Change, Decision, GetPreferencesResponse, ListPurposesRequest, Preference, Purpose,
-    PurposeDecision, Reason,
-};
+use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, Reason};
 
 use self::{
-    actions::{ERASE, OPT_IN, OPT_OUT, erase_form, opt_in_form},
-    lookup::{kind_label, search_form},
+    actions::{ERASE, OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
+    decisions::{choices, is_below},
+    lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
+    timeline::Timeline,
 };
 use super::{
-    components::{
-        NavItem, Notice, capitalize, day, error_notice, if_permitted, names, table, time,
-    },
+    components::{NavItem, Notice, empty_state, error_notice, if_permitted, names, time},
+    icons::Icon,
     visitor::Visitor,
 };
 use crate::{WebState, fields::Fields};
@@ -71,6 +70,11 @@ pub fn routes() -> Router<WebState> {
             "/console/person/erase",
             get(show).post(actions::erase_evidence),
         )
+        .route(
+            documents::CONFIRMATION_PATH,
+            get(show).post(documents::confirmation),
+        )
+        .route(documents::DOSSIER_PATH, get(show).post(documents::dossier))
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {
@@ -83,14 +87,17 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
     let person = PersonQuery::from_fields(fields);
     let search = search_form(visitor, &person).await;
     let details = if person.value.is_empty() {
-        Ok(html! {})
+        let next_step = html! {
+            "Enter an identifier to see the person's choices and history, record an opt-out for \
+             them, or download a confirmation."
+        };
+        Ok(html! { section { (empty_state(Icon::PERSON, "Find a person", &next_step)) } })
     } else if person.kind.is_empty() {
-        Ok(
-            html! { p.notice role="status" { "This value could be a phone number or an account ID. \
-            Select the identifier type and try again." } },
-        )
+        Ok(type_question(&person))
     } else {
-        lookup_result(visitor, &person, fields.number("before")).await
+        // After a failed action, its form keeps the user's input.
+        let failed = matches!(notice, Notice::Failed(_));
+        lookup_result(visitor, &person, fields, failed).await
     };
     // If the lookup fails, keep the search input and the notice from any preceding action.
     let (notice, details) = match (details, notice) {
@@ -118,11 +125,10 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
 async fn lookup_result(
     visitor: &Visitor,
     person: &PersonQuery,
-    before: u64,
+    fields: &Fields,
+    keep_input: bool,
 ) -> Result<Markup, Failure> {
-    let request = person.preferences_request(visitor);
-    let preferences = visitor.web.get_preferences(visitor.call(LOOK_UP)?, request);
-    let preferences = preferences.await?;
+    let preferences = person.preferences(visitor).await?;
     let purposes = visitor
         .web
         .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
@@ -133,22 +139,30 @@ async fn lookup_result(
         if_permitted(lookup_result)
             .map_or_else(|error| error_notice(&error), Option::unwrap_or_default)
     };
-    let history = or_error_notice(history::render(visitor, person, before).await);
-    let reported = or_error_notice(reports::render(visitor, person, &preferences).await);
+    let timeline = Timeline::page(visitor, person, fields.number("before")).await;
+    let violations = timeline.as_ref().map_or(0, Timeline::violations);
+    let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
+    let has_record = preferences.last_revision > 0 || !preferences.preferences.is_empty();
+    let can = |policy: CallPolicy| visitor.has_permission(policy.permissions);
     Ok(html! {
-        (reported)
-        section aria-labelledby="decisions" {
-            h2 #decisions { (summary(&preferences.decisions)) }
+        (warnings(person, has_record))
+        section aria-labelledby="summary" {
+            (summary(&preferences, violations))
             (override_notices)
-            (decisions(visitor, person, &preferences, &purposes))
-            (records(&preferences.preferences))
+            @if has_record { (documents::buttons(visitor, person, &preferences)) }
         }
-        @if visitor.has_permission(OPT_IN.permissions) {
-            (opt_in_form(visitor, person, &preferences, &purposes))
+        div.columns.person {
+            (or_error_notice(timeline))
+            @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
-        (history)
-        @if visitor.has_permission(ERASE.permissions) { (erase_form(person)) }
+        (decisions::render(visitor, &preferences, &purposes))
+        @if can(OPT_IN) || can(ERASE) {
+            section {
+                @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
+                @if can(ERASE) { (erase_form(person)) }
+            }
+        }
     })
 }
 
@@ -175,7 +189,7 @@ async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Mar
     let active = details.await?;
     Ok(html! {
         @for terms in &active {
-            p.notice {
+            p.notice.warning {
                 "An override allows " (names(&terms.services)) " to process data for "
                 (names(&terms.purposes)) " despite "
                 @if terms.subject.is_some() {
@@ -189,162 +203,87 @@ async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Mar
     })
 }
 
-fn summary(decisions: &[PurposeDecision]) -> String {
-    let denied = decisions
-        .iter()
-        .filter(|decision| decision.decision() != Decision::Allow);
-    match (denied.count(), decisions.len()) {
-        (0, _) => "This person's data can be used for all purposes.".to_owned(),
-        (denied, total) if denied == total => {
-            "This person's data cannot be used for any purpose.".to_owned()
-        }
-        (denied, total) => {
-            format!("This person's data cannot be used for {denied} of {total} purposes.")
-        }
-    }
-}
-
-fn decisions(
-    visitor: &Visitor,
-    person: &PersonQuery,
-    preferences: &GetPreferencesResponse,
-    purposes: &[Purpose],
-) -> Markup {
-    let can_opt_out = visitor.has_permission(OPT_OUT.permissions);
-    let by_name: HashMap<&str, &Purpose> = purposes
-        .iter()
-        .map(|purpose| (purpose.name.as_str(), purpose))
-        .collect();
-    let rows = preferences.decisions.iter().map(|decision| {
-        let purpose = by_name.get(decision.purpose.as_str());
-        let record = deciding_record(preferences, decision);
-        let allowed = decision.decision() == Decision::Allow;
-        let essential = purpose.is_some_and(|purpose| purpose.essential);
-        let depth = decision.purpose.matches('.').count();
-        let name = html! {
-            div class={ "depth-" (depth) } {
-                @if can_opt_out && !essential {
-                    label.tick {
-                        input type="checkbox" name="purpose" value=(decision.purpose);
-                        (purpose_label(&decision.purpose, purpose))
+/// Renders warnings about an identifier that may not be the one that the user meant.
+fn warnings(person: &PersonQuery, has_record: bool) -> Markup {
+    let is_name = looks_like_name(&person.value);
+    let suggestion = typos::suggestion(&person.value).filter(|_| person.kind == "email");
+    html! {
+        @if !has_record || is_name || suggestion.is_some() {
+            div.notice.warning role="status" {
+                @if !has_record {
+                    p {
+                        strong { "No record for this " (kind_noun(&person.kind)) ". " }
+                        "It has no opt-out or opt-in in " (names([&person.namespace]))
+                        ". Check the spelling before you record anything."
                     }
-                } @else {
-                    (purpose_label(&decision.purpose, purpose))
+                }
+                @if is_name {
+                    p { "This looks like a name. An opt-out only works if your services check \
+                        exactly this " (kind_noun(&person.kind)) "." }
+                }
+                @if let Some(suggestion) = suggestion {
+                    form method="post" action=(NAV_ITEM.path) {
+                        input type="hidden" name="namespace" value=(person.namespace);
+                        "The domain may be mistyped. Did you mean "
+                        button.link type="submit" name="who" value=(suggestion) {
+                            (escaped(&suggestion))
+                        }
+                        "?"
+                    }
                 }
             }
-        };
-        let verdict = html! {
-            @if allowed { span.yes { "Yes" } } @else { span.no { "No" } }
-        };
-        let regional = purpose.filter(|purpose| {
-            decision.reason() == Reason::DefaultDeny && !purpose.regions.is_empty()
-        });
-        let reason = html! {
-            (explanation(decision, record))
-            @if let Some(purpose) = regional { small.more { "The result may change to Yes if the \
-                service specifies the person's region. Defaults for this purpose: "
-                (labels::describe_default(purpose)) "." } }
-        };
-        vec![name, verdict, reason]
-    });
-    let table = table("Decisions", &["Purpose", "Allowed", "Reason"], rows);
-    html! {
-        @if can_opt_out {
-            form method="post" action="/console/person/opt-out" {
-                (person.hidden_inputs())
-                div.acts {
-                    button.quiet type="submit" name="what" value="ticked" { "Opt out of selected" }
-                    button type="submit" name="what" value="all" { "Opt out of all" }
-                }
-                (table)
-            }
-        } @else {
-            (table)
         }
     }
 }
 
-/// Returns the preference record that determined `decision`. One event can create records for
-/// several purposes, in which case the record that covers `decision.purpose` is preferred.
-fn deciding_record<'a>(
-    preferences: &'a GetPreferencesResponse,
-    decision: &PurposeDecision,
-) -> Option<&'a Preference> {
-    let candidates = preferences
-        .preferences
+fn summary(preferences: &GetPreferencesResponse, violations: usize) -> Markup {
+    let choices = choices(preferences);
+    let topmost = |opted_out: bool| -> Vec<&str> {
+        let chosen = || {
+            choices
+                .iter()
+                .filter(|choice| choice.opted_out == opted_out)
+        };
+        let names = chosen().map(|choice| choice.purpose);
+        let names = names.filter(|name| !chosen().any(|other| is_below(name, other.purpose)));
+        names.collect()
+    };
+    let (opted_out, opted_in) = (topmost(true), topmost(false));
+    let decisions = preferences.decisions.iter();
+    let optional: Vec<_> = decisions
+        .filter(|entry| entry.reason() != Reason::Essential)
+        .collect();
+    let denied = optional
         .iter()
-        .filter(|record| record.event_id == decision.event_id);
-    candidates.max_by_key(|record| {
-        (
-            decision.purpose.starts_with(&record.purpose),
-            record.purpose.starts_with(&decision.purpose),
-        )
-    })
-}
-
-/// Renders all of the person's preference records, including those that do not currently affect a
-/// decision.
-fn records(preferences: &[Preference]) -> Markup {
-    let rows = preferences.iter().map(|record| {
-        let status = match record.change() {
-            _ if record.unconfirmed => "Opted in (unconfirmed)",
-            Change::OptIn => "Opted in",
-            Change::OptOut | Change::Unspecified => "Opted out",
-        };
-        vec![
-            names([&record.purpose]),
-            html! {
-                (status)
-                @if record.valid_until.is_some() { " until " (time(record.valid_until.as_ref())) }
-            },
-            html! {
-                @if !record.list.is_empty() {
-                    "List " (names([&record.list]))
-                } @else if record.signalled {
-                    "Browser signal"
-                } @else {
-                    "Direct request"
-                }
-            },
-            time(record.received_at.as_ref()),
-        ]
-    });
+        .filter(|entry| entry.decision() != Decision::Allow)
+        .count();
+    let is_everything = !optional.is_empty()
+        && optional
+            .iter()
+            .all(|entry| entry.reason() == Reason::OptedOut);
     html! {
-        @if !preferences.is_empty() {
-            details {
-                summary { "Preference records" }
-                (table("Records", &["Purpose", "Preference", "Source", "Recorded"], rows))
+        h2 #summary {
+            @if is_everything { "Opted out of all non-essential purposes" }
+            @else if denied == 0 { "This person's data can be used for all purposes" }
+            @else {
+                "This person's data cannot be used for " (denied) " of " (optional.len())
+                " non-essential purposes"
             }
         }
-    }
-}
-
-fn purpose_label(name: &str, purpose: Option<&&Purpose>) -> Markup {
-    let description = purpose
-        .map(|purpose| purpose.description.as_str())
-        .unwrap_or_default();
-    html! {
-        (name)
-        @if !description.is_empty() { small.more { (escaped(description)) } }
-    }
-}
-
-fn explanation(decision: &PurposeDecision, record: Option<&Preference>) -> Markup {
-    let explanation = labels::describe_reason(decision.reason());
-    html! {
-        (capitalize(explanation))
-        @if let Some(record) = record {
-            @if !record.list.is_empty() {
-                " via the list " code { (escaped(&record.list)) }
-            } @else if record.signalled {
-                " via a browser signal"
+        dl {
+            @if !is_everything {
+                dt { "Opted out of" }
+                dd { @if opted_out.is_empty() { span.soft { "Nothing" } } (names(opted_out)) }
             }
-            ", " (time(record.received_at.as_ref()))
-            @if record.purpose == "*" { ", for all purposes" }
-            @else if record.purpose != decision.purpose { ", for " code { (record.purpose) } }
-        }
-        @if let Some(at) = &decision.ask_again_at {
-            small.more { "Do not ask for consent again before " (day(at)) "." }
+            @if !opted_in.is_empty() { dt { "Opted in to" } dd { (names(opted_in)) } }
+            @let changes = preferences.preferences.iter();
+            @if let Some(last) = changes.max_by_key(|record| record.revision) {
+                dt { "Last change" } dd { (time(last.received_at.as_ref())) }
+            }
+            @if violations > 0 {
+                dt { "Violations" }
+                dd { span.no { (labels::pluralize(violations as u64, "violation")) } }
+            }
         }
     }
 }

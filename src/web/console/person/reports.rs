@@ -1,6 +1,5 @@
-//! Displays the processing reports for a person. A service sends such a report when it has used the
-//! person's data. Each report is shown with the decision on which that use was based. Staff use the
-//! reports to find out why a person received a message.
+//! The processing reports about a person. A service sends such a report when it has used the
+//! person's data. Staff use the reports to find out why a person received a message.
 
 use std::cmp::Reverse;
 
@@ -8,37 +7,39 @@ use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Decision, GetPreferencesResponse, ListProcessingRequest, Reason, ReportedProcessing,
+    Decision, GetPreferencesResponse, ListProcessingRequest, ListProcessingResponse, Reason,
+    ReportedProcessing,
 };
 
-use super::{PersonQuery, deciding_record};
+use super::{PersonQuery, decisions::deciding_record};
 use crate::console::{
-    components::{capitalize, names, table, time},
+    components::{capitalize, names, time},
     visitor::Visitor,
 };
 
 const LIST: CallPolicy = CallPolicy::of("MonitorService/ListProcessing");
 
-/// Number of recent reports to show. Older reports are collapsed unless they are violations.
-const RECENT_REPORTS: usize = 5;
-
-pub async fn render(
+/// Returns up to `limit` stored reports, and the violations in the journal, as one list.
+pub async fn load(
     visitor: &Visitor,
     person: &PersonQuery,
-    preferences: &GetPreferencesResponse,
-) -> Result<Markup, Failure> {
+    limit: usize,
+) -> Result<ListProcessingResponse, Failure> {
     let request = ListProcessingRequest {
         namespace: person.namespace.clone(),
         identifiers: person.identifiers(),
     };
-    let response = visitor
+    let call = visitor.call(LIST)?;
+    let mut response = visitor
         .web
-        .list_processing(visitor.call(LIST)?, request)
+        .list_latest_processing(call, request, limit)
         .await?;
-    let mut reports = response.reports;
-    // Nodes keep reports in memory and eventually evict them. Violations are also stored
-    // permanently in the journal, so add the journal's violations to the list.
-    for event in response.violations {
+    let reports = &mut response.reports;
+    if reports.len() >= limit {
+        response.complete_since = reports.last().and_then(|oldest| oldest.processed_at);
+    }
+    // Reports expire, but violations are also stored permanently in the journal.
+    for event in response.violations.drain(..) {
         let recorded = event.violations.unwrap_or_default();
         for sample in recorded.samples {
             let report = ReportedProcessing {
@@ -68,57 +69,37 @@ pub async fn render(
         }
     }
     reports.sort_by_key(|report| Reverse(report.processed_at.map(|at| (at.seconds, at.nanos))));
-    let (visible, older): (Vec<_>, Vec<_>) = (0..)
-        .zip(&reports)
-        .partition(|(at, report)| *at < RECENT_REPORTS || report.violation.is_some());
-    let report_table = |name, reports: &[(usize, &ReportedProcessing)]| {
-        let rows = reports.iter().map(|(_, report)| row(report, preferences));
-        table(name, &["Time", "Service", "Purpose", "Compliant"], rows)
-    };
-    Ok(html! {
-        section aria-labelledby="reported" {
-            h2 #reported { "Reported data use" }
-            @if reports.is_empty() {
-                p.none { "No service has reported using this person's data." }
-            } @else {
-                (report_table("Reports", &visible))
-            }
-            @if !older.is_empty() {
-                details { summary { "Older reports" } (report_table("Older reports", &older)) }
-            }
-            p { small {
-                "Reports of compliant data use from before "
-                (time(response.complete_since.as_ref())) " may be missing from this list. The \
-                    history export below includes all violations."
-                @if response.nodes_missing > 0 {
-                    " " (labels::pluralize(response.nodes_missing.into(), "node"))
-                    " did not respond, so more recent reports may also be missing."
-                }
-            } }
-        }
-    })
+    Ok(response)
 }
 
-fn row(report: &ReportedProcessing, preferences: &GetPreferencesResponse) -> Vec<Markup> {
-    let verdict = html! {
-        @if report.violation.is_some() {
-            span.no { "No" } " The service " (labels::violation(report.violation())) "."
-        } @else {
-            span.yes { "Yes" } " " (explanation(report, preferences))
+/// States how far back the reports are complete.
+pub fn completeness(response: &ListProcessingResponse) -> Markup {
+    html! {
+        "Reports of compliant data use from before " (time(response.complete_since.as_ref()))
+        " may be missing."
+        @if response.nodes_missing > 0 {
+            " " (labels::pluralize(response.nodes_missing.into(), "node"))
+            " did not respond, so more recent reports may also be missing."
         }
-        @if report.allowed_at.is_some() {
+    }
+}
+
+pub fn describe(report: &ReportedProcessing, preferences: &GetPreferencesResponse) -> Markup {
+    html! {
+        strong { (report.service) } " used the data for " (names([&report.purpose])) " "
+        @if report.violation.is_some() {
+            span.no { "Violation" }
+            small.more { "The service " (labels::violation(report.violation())) "." }
+        } @else {
+            span.yes { "Allowed" }
             small.more {
-                "Check allowed on " (time(report.allowed_at.as_ref())) ", at revision "
-                (labels::group_digits(report.allowed_revision)) "."
+                (explanation(report, preferences))
+                @if report.allowed_at.is_some() {
+                    " Checked on " (time(report.allowed_at.as_ref())) "."
+                }
             }
         }
-    };
-    vec![
-        time(report.processed_at.as_ref()),
-        html! { strong { (report.service) } small.more { "reported by " (report.principal) } },
-        names([&report.purpose]),
-        verdict,
-    ]
+    }
 }
 
 /// Explains why the processing was allowed, as far as this can be inferred from the current

@@ -181,6 +181,12 @@ impl Records {
         }
     }
 
+    /// Returns the key of every subject that has a record or a tombstone.
+    pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
+        let entries = self.shards.iter().flat_map(|shard| shard.first.iter());
+        entries.map(|(key, _)| *key)
+    }
+
     /// Returns all records, ordered by shard, key and slot.
     pub fn iter(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
         self.select(|_| true)

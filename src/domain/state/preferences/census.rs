@@ -1,0 +1,135 @@
+//! Counts the people who are currently opted out of, or opted in to, each purpose.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::super::State;
+use super::super::registry::NamespaceId;
+use super::decide::{DecisionQuery, Reason};
+use super::record::Key;
+use crate::{
+    ids::Millis,
+    names::{IdentifierType, Namespace, PurposeName, ServiceName},
+    registry::PurposeId,
+    rejection::Rejection,
+    token::SubjectToken,
+};
+
+/// The number of people with a preference in one namespace. Linked identifiers count as one person.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PeopleCounts {
+    /// The number of people for whom an opt-out denies at least one purpose.
+    pub opted_out: u64,
+    /// For each purpose, the number of people who are denied by an opt-out, followed by the number
+    /// who are allowed by an opt-in.
+    pub purposes: BTreeMap<PurposeName, [u64; 2]>,
+}
+
+/// The purpose and kind of each of a person's records.
+type Shape = Vec<(PurposeId, u8)>;
+
+impl PeopleCounts {
+    fn add(&mut self, reasons: &[(&PurposeName, Reason)], people: u64) {
+        let mut opted_out = false;
+        for (purpose, reason) in reasons {
+            let column = match reason {
+                Reason::OptedOut => 0,
+                Reason::OptedIn => 1,
+                _ => continue,
+            };
+            opted_out |= column == 0;
+            self.purposes.entry((*purpose).clone()).or_default()[column] += people;
+        }
+        self.opted_out += people * u64::from(opted_out);
+    }
+}
+
+impl State {
+    /// Counts people in every namespace except the probe's. This is a full scan, so call it on a
+    /// clone of the state.
+    pub fn count_people(&self, at: Millis) -> Result<BTreeMap<Namespace, PeopleCounts>, Rejection> {
+        // Records do not store the identifier type, and decisions do not depend on it.
+        let any_type = IdentifierType::parse("account")?;
+        let subject = |key: &Key| SubjectToken::new(any_type.clone(), key.token());
+        let mut counts = BTreeMap::<NamespaceId, PeopleCounts>::new();
+        // Without an opt-in, the order of a person's records is irrelevant. Such people are grouped
+        // by their records, and only one of each group is evaluated.
+        let mut groups = HashMap::<(NamespaceId, Shape), (Vec<SubjectToken>, u64)>::new();
+        let (mut keys, mut group) = (Vec::new(), (NamespaceId(0), Shape::new()));
+        for key in self.records.keys() {
+            let owner = self.namespaces.owner(key.namespace());
+            self.record_keys(owner, &subject(&key), &mut keys);
+            if keys.iter().min() != Some(&key) {
+                continue;
+            }
+            let records = || keys.iter().flat_map(|key| self.records.get(key).iter());
+            let tokens = || keys.iter().map(subject).collect::<Vec<_>>();
+            if records().any(super::Record::opts_in) {
+                let reasons = self.reasons(owner, &tokens(), at);
+                counts.entry(owner).or_default().add(&reasons, 1);
+                continue;
+            }
+            group.0 = owner;
+            group.1.clear();
+            (group.1).extend(records().map(|record| (record.purpose(), record.kind() as u8)));
+            group.1.sort_unstable();
+            group.1.dedup();
+            match groups.get_mut(&group) {
+                Some((_, people)) => *people += 1,
+                None => drop(groups.insert(group.clone(), (tokens(), 1))),
+            }
+        }
+        for ((owner, _), (tokens, people)) in groups {
+            let reasons = self.reasons(owner, &tokens, at);
+            counts.entry(owner).or_default().add(&reasons, people);
+        }
+        let named = counts.into_iter().filter_map(|(id, counts)| {
+            let name = self.namespaces.name(id).filter(|name| !name.is_probe())?;
+            Some((name.clone(), counts))
+        });
+        Ok(named.collect())
+    }
+
+    /// Replaces `keys` with every key under which the person has records, in the namespace and in
+    /// its lists.
+    fn record_keys(&self, owner: NamespaceId, subject: &SubjectToken, keys: &mut Vec<Key>) {
+        let partitions = || self.namespaces.slots(owner);
+        let in_partitions = |token| partitions().map(move |id| Key::new(id, token));
+        keys.clear();
+        let linked = partitions()
+            .filter(|id| self.records.link(&Key::new(*id, subject.token)).is_some())
+            .find_map(|id| self.identifier(id, subject));
+        match linked {
+            Some(identifier) => {
+                let person = self.person(identifier).into_iter();
+                keys.extend(person.flat_map(|member| in_partitions(member.key.token())));
+            }
+            None => keys.extend(in_partitions(subject.token)),
+        }
+        keys.retain(|key| !self.records.get(key).is_empty());
+    }
+
+    /// Returns the reason for the person's decision on each purpose, ignoring overrides.
+    fn reasons(
+        &self,
+        owner: NamespaceId,
+        tokens: &[SubjectToken],
+        at: Millis,
+    ) -> Vec<(&PurposeName, Reason)> {
+        let reasons = self.registry.purposes().filter_map(|purpose| {
+            let query = DecisionQuery {
+                namespace: self.namespaces.name(owner)?,
+                tokens,
+                purpose: &purpose.name,
+                service: &ServiceName::none(),
+                schema_version: 0,
+                min_revision: 0,
+                at,
+                region: None,
+            };
+            let id = self.registry.id(&purpose.name)?;
+            let verdict = self.verdict(&query, owner, id, purpose, false);
+            Some((&purpose.name, verdict.reason))
+        });
+        reasons.collect()
+    }
+}

@@ -1,0 +1,160 @@
+//! The rows of the audit log. The events of an import, or of an undo, share one expandable row.
+
+use maud::{Markup, html};
+use refrain_formats::labels;
+use refrain_proto::v1::{Event, EventKind};
+
+use super::NAV_ITEM;
+use crate::console::{
+    components::{names, time, with_query},
+    events::{describe_event, event_actor, receipt},
+};
+
+/// Maximum number of rows per page.
+const PAGE_SIZE: usize = 20;
+
+/// Number of events that an expanded row shows.
+const SAMPLE_SIZE: usize = 5;
+
+/// The bulk operation that an event belongs to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Bulk {
+    Import,
+    Undo,
+}
+
+impl Bulk {
+    fn of(event: &Event) -> Option<Self> {
+        match event.kind() {
+            _ if event.list.is_empty() => None,
+            EventKind::OptOut | EventKind::Linked => Some(Self::Import),
+            EventKind::ImportUndone => Some(Self::Undo),
+            // Without a cause, the event is the removal of one person from the list.
+            EventKind::Released | EventKind::Unlinked if !event.follows.is_empty() => {
+                Some(Self::Undo)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Returns the name of an event's list, without the parent namespace that it was inherited from.
+pub fn list_name(event: &Event) -> &str {
+    event.list.rsplit('/').next().unwrap_or_default()
+}
+
+struct Row {
+    /// The newest events, newest first.
+    sample: Vec<Event>,
+    /// The oldest event so far, which is the one that started the operation.
+    first: Event,
+    /// The import ID. Empty until an event that has one is seen.
+    import_id: String,
+    count: u64,
+}
+
+impl Row {
+    /// Returns whether `event`, which is older than the row's events, belongs to the row.
+    fn includes(&self, event: &Event, bulk: Bulk) -> bool {
+        let is_same_import = if event.follows.is_empty() && self.first.follows.is_empty() {
+            event.import_id == self.import_id
+        } else {
+            // An event that another one caused has no import ID.
+            self.import_id.is_empty()
+                || event.import_id.is_empty()
+                || event.import_id == self.import_id
+        };
+        Bulk::of(&self.first) == Some(bulk)
+            && list_name(&self.first) == list_name(event)
+            && self.first.kind() != EventKind::ImportUndone
+            && (bulk == Bulk::Undo || is_same_import && self.first.principal == event.principal)
+    }
+
+    fn cells(&self) -> Vec<Markup> {
+        let (first, newest) = (&self.first, self.sample.first().unwrap_or(&self.first));
+        let receipt_of = |event: &Event| {
+            receipt(
+                event.revision,
+                &event.namespace,
+                &event.revision.to_string(),
+            )
+        };
+        let description = if self.count == 1 {
+            describe_event(first)
+        } else {
+            let (list, before) = (list_name(first), (newest.revision + 1).to_string());
+            let all = with_query(NAV_ITEM.path, &[("list", list), ("before", &before)]);
+            html! {
+                details {
+                    summary {
+                        @match Bulk::of(first) {
+                            Some(Bulk::Undo) => "Import undone in ",
+                            _ if self.import_id.is_empty() => "Opt-outs added to ",
+                            _ => "Import into ",
+                        }
+                        (names([list])) ": " (labels::pluralize(self.count, "event"))
+                    }
+                    ul.sample {
+                        @for event in &self.sample {
+                            li {
+                                (labels::event_label(event)) " " (names(&event.purposes)) " "
+                                (receipt_of(event))
+                            }
+                        }
+                    }
+                    a href=(all) { "Show the events of this list" }
+                }
+            }
+        };
+        vec![
+            time(newest.received_at.as_ref()),
+            description,
+            event_actor(first),
+            html! { (first.namespace) },
+            html! { @if self.count == 1 || first.kind() == EventKind::ImportUndone { (receipt_of(first)) } },
+        ]
+    }
+}
+
+/// One page of rows.
+pub struct Rows {
+    rows: Vec<Row>,
+    fold: bool,
+}
+
+impl Rows {
+    pub fn new(fold: bool) -> Self {
+        let rows = Vec::new();
+        Self { rows, fold }
+    }
+
+    /// Adds the next older event. Returns `false` if it needs a new row and the page is full.
+    pub fn push(&mut self, event: Event) -> bool {
+        let bulk = Bulk::of(&event).filter(|_| self.fold);
+        let mut rows = self.rows.iter_mut().rev();
+        if let Some(row) = bulk.and_then(|bulk| rows.find(|row| row.includes(&event, bulk))) {
+            row.count += 1;
+            if row.import_id.is_empty() {
+                row.import_id.clone_from(&event.import_id);
+            }
+            if row.sample.len() < SAMPLE_SIZE {
+                row.sample.push(event.clone());
+            }
+            row.first = event;
+        } else if self.rows.len() < PAGE_SIZE {
+            self.rows.push(Row {
+                sample: vec![event.clone()],
+                import_id: event.import_id.clone(),
+                first: event,
+                count: 1,
+            });
+        } else {
+            return false;
+        }
+        true
+    }
+
+    pub fn cells(&self) -> Vec<Vec<Markup>> {
+        self.rows.iter().map(Row::cells).collect()
+    }
+}

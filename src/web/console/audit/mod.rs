@@ -1,0 +1,150 @@
+//! The Audit log page: event search and export.
+
+mod filter;
+mod folding;
+
+use axum::{body::Body, response::Response};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use maud::{Markup, html};
+use refrain_admission::{Permission::Audit, StreamKind};
+use refrain_api::{
+    middleware::access::CallPolicy,
+    status::{Failure, Transport},
+};
+use refrain_formats::json;
+use refrain_table::events::{readable_header, readable_line};
+
+use self::{
+    filter::{AuditFilter, search_form},
+    folding::Rows,
+};
+use super::{
+    components::{NavItem, Notice, attachment, empty_state, table, with_query},
+    icons::Icon,
+    visitor::Visitor,
+};
+use crate::fields::Fields;
+
+pub const NAV_ITEM: NavItem = NavItem {
+    path: "/console/audit",
+    name: "Audit log",
+    permissions: &[Audit],
+    equivalents: &[
+        "refrain audit export --since 7d --format csv --to events.csv",
+        "refrain.v1.AuditService/Export",
+    ],
+};
+
+const EXPORT: CallPolicy = CallPolicy::of("AuditService/Export");
+
+pub async fn show(visitor: Visitor, fields: Fields) -> Response {
+    let (notice, results) = match results(&visitor, &fields).await {
+        Ok(results) => (Notice::None, results),
+        Err(failure) => (Notice::Failed(failure), html! {}),
+    };
+    let content = html! {
+        h1 { "Audit log" }
+        p.soft { "A permanent record of every change and the user or service that made it. Dates \
+             are in UTC." }
+        (search_form(&visitor, &fields))
+        (results)
+    };
+    visitor.page(&NAV_ITEM, &notice, Ok(content))
+}
+
+async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
+    let filter = AuditFilter::from_fields(visitor, fields)?;
+    let (request, before) = (filter.request.clone(), fields.number("before"));
+    // The events of one list are what a folded row links to, so they are not folded again.
+    let mut rows = Rows::new(!fields.has("list"));
+    let accept = |event| !filter.matches(&event) || rows.push(event);
+    let search = visitor
+        .web
+        .search(visitor.call(EXPORT)?, request, before, accept);
+    let before = search.await?;
+    let older = before.to_string();
+    let criteria = fields.pairs().filter(|field| field.0 != "before");
+    let older: Vec<_> = criteria.chain([("before", &*older)]).collect();
+    let rows = rows.cells();
+    Ok(html! {
+        section {
+            @if !rows.is_empty() {
+                (table("Events", &["Time", "Event", "By", "Namespace", "Receipt"], rows))
+            } @else if before == 0 {
+                (empty_state(Icon::CLOCK, "No matching events", &html! {
+                    "Widen the period, or " a href=(NAV_ITEM.path) { "clear the filters" } "."
+                }))
+            } @else {
+                (empty_state(Icon::CLOCK, "No matches in this range of events", &html! {
+                    "View older events, or export the audit log to search all events."
+                }))
+            }
+            @if before > 0 {
+                p.acts { a.button.quiet href=(with_query(NAV_ITEM.path, &older)) { "Older events" } }
+            }
+        }
+    })
+}
+
+/// Streams all matching events, as CSV with readable columns or as JSON Lines.
+pub async fn export(visitor: Visitor, fields: Fields) -> Response {
+    let chunks = async {
+        let filter = AuditFilter::from_fields(&visitor, &fields)?;
+        let call = visitor.call(EXPORT)?;
+        let permit = call
+            .rate_limiter()
+            .map(|limiter| limiter.open(StreamKind::Stream))
+            .transpose()?;
+        let mut outdated = Box::pin(
+            visitor
+                .web
+                .parts()
+                .principals
+                .invalidated(call.caller())
+                .fuse(),
+        );
+        let chunks = visitor
+            .web
+            .export_events(call, filter.request.clone(), true)
+            .await?;
+        // Treat the export like any other stream: hold a concurrency permit until it ends, and
+        // abort it if the principal's configuration changes.
+        let chunks = chunks.map(move |chunk| {
+            let _ = &permit;
+            match (&mut outdated).now_or_never() {
+                Some(()) => Err(Transport::PrincipalChanged.into()),
+                None => chunk,
+            }
+        });
+        Ok::<_, Failure>((chunks, filter))
+    };
+    let (chunks, filter) = match chunks.await {
+        Ok(opened) => opened,
+        Err(failure) => return visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
+    };
+    let is_csv = fields.get("format") != "jsonl";
+    let names = is_csv.then(|| Ok(readable_header()));
+    let lines = chunks.map(move |chunk| {
+        let events = chunk?
+            .events
+            .into_iter()
+            .filter(|event| filter.matches(event));
+        if is_csv {
+            return Ok(events.map(|event| readable_line(&event)).collect());
+        }
+        let lines = events.map(|event| json::event::as_json(&event).to_string() + "\n");
+        Ok::<_, Failure>(lines.collect::<String>())
+    });
+    let (kind, name) = if is_csv {
+        ("text/csv; charset=utf-8", "events.csv")
+    } else {
+        ("application/jsonl", "events.jsonl")
+    };
+    // An error mid-stream aborts the connection, so that a truncated export cannot be mistaken for
+    // a complete one.
+    attachment(
+        name,
+        kind,
+        Body::from_stream(stream::iter(names).chain(lines)),
+    )
+}

@@ -1,0 +1,197 @@
+//! A person's decision for each purpose, and the records behind those decisions.
+
+use std::collections::HashMap;
+
+use maud::{Markup, html};
+use refrain_domain::escaped;
+use refrain_formats::labels;
+use refrain_proto::v1::{
+    Change, Decision, GetPreferencesResponse, Preference, Purpose, PurposeDecision, Reason,
+};
+
+use super::actions::OPT_OUT;
+use crate::console::{
+    components::{capitalize, names, table, time},
+    visitor::Visitor,
+};
+
+/// Renders the collapsed purpose tree. Its checkboxes belong to the opt-out form.
+pub fn render(
+    visitor: &Visitor,
+    preferences: &GetPreferencesResponse,
+    purposes: &[Purpose],
+) -> Markup {
+    let can_opt_out = visitor.has_permission(OPT_OUT.permissions);
+    let by_name: HashMap<&str, &Purpose> = purposes
+        .iter()
+        .map(|purpose| (purpose.name.as_str(), purpose))
+        .collect();
+    let rows = preferences.decisions.iter().map(|decision| {
+        let purpose = by_name.get(decision.purpose.as_str());
+        let record = deciding_record(preferences, decision);
+        let allowed = decision.decision() == Decision::Allow;
+        let essential = purpose.is_some_and(|purpose| purpose.essential);
+        let depth = decision.purpose.matches('.').count();
+        let name = html! {
+            div class={ "depth-" (depth) } {
+                @if can_opt_out && !essential {
+                    label.tick {
+                        input type="checkbox" name="purpose" value=(decision.purpose)
+                            form="opt-out";
+                        (purpose_label(&decision.purpose, purpose))
+                    }
+                } @else {
+                    (purpose_label(&decision.purpose, purpose))
+                }
+            }
+        };
+        let verdict = html! {
+            @if allowed { span.yes { "Yes" } } @else { span.no { "No" } }
+        };
+        let regional = purpose.filter(|purpose| {
+            decision.reason() == Reason::DefaultDeny && !purpose.regions.is_empty()
+        });
+        let reason = html! {
+            (explanation(decision, record))
+            @if let Some(purpose) = regional { small.more { "The result may change to Yes if the \
+                service specifies the person's region. Defaults for this purpose: "
+                (labels::describe_default(purpose)) "." } }
+        };
+        vec![name, verdict, reason]
+    });
+    let table = table("Decisions", &["Purpose", "Allowed", "Reason"], rows);
+    html! {
+        section #decisions {
+            details {
+                summary {
+                    @if can_opt_out { "View or choose individual purposes" } @else { "View all purposes" }
+                }
+                (table)
+                @if can_opt_out {
+                    div.acts {
+                        button type="submit" form="opt-out" name="what" value="ticked" {
+                            "Opt out of selected"
+                        }
+                    }
+                }
+            }
+            (records(&preferences.preferences))
+        }
+    }
+}
+
+/// A purpose on which the person has a preference in effect.
+pub struct Choice<'a> {
+    pub purpose: &'a str,
+    pub opted_out: bool,
+    pub record: Option<&'a Preference>,
+}
+
+/// Returns whether `name` is a descendant of the purpose `ancestor`.
+pub fn is_below(name: &str, ancestor: &str) -> bool {
+    (name.strip_prefix(ancestor)).is_some_and(|rest| rest.starts_with('.'))
+}
+
+/// Returns the person's choices. An opt-out of a child also denies a check for its parent, so a
+/// parent is included only if all of its descendants have the same outcome.
+pub fn choices(preferences: &GetPreferencesResponse) -> Vec<Choice<'_>> {
+    let decisions = &preferences.decisions;
+    let chosen = decisions.iter().filter(|decision| {
+        let mut below = decisions
+            .iter()
+            .filter(|other| is_below(&other.purpose, &decision.purpose));
+        matches!(decision.reason(), Reason::OptedOut | Reason::OptedIn)
+            && below.all(|other| other.reason == decision.reason)
+    });
+    let choices = chosen.map(|decision| Choice {
+        purpose: &decision.purpose,
+        opted_out: decision.reason() == Reason::OptedOut,
+        record: deciding_record(preferences, decision),
+    });
+    choices.collect()
+}
+
+/// Returns the preference record that determined `decision`. One event can create records for
+/// several purposes, in which case the record that covers `decision.purpose` is preferred.
+pub fn deciding_record<'a>(
+    preferences: &'a GetPreferencesResponse,
+    decision: &PurposeDecision,
+) -> Option<&'a Preference> {
+    let candidates = preferences
+        .preferences
+        .iter()
+        .filter(|record| record.event_id == decision.event_id);
+    candidates.max_by_key(|record| {
+        (
+            decision.purpose.starts_with(&record.purpose),
+            record.purpose.starts_with(&decision.purpose),
+        )
+    })
+}
+
+/// Renders all of the person's preference records, including those that do not currently affect a
+/// decision.
+fn records(preferences: &[Preference]) -> Markup {
+    let rows = preferences.iter().map(|record| {
+        let status = match record.change() {
+            _ if record.unconfirmed => "Opted in (unconfirmed)",
+            Change::OptIn => "Opted in",
+            Change::OptOut | Change::Unspecified => "Opted out",
+        };
+        vec![
+            names([&record.purpose]),
+            html! {
+                (status)
+                @if record.valid_until.is_some() { " until " (time(record.valid_until.as_ref())) }
+            },
+            html! {
+                @if !record.list.is_empty() {
+                    "List " (names([&record.list]))
+                } @else if record.signalled {
+                    "Browser signal"
+                } @else {
+                    "Direct request"
+                }
+            },
+            time(record.received_at.as_ref()),
+        ]
+    });
+    html! {
+        @if !preferences.is_empty() {
+            details {
+                summary { "Preference records" }
+                (table("Records", &["Purpose", "Preference", "Source", "Recorded"], rows))
+            }
+        }
+    }
+}
+
+fn purpose_label(name: &str, purpose: Option<&&Purpose>) -> Markup {
+    let description = purpose
+        .map(|purpose| purpose.description.as_str())
+        .unwrap_or_default();
+    html! {
+        (name)
+        @if !description.is_empty() { small.more { (escaped(description)) } }
+    }
+}
+
+fn explanation(decision: &PurposeDecision, record: Option<&Preference>) -> Markup {
+    let explanation = labels::describe_reason(decision.reason());
+    html! {
+        (capitalize(explanation))
+        @if let Some(record) = record {
+            @if !record.list.is_empty() {
+                " via the list " code { (escaped(&record.list)) }
+            } @else if record.signalled {
+                " via a browser signal"
+            }
+            ", " (time(record.received_at.as_ref()))
+            @if record.purpose == "*" { ", for all purposes" }
+            @else if record.purpose != decision.purpose { ", for " code { (record.purpose) } }
+        }
+        @if let Some(at) = &decision.ask_again_at {
+            small.more { "Do not ask for consent again before " (labels::day(at)) "." }
+        }
+    }
+}

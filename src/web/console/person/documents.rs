@@ -1,0 +1,346 @@
+//! Signed documents about one person: the confirmation of their choices, and their dossier.
+//!
+//! A document contains the identifier that the user entered. It is rendered and signed for each
+//! download and is never stored.
+
+use std::io::{Cursor, Write as _};
+
+use axum::response::Response;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use refrain_admission::Permission::{Audit, OptOut};
+use refrain_api::{
+    middleware::access::{CallPolicy, require_any_permission},
+    status::{Failure, Input},
+};
+use refrain_base::limits::MAX_DOSSIER_ENTRIES;
+use refrain_domain::{PurposeName, Rejection, escaped};
+use refrain_formats::{labels, receipt};
+use refrain_proto::v1::{
+    Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest,
+    identifier::Form,
+};
+use refrain_table::events::{readable_header, readable_line};
+use zip::{ZipWriter, write::SimpleFileOptions};
+
+use super::{
+    LOOK_UP, PersonQuery, actions::READ, decisions::choices, lookup::kind_label, render, reports,
+    timeline::list_events,
+};
+use crate::{
+    console::{
+        components::{Notice, attachment, table, time, unix_timestamp},
+        events::{describe_event, event_actor},
+        icons::Icon,
+        visitor::Visitor,
+    },
+    fields::Fields,
+};
+
+pub const CONFIRMATION_PATH: &str = "/console/person/confirmation";
+pub const DOSSIER_PATH: &str = "/console/person/dossier";
+
+const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
+
+/// Renders the download buttons for the documents that the user may create.
+pub fn buttons(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    preferences: &GetPreferencesResponse,
+) -> Markup {
+    let can_confirm = visitor.has_permission(&[OptOut, Audit]) && !choices(preferences).is_empty();
+    let can_compile = visitor.has_permission(&[Audit]);
+    html! {
+        @if can_confirm || can_compile {
+            form.documents method="post" action=(CONFIRMATION_PATH) {
+                (person.hidden_inputs())
+                @if visitor.web.parts().pages.brand(&person.namespace).name.is_empty() {
+                    label { "Company name "
+                        small { "Shown on the documents. Set it in the pages file to skip this field." }
+                        input name="company" required maxlength="200";
+                    }
+                }
+                div.acts {
+                    @if can_confirm {
+                        button type="submit" { (Icon::DOWNLOAD) "Download confirmation" }
+                    }
+                    @if can_compile {
+                        button.quiet type="submit" formaction=(DOSSIER_PATH) {
+                            (Icon::DOWNLOAD) "Download dossier"
+                        }
+                    }
+                }
+                p.footnote { small {
+                    @if can_confirm { "The confirmation is a signed, printable page for the person. " }
+                    @if can_compile { "The dossier has the history, reported data use and receipts." }
+                } }
+                @if can_compile && visitor.has_permission(READ.permissions) {
+                    details {
+                        summary { "Include evidence in the dossier" }
+                        label { "Reason for including evidence"
+                            small { "Stored permanently in the audit log. Do not include personal data." }
+                            input name="evidence_reason" maxlength="1024" autocomplete="off";
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The parts that both documents share.
+struct Document<'a> {
+    visitor: &'a Visitor,
+    person: PersonQuery,
+    company: String,
+    preferences: GetPreferencesResponse,
+}
+
+impl<'a> Document<'a> {
+    async fn open(visitor: &'a Visitor, fields: &Fields) -> Result<Self, Failure> {
+        require_any_permission(visitor.call(LOOK_UP)?.caller(), &[OptOut, Audit])?;
+        let person = PersonQuery::from_fields(fields);
+        let company = match &*visitor.web.parts().pages.brand(&person.namespace).name {
+            "" => fields.get("company").chars().take(200).collect(),
+            configured => configured.to_owned(),
+        };
+        if company.is_empty() {
+            return Err(Input::CompanyRequired.into());
+        }
+        Ok(Self {
+            visitor,
+            preferences: person.preferences(visitor).await?,
+            person,
+            company: escaped(&company).into_owned(),
+        })
+    }
+
+    /// Renders the person's choices with the same wording as the preference center.
+    fn choices(&self) -> Markup {
+        let (pages, registry) = (
+            &self.visitor.web.parts().pages,
+            self.visitor.web.authority().registry(),
+        );
+        let choices = choices(&self.preferences);
+        let rows = choices.iter().map(|choice| {
+            let name = choice.purpose;
+            let purpose = PurposeName::parse(name)
+                .ok()
+                .and_then(|name| registry.get(&name));
+            let description = purpose.map_or("", |purpose| &purpose.description);
+            vec![
+                html! {
+                    strong { (pages.purpose_title("en", name)) }
+                    small.more { (escaped(pages.purpose_description("en", name, description))) }
+                },
+                html! {
+                    @if choice.opted_out { "Opted out" } @else { "Opted in" }
+                    @if let Some(until) = choice.record.and_then(|record| record.valid_until) {
+                        small.more { "until " (labels::day(&until)) }
+                    }
+                },
+                time(choice.record.and_then(|record| record.received_at.as_ref())),
+            ]
+        });
+        html! {
+            @if choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
+                (table("Choices", &["Purpose", "Choice", "Recorded"], rows))
+            }
+        }
+    }
+
+    /// Renders a self-contained page around `content` and signs it.
+    async fn sign(&self, title: &str, content: &Markup) -> Result<String, Failure> {
+        let (web, person) = (&self.visitor.web, &self.person);
+        let issued = labels::utc_minute(&unix_timestamp(self.visitor.now()));
+        let identifier = escaped(&person.value);
+        let summary = [
+            ("Issued", &*issued),
+            ("Document", title),
+            ("Company", &self.company),
+            (kind_label(&person.kind), &identifier),
+        ];
+        let page = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta http-equiv="Content-Security-Policy"
+                        content="default-src 'none'; style-src 'unsafe-inline'; img-src data:";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (title) " · " (self.company) }
+                    style { (PreEscaped(include_str!("document.css"))) }
+                }
+                body {
+                    header {
+                        @if let Some(logo) = &web.parts().pages.brand(&person.namespace).logo {
+                            img src=(logo) alt="";
+                        }
+                        (self.company)
+                    }
+                    main {
+                        h1 { (title) }
+                        dl {
+                            dt { (kind_label(&person.kind)) } dd { strong { (identifier) } }
+                            dt { "Issued" } dd { (issued) }
+                        }
+                        (content)
+                    }
+                    footer {
+                        "This file is digitally signed, so any change to it can be detected. Keep the \
+                         original: a printout or a copy saved from a browser has no signature. To \
+                         verify it, upload it to the receipt verification page of " (self.company)
+                        ", or run " code { "refrain verify FILE --keys KEYS" }
+                        " offline with the public keys from that page."
+                    }
+                }
+            }
+        };
+        let deadline = self.visitor.call(LOOK_UP)?.deadline().step();
+        web.sign_document(&page.into_string(), &summary, deadline)
+            .await
+    }
+}
+
+pub async fn confirmation(visitor: Visitor, fields: Fields) -> Response {
+    let signed = async {
+        let document = Document::open(&visitor, &fields).await?;
+        let content = html! {
+            p { (document.company) " confirms that it had these choices on record for you at the time \
+                of issue. Choices do not apply to essential uses, such as legal notices." }
+            (document.choices())
+        };
+        document
+            .sign("Confirmation of your privacy choices", &content)
+            .await
+    };
+    match signed.await {
+        Ok(page) => attachment("confirmation.html", "text/html; charset=utf-8", page),
+        Err(failure) => render(&visitor, &fields, Notice::Failed(failure)).await,
+    }
+}
+
+pub async fn dossier(visitor: Visitor, fields: Fields) -> Response {
+    match dossier_files(&visitor, &fields).await.and_then(archive) {
+        Ok(archive) => attachment("dossier.zip", "application/zip", archive),
+        Err(failure) => render(&visitor, &fields, Notice::Failed(failure)).await,
+    }
+}
+
+/// Returns the name and the contents of each file in the dossier.
+async fn dossier_files(
+    visitor: &Visitor,
+    fields: &Fields,
+) -> Result<Vec<(String, String)>, Failure> {
+    let document = Document::open(visitor, fields).await?;
+    let (web, person, reason) = (
+        &visitor.web,
+        &document.person,
+        fields.get("evidence_reason"),
+    );
+    let history = list_events(visitor, person, 0, MAX_DOSSIER_ENTRIES).await?;
+    let processing = reports::load(visitor, person, MAX_DOSSIER_ENTRIES).await?;
+    // The dossier counts as one call toward the user's rate limit.
+    let call = visitor.call(RECEIPT)?;
+    let (mut receipts, mut rows) = (Vec::new(), Vec::new());
+    for event in &history.events {
+        let request = GetReceiptRequest {
+            revision: event.revision,
+            namespace: event.namespace.clone(),
+        };
+        let receipt = web.get_receipt(call.clone(), request).await?.receipt;
+        let receipt = receipt.and_then(|receipt| receipt::to_json(&receipt).ok());
+        let name = format!("receipts/receipt-{}.json", event.revision);
+        let evidence = match (event.evidence_sha256.is_empty(), reason) {
+            (true, _) => html! {},
+            (false, "") => html! { small.more { "Evidence was recorded but not requested." } },
+            (false, reason) => evidence(visitor, event, reason).await?,
+        };
+        rows.push(vec![
+            time(event.received_at.as_ref()),
+            html! { (describe_event(event)) (evidence) },
+            html! { (event_actor(event)) small.more { a href=(name) { "Receipt" } } },
+        ]);
+        receipts.push((name, format!("{:#}\n", receipt.ok_or(Failure::Panicked)?)));
+    }
+    let uses = processing.reports.iter().map(|report| {
+        vec![
+            time(report.processed_at.as_ref()),
+            reports::describe(report, &document.preferences),
+        ]
+    });
+    let content = html! {
+        h2 { "Current choices" }
+        (document.choices())
+        h2 { "History" }
+        @if history.next_before_revision > 0 {
+            p.no { "Only the latest " (MAX_DOSSIER_ENTRIES) " events are included. The CSV export on \
+                the person's page has all of them." }
+        }
+        (table("History", &["Time", "Event", "By"], rows))
+        h2 { "Reported data use" }
+        @if processing.reports.is_empty() { p { "No service has reported using this data." } } @else {
+            (table("Reported data use", &["Time", "Use"], uses))
+        }
+        p { small { (reports::completeness(&processing)) } }
+    };
+    let lines = history.events.iter().map(readable_line);
+    let mut files = vec![
+        (
+            "dossier.html".to_owned(),
+            document.sign("Privacy dossier", &content).await?,
+        ),
+        (
+            "history.csv".to_owned(),
+            [readable_header()].into_iter().chain(lines).collect(),
+        ),
+        (
+            "keys.txt".to_owned(),
+            web.journal_keys_text(call.deadline()).await?,
+        ),
+    ];
+    files.extend(receipts);
+    Ok(files)
+}
+
+/// Reads and renders an event's evidence. The access is recorded in the journal.
+async fn evidence(visitor: &Visitor, event: &Event, reason: &str) -> Result<Markup, Failure> {
+    let identifiers = event.tokens.iter().take(1).map(|subject| Identifier {
+        r#type: subject.r#type.clone(),
+        form: Some(Form::Token(subject.token.clone())),
+    });
+    let request = ReadEvidenceRequest {
+        request_id: String::new(),
+        namespace: event.namespace.clone(),
+        identifiers: identifiers.collect(),
+        revision: event.revision,
+        reason: reason.to_owned(),
+    };
+    match visitor
+        .web
+        .read_evidence(visitor.call(READ)?, request)
+        .await
+    {
+        Ok(response) => Ok(super::actions::evidence_text(
+            &response.evidence.unwrap_or_default(),
+        )),
+        Err(failure) if failure.info().reason == Rejection::EvidenceUnknown.reason() => {
+            Ok(html! { small.more { "The evidence has been erased." } })
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+fn archive(files: Vec<(String, String)>) -> Result<Vec<u8>, Failure> {
+    let write = || -> anyhow::Result<Vec<u8>> {
+        let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+        for (name, contents) in files {
+            archive.start_file(name, SimpleFileOptions::default())?;
+            archive.write_all(contents.as_bytes())?;
+        }
+        Ok(archive.finish()?.into_inner())
+    };
+    write().map_err(|error| {
+        tracing::error!(%error, "cannot write a dossier");
+        Failure::Panicked
+    })
+}

@@ -1,0 +1,198 @@
+//! A person's timeline: their events and the reported uses of their data, newest first.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use prost_types::Timestamp;
+use refrain_api::{EXPORT_PATH, middleware::access::CallPolicy, status::Failure};
+use refrain_base::limits;
+use refrain_proto::v1::{
+    Event, EventKind, GetPreferencesResponse, ListEventsRequest, ListEventsResponse,
+    ListProcessingResponse,
+};
+
+use super::{NAV_ITEM, PersonQuery, actions::READ, reports};
+use crate::console::{
+    components::{empty_state, error_notice, time},
+    events::{describe_event, event_actor, receipt},
+    icons::Icon,
+    visitor::{SERVICE, Visitor},
+};
+
+const EVENTS: CallPolicy = CallPolicy::of("PreferenceService/ListEvents");
+
+/// Number of events per page.
+const PAGE_SIZE: usize = 20;
+
+/// Number of entries that are always visible. Older ones are collapsed unless they are violations.
+const VISIBLE_ENTRIES: usize = 5;
+
+/// Returns up to `limit` of a person's events before revision `before`, or the newest events if
+/// `before` is 0. Includes the events of linked identifiers.
+pub async fn list_events(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    before: u64,
+    limit: usize,
+) -> Result<ListEventsResponse, Failure> {
+    let request = ListEventsRequest {
+        namespace: person.namespace.clone(),
+        identifiers: person.identifiers(),
+        page_size: u32::try_from(limit).unwrap_or(u32::MAX),
+        before_revision: before,
+        linked: true,
+        schema_version: visitor.schema_version(),
+        service: SERVICE.to_owned(),
+        ..Default::default()
+    };
+    visitor
+        .web
+        .list_events(visitor.call(EVENTS)?, request)
+        .await
+}
+
+pub struct Timeline {
+    history: ListEventsResponse,
+    /// `None` on later pages, which list only older events.
+    processing: Option<Result<ListProcessingResponse, Failure>>,
+}
+
+struct Entry {
+    at: Option<Timestamp>,
+    /// The CSS class of the entry's marker.
+    class: &'static str,
+    body: Markup,
+}
+
+impl Timeline {
+    pub async fn page(
+        visitor: &Visitor,
+        person: &PersonQuery,
+        before: u64,
+    ) -> Result<Self, Failure> {
+        let history = list_events(visitor, person, before, PAGE_SIZE).await?;
+        let mut processing = None;
+        if before == 0 {
+            processing = Some(reports::load(visitor, person, limits::MAX_LISTED_REPORTS).await);
+        }
+        Ok(Self {
+            history,
+            processing,
+        })
+    }
+
+    fn reports(&self) -> impl Iterator<Item = &refrain_proto::v1::ReportedProcessing> {
+        let processing = self.processing.iter().flatten();
+        processing.flat_map(|response| &response.reports)
+    }
+
+    pub fn violations(&self) -> usize {
+        self.reports()
+            .filter(|report| report.violation.is_some())
+            .count()
+    }
+
+    pub fn render(
+        &self,
+        visitor: &Visitor,
+        person: &PersonQuery,
+        preferences: &GetPreferencesResponse,
+    ) -> Markup {
+        let can_read_evidence = visitor.has_permission(READ.permissions);
+        let events = self.history.events.iter().map(|event| Entry {
+            at: event.received_at,
+            class: if event.kind() == EventKind::OptIn { "in" } else { "out" },
+            body: html! {
+                (describe_event(event))
+                small.more {
+                    "By " (event_actor(event)) " · " (receipt(event.revision, &event.namespace, "Receipt"))
+                }
+                @if can_read_evidence && !event.evidence_sha256.is_empty() {
+                    (evidence_form(person, event))
+                }
+            },
+        });
+        let reports = self.reports().map(|report| Entry {
+            at: report.processed_at,
+            class: if report.violation.is_some() {
+                "violation"
+            } else {
+                "use"
+            },
+            body: html! {
+                (reports::describe(report, preferences))
+                @if report.principal != report.service {
+                    small.more { "Reported by " (report.principal) }
+                }
+            },
+        });
+        let mut entries: Vec<_> = events.chain(reports).collect();
+        entries.sort_by_key(|entry| Reverse(entry.at.map(|at| (at.seconds, at.nanos))));
+        let (visible, older): (Vec<_>, Vec<_>) = (entries.iter().enumerate())
+            .partition(|(index, entry)| *index < VISIBLE_ENTRIES || entry.class == "violation");
+        let list = |entries: &[(usize, &Entry)]| {
+            html! {
+                ol.timeline {
+                    @for (_, entry) in entries {
+                        li class=(entry.class) {
+                            small.when { (time(entry.at.as_ref())) } div { (entry.body) }
+                        }
+                    }
+                }
+            }
+        };
+        html! {
+            section aria-labelledby="timeline" {
+                h2 #timeline { "Timeline" }
+                @if entries.is_empty() {
+                    (empty_state(Icon::CLOCK, "Nothing recorded yet", &html! { "Opt-outs, opt-ins and \
+                        the uses of data that services report will appear here." }))
+                } @else {
+                    (list(&visible))
+                    @if !older.is_empty() {
+                        details { summary { "Show " (older.len()) " more" } (list(&older)) }
+                    }
+                    form.acts method="post" action=(NAV_ITEM.path) {
+                        (person.hidden_inputs())
+                        @let before = self.history.next_before_revision;
+                        @if before > 0 {
+                            button.quiet type="submit" name="before" value=(before) { "Older events" }
+                        }
+                        button.quiet type="submit" formaction=(EXPORT_PATH) {
+                            (Icon::DOWNLOAD) "Export CSV"
+                        }
+                    }
+                }
+                @match &self.processing {
+                    Some(Ok(response)) => p.footnote { small { (reports::completeness(response)) } },
+                    Some(Err(failure)) => (error_notice(failure)),
+                    None => {}
+                }
+            }
+        }
+    }
+}
+
+/// Renders the form for viewing evidence or a ticket reference, which requires a reason.
+fn evidence_form(person: &PersonQuery, event: &Event) -> Markup {
+    html! {
+        details {
+            summary { @if event.channel.is_some() { "View reference" } @else { "View evidence" } }
+            form.row method="post" action="/console/person/evidence" {
+                (person.hidden_inputs())
+                input type="hidden" name="revision" value=(event.revision);
+                @if let Some(subject) = event.tokens.first() {
+                    input type="hidden" name="named_type" value=(subject.r#type);
+                    input type="hidden" name="named" value=(subject.token);
+                }
+                label { "Reason for access"
+                    small { "Stored permanently in the audit log. Do not include personal data." }
+                    input name="reason" required maxlength="1024" autocomplete="off";
+                }
+                button.quiet type="submit" {
+                    @if event.channel.is_some() { "Show reference" } @else { "Show evidence" }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! The Reports page: requests over time by purpose, source and namespace, and current totals.
+
+mod compliance;
+mod period;
+
+use axum::{Router, response::Response, routing::get};
+use maud::{Markup, html};
+use refrain_admission::Permission::Audit;
+use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_formats::labels::{self, day, group_digits};
+use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
+
+use self::period::Period;
+use super::{
+    chart::Trend,
+    components::{NavItem, Notice, empty_state, figure, number, table, time, with_query},
+    filters,
+    icons::Icon,
+    visitor::Visitor,
+};
+use crate::{WebState, fields::Fields};
+
+pub const NAV_ITEM: NavItem = NavItem {
+    path: "/console/reports",
+    name: "Reports",
+    permissions: &[Audit],
+    equivalents: &[
+        "refrain statistics --since 2026-01-01 --until 2027-01-01",
+        "refrain statistics --since 2026-01-01 --until 2027-01-01 --csv",
+        "GET /admin/v1/statistics",
+    ],
+};
+
+const STATISTICS: CallPolicy = CallPolicy::of("AuditService/GetStatistics");
+
+/// The fields that filter a report, apart from its period.
+const FILTERS: [&str; 3] = ["purpose", "source", "namespace"];
+
+pub fn routes() -> Router<WebState> {
+    Router::new()
+        .route(NAV_ITEM.path, get(show))
+        .route(compliance::PATH, get(compliance::show))
+        .route(compliance::CSV_PATH, get(compliance::download))
+}
+
+pub async fn statistics(
+    visitor: &Visitor,
+    request: GetStatisticsRequest,
+) -> Result<GetStatisticsResponse, Failure> {
+    let call = visitor.call(STATISTICS)?;
+    visitor.web.get_statistics(call, request).await
+}
+
+fn request(fields: &Fields, period: Period) -> GetStatisticsRequest {
+    GetStatisticsRequest {
+        namespace: fields.get("namespace").to_owned(),
+        since: Some(period.first),
+        until: Some(period.end()),
+        purposes: fields.all("purpose"),
+        signal: filters::source(fields).unwrap_or_default().into(),
+        ..Default::default()
+    }
+}
+
+/// Returns the URL of `path` for a period, with the current filters.
+fn link(path: &str, fields: &Fields, period: Period) -> String {
+    let (since, until) = (day(&period.first), day(&period.last));
+    let filters = fields.pairs();
+    let filters = filters.filter(|(name, value)| FILTERS.contains(name) && !value.is_empty());
+    let dates = [("since", &*since), ("until", &*until)];
+    with_query(path, &dates.into_iter().chain(filters).collect::<Vec<_>>())
+}
+
+async fn show(visitor: Visitor, fields: Fields) -> Response {
+    let period = Period::from_fields(&fields, visitor.now());
+    let results = async {
+        let request = GetStatisticsRequest {
+            totals: true,
+            ..request(&fields, period?)
+        };
+        let listed = request.signal() == Signal::Import;
+        Ok(results(&statistics(&visitor, request).await?, listed))
+    };
+    let (notice, results) = match results.await {
+        Ok(results) => (Notice::None, results),
+        Err(failure) => (Notice::Failed(failure), html! {}),
+    };
+    let content = html! {
+        div.heading {
+            h1 { "Reports" }
+            @if let Ok(period) = period {
+                a.button href=(link(compliance::PATH, &fields, period)) { "Compliance report" }
+            }
+        }
+        (filter_form(&visitor, &fields, period.ok()))
+        (results)
+    };
+    visitor.page(&NAV_ITEM, &notice, Ok(content))
+}
+
+fn filter_form(visitor: &Visitor, fields: &Fields, period: Option<Period>) -> Markup {
+    let [since, until] = period.map_or_else(Default::default, |period| {
+        [day(&period.first), day(&period.last)]
+    });
+    html! {
+        section {
+            p.presets {
+                @for (name, preset) in Period::presets(visitor.now()) {
+                    a href=(link(NAV_ITEM.path, fields, preset))
+                        aria-current=[(period == Some(preset)).then_some("true")] {
+                        (name)
+                    }
+                }
+            }
+            form.row method="get" action=(NAV_ITEM.path) {
+                label { "From" input type="date" name="since" value=(since); }
+                label { "To" input type="date" name="until" value=(until); }
+                (filters::purpose_select(visitor, fields))
+                (filters::source_select(fields))
+                label { "Namespace"
+                    input name="namespace" value=(fields.get("namespace")) placeholder="All";
+                }
+                button.quiet type="submit" { "Apply" }
+            }
+        }
+    }
+}
+
+pub fn trend_or_empty_state(statistics: &GetStatisticsResponse, trend: &Trend) -> Markup {
+    if !statistics.days.is_empty() {
+        return trend.chart();
+    }
+    let next_step = html! {
+        "Opt-outs and opt-ins appear here as soon as a service or a member of staff records them."
+    };
+    empty_state(Icon::CHART, "No requests in this period", &next_step)
+}
+
+fn truncation_notice(statistics: &GetStatisticsResponse) -> Markup {
+    html! {
+        @if statistics.truncated {
+            p.notice.bad role="alert" { "This report is incomplete, because the period has more \
+                data than one report can hold. Choose a shorter or more recent period." }
+        }
+    }
+}
+
+/// Returns the cells for a group's name and counts.
+fn count_cells(name: Markup, counts: Option<RequestCounts>) -> Vec<Markup> {
+    let counts = counts.unwrap_or_default();
+    vec![
+        name,
+        number(counts.opt_outs),
+        number(counts.opt_ins),
+        number(counts.listed),
+    ]
+}
+
+fn purpose_name(name: &str) -> Markup {
+    html! { div class={ "depth-" (name.matches('.').count()) } { (name) } }
+}
+
+fn sources_table(statistics: &GetStatisticsResponse) -> Markup {
+    let rows = statistics.sources.iter().map(|row| {
+        count_cells(
+            html! { (labels::source(row.signal(), row.channel())) },
+            row.counts,
+        )
+    });
+    table(
+        "By source",
+        &["Source", "Opt-outs", "Opt-ins", "List rows"],
+        rows,
+    )
+}
+
+fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
+    let total = statistics.total.unwrap_or_default();
+    let trend = Trend::new(statistics, listed);
+    let totals = statistics.totals.as_ref();
+    let purposes = statistics.purposes.iter().map(|row| {
+        let mut cells = count_cells(purpose_name(&row.name), row.counts);
+        if let Some(totals) = totals {
+            let people = totals
+                .purposes
+                .iter()
+                .find(|total| total.purpose == row.name);
+            let people = people.map_or([0, 0], |total| [total.opted_out, total.opted_in]);
+            cells.extend(people.map(number));
+        }
+        cells
+    });
+    let columns = [
+        "Purpose",
+        "Opt-outs",
+        "Opt-ins",
+        "List rows",
+        "People opted out now",
+        "People opted in now",
+    ];
+    let columns = &columns[..if totals.is_some() { 6 } else { 4 }];
+    let namespaces = statistics.namespaces.iter();
+    let namespaces = namespaces.map(|row| count_cells(html! { (row.name) }, row.counts));
+    let (median, mean) = match total.opt_outs {
+        0 => ("–".to_owned(), "no requests".to_owned()),
+        _ => (
+            labels::delay(total.median_delay_ms),
+            format!(
+                "mean: {}",
+                labels::delay(total.mean_delay_ms).to_lowercase()
+            ),
+        ),
+    };
+    html! {
+        (truncation_notice(statistics))
+        dl.figures {
+            (figure("Opt-out requests", &group_digits(total.opt_outs), "made by people"))
+            (figure("Opt-ins", &group_digits(total.opt_ins), "with evidence of consent"))
+            (figure("List rows", &group_digits(total.listed), "from imports and connectors"))
+            (figure("Median time to effect", &median, &mean))
+        }
+        section aria-labelledby="trend" {
+            h2 #trend { "Over time" }
+            (trend_or_empty_state(statistics, &trend))
+            @if !statistics.days.is_empty() {
+                details.numbers { summary { "Show as a table" } (trend.table()) }
+            }
+        }
+        section.numbers aria-labelledby="purposes" {
+            h2 #purposes { "By purpose" }
+            (table("By purpose", columns, purposes))
+            p { small {
+                "A request counts once, however many linked identifiers it reached. It counts for \
+                 every purpose that it affects, so an opt-out of everything appears in each row. A \
+                 person who asks again on another day makes a second request. "
+                @match totals {
+                    Some(totals) => { "People were counted on " (time(totals.counted_at.as_ref())) "." }
+                    None => "The current totals are still being counted.",
+                }
+            } }
+        }
+        @if !statistics.days.is_empty() {
+            div.columns {
+                section.numbers aria-labelledby="sources" {
+                    h2 #sources { "By source" }
+                    (sources_table(statistics))
+                }
+                section.numbers aria-labelledby="namespaces" {
+                    h2 #namespaces { "By namespace" }
+                    (table("By namespace", &["Namespace", "Opt-outs", "Opt-ins", "List rows"], namespaces))
+                }
+            }
+        }
+    }
+}
