@@ -107,7 +107,7 @@ mod tests {
         };
         let summary = [("Identifier", "ada\nCompany: forged")];
         let file = sign(HTML, &summary, &checkpoint, &signer).unwrap();
-        (file, VerifierKeys::new(vec![signer.verifier_key().into()]))
+        (file, VerifierKeys::new([signer.verifier_key()]))
     }
 
     #[test]

@@ -21,7 +21,8 @@ use super::{
 };
 
 /// All pages in the navigation menu.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
+    "/console/reports",
     "/console/lists",
     "/console/namespaces",
     "/console",

@@ -43,6 +43,7 @@ mod sso;
 mod stamp;
 mod stamp_keys;
 mod stamp_subject;
+mod statistics;
 mod stop;
 mod stream;
 mod support;

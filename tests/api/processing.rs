@@ -18,7 +18,7 @@ async fn post(node: &Node, route: &str, body: Value) -> Value {
 }
 
 #[tokio::test]
-async fn query_finds_linked_reports_and_violations_survive_restart() {
+async fn linked_reports_and_violations_survive_restart() {
     let (log, files) = (MemoryLog::new(), MemoryFiles::new());
     let node = Node::start_on(log.clone(), files.clone(), |_| {}).await;
     let account = json!({ "type": "account", "value": "4711" });
@@ -74,9 +74,7 @@ async fn query_finds_linked_reports_and_violations_survive_restart() {
     node.running.wait().await.unwrap();
     let node = Node::start_on(log, files, |_| {}).await;
     let later = post(&node, "processing:query", query).await;
-    assert_eq!(
-        (&later["reports"], &later["violations"]),
-        (&json!([]), &found["violations"])
-    );
-    assert_ne!(later["complete_since"], found["complete_since"]);
+    for field in ["reports", "violations", "complete_since"] {
+        assert_eq!(later[field], found[field], "{field}");
+    }
 }

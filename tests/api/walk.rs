@@ -102,6 +102,7 @@ const CALLS: [(&[Permission], &[&str]); 17] = [
             "MonitorService/ListAnomalies",
             "MonitorService/GetAnomalySettings",
             "AuditService/Export",
+            "AuditService/GetStatistics",
             "PreferenceService/ListEvents",
             "RegistryService/ListServices",
             "JournalService/GetReceipt",

@@ -37,7 +37,7 @@ fn demo_links_open_console_and_preference_center() {
         let link = link.unwrap_or_else(|| panic!("no link to {path}:\n{output}"));
         get_page(link).unwrap()
     };
-    assert!(open_link("/console").contains("Recent violations"));
+    assert!(open_link("/console").contains("Needs attention"));
     assert!(open_link("/console/person").contains("Email, phone number or account ID"));
     assert!(open_link("/u/").contains(r#"role="switch""#));
 }

@@ -15,6 +15,7 @@ import socket
 import sys
 import threading
 import urllib.request
+from datetime import UTC, datetime, timedelta
 from http.server import ThreadingHTTPServer
 from pathlib import Path
 
@@ -25,6 +26,22 @@ URL, PID, FOLDER = sys.argv[1], int(sys.argv[2]), Path(sys.argv[3])
 PICTURES = sys.argv[4] if len(sys.argv) > 4 else None
 ADA = "ada@example.com"
 SCREENS = [("light", 1200), ("dark", 360)]
+ALL_SCREENS = [*SCREENS, ("dark", 1200), ("light", 360)]
+PAGES = [
+    "",
+    "/person",
+    "/lists",
+    "/reports",
+    "/reports/compliance",
+    "/services",
+    "/anomalies",
+    "/audit",
+    "/approvals",
+    "/overrides",
+    "/purposes",
+    "/namespaces",
+    "/cluster",
+]
 # In milliseconds. The timeout is generous because other tests may be loading the machine.
 TIMEOUT = 60_000
 expect.set_options(timeout=TIMEOUT)
@@ -74,6 +91,20 @@ class Window:
         self.press("Look up")
         expect(self.page.get_by_role("heading", name=person)).to_be_visible()
 
+    def opt_out(self, button="Opt out of all"):
+        self.page.get_by_label("Received by").select_option("email")
+        self.press(button)
+
+    def timeline(self, text):
+        return self.page.locator(".timeline li", has_text=text)
+
+    def choose_file(self, section, text):
+        form = self.page.get_by_role("region", name=section)
+        form.locator("[name=purpose]").select_option("marketing.email")
+        form.get_by_label("Choose a file or drag it here").set_input_files(
+            {"name": "people.csv", "mimeType": "text/csv", "buffer": text.encode()}
+        )
+
     def expect_text(self, text):
         expect(self.page.locator("main")).to_contain_text(text)
 
@@ -97,12 +128,12 @@ def assert_accessible(window, label):
     assert not serious, label
 
 
-def check_page(window, label):
+def check_page(window, label, screens=SCREENS):
     """Checks at desktop and phone size that the page is accessible, fits, is small and ran no injected script."""
     page = window.page
     size = page.evaluate("performance.getEntriesByType('navigation')[0].transferSize")
     assert size < 100_000
-    for scheme, width in reversed(SCREENS):
+    for scheme, width in reversed(screens):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         page.set_viewport_size({"width": width, "height": 860})
         assert_accessible(window, f"{label} {scheme}")
@@ -136,6 +167,18 @@ def call(method, path, body=None):
 
 def email(address):
     return [{"type": "email", "value": address}]
+
+
+def report_email(service, after=0, decision_id=""):
+    """Reports that a service sent an email to Ada, `after` seconds from now."""
+    at = (datetime.now(UTC) + timedelta(seconds=after)).isoformat()
+    mail = {"identifiers": email(ADA), "purpose": "marketing.email", "processed_at": at, "decision_id": decision_id}
+    call("POST", "/v1/default/processing", {"service": service, "reports": [mail]})
+
+
+def send_allowed_email():
+    check = {"identifiers": email(ADA), "purpose": "marketing.email", "service": "newsletter"}
+    report_email("newsletter", decision_id=call("POST", "/v1/default/check", check)["decision_id"])
 
 
 def serve(handler):

@@ -6,11 +6,11 @@ import os
 import signal
 import statistics
 import time
-from datetime import UTC, datetime, timedelta
 
 from browser import (
     ADA,
     FOLDER,
+    PAGES,
     PID,
     URL,
     XSS_PAYLOAD,
@@ -21,21 +21,9 @@ from browser import (
     chromium,
     email,
     expect,
+    report_email,
+    send_allowed_email,
 )
-
-PAGES = [
-    "",
-    "/person",
-    "/lists",
-    "/approvals",
-    "/overrides",
-    "/purposes",
-    "/namespaces",
-    "/services",
-    "/anomalies",
-    "/audit",
-    "/cluster",
-]
 
 
 def sign_in(browser):
@@ -60,40 +48,29 @@ def sign_in(browser):
     expect(guest.page.get_by_label("Access token")).to_be_visible()
 
 
-def report_email(service, after=0, decision_id=""):
-    at = (datetime.now(UTC) + timedelta(seconds=after)).isoformat()
-    mail = {"identifiers": email(ADA), "purpose": "marketing.email", "processed_at": at, "decision_id": decision_id}
-    call("POST", "/v1/default/processing", {"service": service, "reports": [mail]})
-
-
 def support(browser):
     """Looks up why Ada got an email, opts Ada out of everything, gets a receipt and finds the violating service."""
-    allowed = call(
-        "POST", "/v1/default/check", {"identifiers": email(ADA), "purpose": "marketing.email", "service": "newsletter"}
-    )
-    report_email("newsletter", decision_id=allowed["decision_id"])
+    send_allowed_email()
     ida, observer = Window(browser, "ida"), Window(browser, "ole", timezone_id="Asia/Tokyo")
     ida.look_up("ada@example.com")
     observer.look_up("ada@example.com")
-    expect(ida.page.get_by_role("row", name="newsletter")).to_contain_text("No preference is recorded")
+    expect(ida.timeline("newsletter")).to_contain_text("No preference is recorded")
     expect(observer.page.locator("time small").first).to_contain_text("UTC")
+    ida.page.get_by_role("link", name="Choose purposes").click()
     ida.page.get_by_role("checkbox", name="sale").check()
-    ida.press("Opt out of selected")
+    ida.opt_out("Opt out of selected")
     ida.expect_text("Opted out of sale")
     assert "ada" not in ida.page.url
-    ida.press("Opt out of all")
+    ida.opt_out()
     ida.expect_text("The opt-out is in effect on all nodes")
     (FOLDER / "receipt.json").write_bytes(ida.download("Download the receipt"))
     report_email("old-crm", after=10)
-    expect(ida.page.get_by_role("row", name="old-crm")).to_contain_text("used the data after the opt-out")
-    expect(ida.page.get_by_role("row", name="newsletter")).to_contain_text(
-        "The service ran its check before the person opted out"
-    )
-    ida.screenshot("console-person")
+    expect(ida.timeline("old-crm")).to_contain_text("used the data after the opt-out")
+    expect(ida.timeline("newsletter")).to_contain_text("The service ran its check before the person opted out")
     assert b"old-crm" in ida.download("Export CSV", "button")
     # An open page updates automatically.
     observer.expect_text("The person opted out")
-    observer.page.get_by_role("checkbox", name="analytics").check()
+    observer.page.get_by_label("Ticket reference").fill("SUP-1")
     # Record consent for one purpose, with evidence.
     ida.page.get_by_text("Opt this person in").click()
     ida.page.get_by_role("checkbox", name="marketing.email").last.check()
@@ -112,7 +89,7 @@ def support(browser):
     check_page(ida, "evidence")
     ida.page.get_by_text("Permanently erase evidence").click()
     ida.press("Erase evidence")
-    ida.expect_text("Permanently erased the consent evidence")
+    ida.expect_text("Permanently erased the evidence")
     wrong = "not an address @ all"
     ida.page.get_by_label("Email, phone number or account ID").fill(wrong)
     ida.page.get_by_label("Identifier type").select_option("email")
@@ -137,8 +114,10 @@ def two_person_approval(ida, ole):
     ida.expect_text("someone else must approve it")
     ole.open("/approvals")
     ole.expect_text(XSS_PAYLOAD)
-    assert_accessible(ole, "approvals")
-    ole.press("Approve")
+    ole.expect_text("This suspends everyone's opt-outs")
+    check_page(ole, "approvals")
+    ole.page.get_by_label("I understand").check()
+    ole.press("Suspend opt-outs")
     ole.expect_text("Override approved and active")
     ole.open("/overrides")
     ole.press("Revoke")
@@ -162,7 +141,6 @@ def purposes(ida, ole):
     ole.open("/approvals")
     ole.expect_text("Letters to customers need no consent")
     ole.expect_text("Currently they are denied")
-    ole.screenshot("console-approvals")
     ole.press("Reject")
     ole.expect_text("Change withdrawn")
     ida.page.get_by_label("Version").fill("1")
@@ -212,23 +190,15 @@ def namespaces(ida):
     propose(ida, XSS_PAYLOAD)
 
 
-def choose(window, section, text):
-    form = window.page.get_by_role("region", name=section)
-    form.locator("[name=purpose]").select_option("marketing.email")
-    form.get_by_label("Choose a file or drag it here").set_input_files(
-        {"name": "people.csv", "mimeType": "text/csv", "buffer": text.encode()}
-    )
-
-
 def lists(ida, ole):
     ida.open("/lists")
-    choose(ida, "Import opt-outs", "%PDF-1.7")
+    ida.choose_file("Import opt-outs", "%PDF-1.7")
     ida.expect_text("is a PDF document")
-    choose(ida, "Import opt-outs", f"email,id,{XSS_PAYLOAD}\nbob@example.com,account:{XSS_PAYLOAD},x\n")
+    ida.choose_file("Import opt-outs", f"email,id,{XSS_PAYLOAD}\nbob@example.com,account:{XSS_PAYLOAD},x\n")
     ida.expect_text(XSS_PAYLOAD)
     check_page(ida, "import preview")
-    choose(
-        ida, "Import opt-outs", "to,from,status\na@example.com,x@example.org,gone\nb@example.com,y@example.org,here\n"
+    ida.choose_file(
+        "Import opt-outs", "to,from,status\na@example.com,x@example.org,gone\nb@example.com,y@example.org,here\n"
     )
     for answer in ("to", "gone (1 row)"):
         ida.page.get_by_label(answer, exact=True).check()
@@ -237,8 +207,7 @@ def lists(ida, ole):
     ida.expect_text("1 row will be opted out")
     ida.press("Import")
     ida.expect_text("Imported 1 row")
-    choose(
-        ida,
+    ida.choose_file(
         "Import opt-outs",
         "Name;E-Mail\n" + "".join(f"N;reader{n}@example.com\n" for n in range(1500)) + "Eve;eve at home\n",
     )
@@ -249,7 +218,7 @@ def lists(ida, ole):
     assert b"eve at home" in ida.download("Download rejected rows")
     # The result exceeds the 2 MB limit that browsers place on URLs.
     others = "".join(f"other{n}@example.com,{'x' * 3000}\n" for n in range(1000))
-    choose(ida, "Scrub a list", "email,note\nreader7@example.com,\n" + others)
+    ida.choose_file("Scrub a list", "email,note\nreader7@example.com,\n" + others)
     ida.press("Scrub")
     assert ida.download("Download allowed rows").decode() == "email,note\n" + others
     assert b"reader7@example.com,,OPTED_OUT" in ida.download("Download denied rows")
@@ -262,6 +231,7 @@ def lists(ida, ole):
 
 def audit(ida):
     ida.open("/audit")
+    ida.page.get_by_text("More filters").click()
     ida.page.get_by_label("Service").fill("old-crm")
     ida.press("Search")
     ida.expect_text("used the data after the opt-out")
@@ -299,7 +269,7 @@ def long_history(ida):
         ida.look_up(f"{count}@example.com")
         check_page(ida, f"a person with {count} events")
     ida.press("Older events")
-    ida.expect_text("History")
+    ida.expect_text("Timeline")
     ida.open("/anomalies")
     ida.press("View person")
     ida.expect_text("Preference records")
@@ -318,7 +288,7 @@ def without_script(browser):
     window.look_up(ADA)
     window.expect_text("UTC")
     window.open("/lists")
-    choose(window, "Import opt-outs", "email\neve@example.com\n")
+    window.choose_file("Import opt-outs", "email\neve@example.com\n")
     window.press("Import")
     window.expect_text("Imported 1 row")
     expect(window.page.get_by_role("progressbar")).to_have_count(0)
@@ -329,7 +299,7 @@ def session_expiry(ole):
     [cookie] = ole.context.cookies()
     ole.context.add_cookies([{**cookie, "value": cookie["value"][::-1]}])
     expect(ole.page.get_by_text("Your session has expired")).to_be_visible()
-    ole.press("Opt out of all")
+    ole.opt_out()
     ole.expect_text("no changes were made")
     ole.page.get_by_label("Access token").fill("ole")
     ole.press("Sign in")
@@ -337,12 +307,10 @@ def session_expiry(ole):
 
 
 def node_failure(ida):
-    ida.open("/cluster")
-    ida.screenshot("console-cluster")
     ida.open("/lists")
     os.kill(PID, signal.SIGKILL)
     expect(ida.page.get_by_text("This node is not responding")).to_be_visible()
-    choose(ida, "Import opt-outs", "email\neve@example.com\n")
+    ida.choose_file("Import opt-outs", "email\neve@example.com\n")
     ida.expect_text("The response was interrupted")
 
 

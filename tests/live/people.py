@@ -5,6 +5,7 @@ import hmac
 import json
 import os
 import queue
+import re
 import signal
 import time
 from http.server import BaseHTTPRequestHandler
@@ -82,7 +83,8 @@ def preference_center(ada):
     ada.page.reload()
     ada.expect_text(XSS_PAYLOAD)
     check_page(ada, "preference center")
-    email_switch = ada.page.get_by_role("switch", name="Marketing by e-mail")
+    email_switch = ada.page.get_by_role("switch", name="Weekly newsletter")
+    expect(email_switch).to_have_accessible_description(re.compile(r"\w"))
     expect(email_switch).not_to_be_checked()
     email_switch.press("Space")
     expect(email_switch).to_be_checked()

@@ -95,7 +95,7 @@ def sso_login(window):
         page.get_by_role("link", name=choice).click()
         window.expect_text(expected)
     window.look_up(ADA)
-    window.press("Opt out of all")
+    window.opt_out()
     (FOLDER / "receipt.json").write_bytes(window.download("Download the receipt"))
     window.open("/audit?principal=una")
     window.expect_text("Opted out of all purposes")

@@ -1,6 +1,12 @@
 //! Browser tests of the console and the preference center, driven by the scripts in `tests/live`.
 
-use std::{net::TcpListener, os::fd::OwnedFd, path::Path, process::Command};
+use std::{
+    io::{BufRead as _, BufReader},
+    net::TcpListener,
+    os::fd::OwnedFd,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
 
 use refrain::node::admission::Permission;
 
@@ -8,26 +14,81 @@ use crate::python::{live, python};
 use crate::skip::skip;
 use crate::support::{Node, eventually, expect, principal, token_key};
 
-/// Returns whether the browser named by `TEST_CHROMIUM` (default `chromium`) can be run.
-fn has_browser() -> bool {
+/// Returns a Python interpreter with Playwright, if the browser named by `TEST_CHROMIUM` (default
+/// `chromium`) can be run.
+fn browser_python() -> Option<PathBuf> {
     let named = std::env::var_os("TEST_CHROMIUM").unwrap_or_else(|| "chromium".into());
     let found = Command::new(named).arg("--version").output();
-    found.is_ok_and(|output| output.status.success())
+    if !found.is_ok_and(|output| output.status.success()) {
+        skip("browser", "`chromium` is not installed");
+        return None;
+    }
+    python("import jwt, cryptography, playwright, axe_playwright_python")
+}
+
+/// Returns the command that runs a script. `tests/live/browser.py` describes the arguments.
+fn script_command(python: &Path, script: &str, url: &str, pid: u32, dir: &Path) -> Command {
+    let mut command = Command::new(python);
+    command.arg("-B").arg(live(script));
+    command.arg(url).arg(pid.to_string()).arg(dir);
+    command.args(std::env::var_os("TEST_WRITE_PICTURES"));
+    command
+}
+
+fn assert_passes(command: &mut Command, log: impl FnOnce() -> String) {
+    let output = command.output().unwrap();
+    let printed = [output.stdout, output.stderr].concat();
+    let printed = String::from_utf8_lossy(&printed);
+    assert!(output.status.success(), "{printed}\nlog:\n{}", log());
+    println!("{printed}");
 }
 
 #[tokio::test]
 async fn console_lookup_opt_out_and_receipt_work() {
-    browse("console.py").await;
+    browse(&["console.py"]).await;
 }
 
 #[tokio::test]
 async fn console_sso_works_in_browser() {
-    browse("sign_on.py").await;
+    browse(&["sign_on.py"]).await;
 }
 
 #[tokio::test]
 async fn preference_center_shows_and_changes_preferences() {
-    browse("people.py").await;
+    browse(&["people.py"]).await;
+}
+
+#[tokio::test]
+async fn officer_gets_answers_reports_and_signed_documents() {
+    browse(&["officer_setup.py", "officer.py"]).await;
+}
+
+/// A running `refrain demo`, which stops its nodes when it is dropped.
+struct Demo(Child);
+
+impl Drop for Demo {
+    fn drop(&mut self) {
+        let pid = rustix::process::Pid::from_child(&self.0);
+        let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn demo_has_something_to_show_on_every_page() {
+    let Some(python) = browser_python() else {
+        return;
+    };
+    let mut command = Command::new(env!("CARGO_BIN_EXE_refrain"));
+    let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines();
+    let printed = lines.by_ref().map(Result::unwrap);
+    let printed: Vec<_> = printed.take_while(|line| !line.starts_with("Ctrl-C")).collect();
+    let log = printed.join("\n");
+    let url = log.split_whitespace().find_map(|word| word.strip_suffix("/console"));
+    let dir = tempfile::tempdir().unwrap();
+    let mut browser = script_command(&python, "demo.py", url.expect(&log), demo.0.id(), dir.path());
+    assert_passes(&mut browser, || log);
 }
 
 /// Writes the example `pages.toml` with the shop and mailer URLs pointing at `company`, and returns
@@ -49,11 +110,9 @@ fn pages(dir: &Path, company: &TcpListener) -> String {
     dir.join("pages.toml").display().to_string()
 }
 
-async fn browse(script: &str) {
-    if !has_browser() {
-        return skip("browser", "`chromium` is not installed");
-    }
-    let Some(python) = python("import jwt, cryptography, playwright, axe_playwright_python") else {
+/// Runs the scripts against one node, which is restarted after each script except the last.
+async fn browse(scripts: &[&str]) {
+    let Some(python) = browser_python() else {
         return;
     };
     let dir = tempfile::tempdir().unwrap();
@@ -68,42 +127,41 @@ async fn browse(script: &str) {
     let settings = settings.to_str().unwrap();
     let company = TcpListener::bind("127.0.0.1:0").unwrap();
     let pages = pages(dir.path(), &company);
-    let node = Node::start(
+    let mut node = Node::start(
         &dir.path().join("node"),
         &key,
         &["--config", settings, "--pages", &pages],
     )
     .await;
-    eventually("the node serves", || {
-        let serves = node.run(&["health"]).status.success();
-        async move { serves.then_some(()) }
-    })
-    .await;
     let keys = dir.path().join("keys");
-    std::fs::write(&keys, expect(&node.run(&["journal", "keys"]), 0)).unwrap();
-    let mut browser = Command::new(python);
-    browser
-        .arg("-B")
-        .arg(live(script))
-        .arg(format!("http://{}", node.client));
-    browser.arg(node.pid().unwrap().as_raw_nonzero().to_string());
-    browser.arg(dir.path());
-    browser.args(std::env::var_os("TEST_WRITE_PICTURES"));
-    browser.stdin(OwnedFd::from(company));
-    let output = browser.output().unwrap();
-    let printed = [output.stdout, output.stderr].concat();
-    let printed = String::from_utf8_lossy(&printed);
-    assert!(
-        output.status.success(),
-        "{printed}\nthe node's log:\n{}",
-        node.log()
-    );
-    println!("{printed}");
+    for (index, script) in scripts.iter().enumerate() {
+        if index > 0 {
+            assert!(node.terminate().await.success());
+            node.restart().await;
+        }
+        eventually("the node serves", || {
+            let serves = node.run(&["health"]).status.success();
+            async move { serves.then_some(()) }
+        })
+        .await;
+        std::fs::write(&keys, expect(&node.run(&["journal", "keys"]), 0)).unwrap();
+        let url = format!("http://{}", node.client);
+        let pid = node.pid().unwrap().as_raw_nonzero().get().unsigned_abs();
+        let mut browser = script_command(&python, script, &url, pid, dir.path());
+        browser.stdin(OwnedFd::from(company.try_clone().unwrap()));
+        assert_passes(&mut browser, || node.log());
+    }
     assert!(!node.log().contains("@example.com"), "{}", node.log());
 
-    // The receipt that the browser downloaded can be verified offline.
-    let receipt = dir.path().join("receipt.json");
-    let (receipt, keys) = (receipt.to_str().unwrap(), keys.to_str().unwrap());
-    let proven = expect(&node.run(&["verify", receipt, "--keys", keys]), 0);
-    assert!(proven.contains("opted out of *"), "{proven}");
+    // The files that the browser downloaded can be verified offline.
+    let mut downloads = vec![("receipt.json", "opted out of *")];
+    if scripts.contains(&"officer.py") {
+        downloads.extend(["confirmation.html", "dossier.html"].map(|name| (name, "ada@example.com")));
+    }
+    for (name, expected) in downloads {
+        let file = dir.path().join(name);
+        let (file, keys) = (file.to_str().unwrap(), keys.to_str().unwrap());
+        let proven = expect(&node.run(&["verify", file, "--keys", keys]), 0);
+        assert!(proven.contains(expected), "{proven}");
+    }
 }

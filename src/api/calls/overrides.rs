@@ -88,9 +88,22 @@ impl Api {
         call: Call,
         _: ListOverridesRequest,
     ) -> Result<ListOverridesResponse, Failure> {
+        self.overrides(call, Permission::Override).await
+    }
+
+    /// Lists overrides for an auditor, who can read the same terms in the audit log.
+    pub async fn audit_overrides(&self, call: Call) -> Result<ListOverridesResponse, Failure> {
+        self.overrides(call, Permission::Audit).await
+    }
+
+    async fn overrides(
+        &self,
+        call: Call,
+        permission: Permission,
+    ) -> Result<ListOverridesResponse, Failure> {
         // Require a cluster-wide permission, because the response covers all namespaces and
         // includes subject tokens.
-        let need = Requirement::everywhere(Permission::Override);
+        let need = Requirement::everywhere(permission);
         self.read(&call, need, |state, at| {
             let evaluated_at = state.evaluation_time(at);
             let approved = |entry: &Override, lifted| v1::Override {

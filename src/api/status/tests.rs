@@ -199,7 +199,7 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 47] = [
+const INPUTS: [Input; 49] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,

@@ -114,6 +114,24 @@ fn appended_rows_match_golden() {
 }
 
 #[test]
+fn opt_out_with_channel_matches_golden() {
+    let mut driven = StateHarness::at_level(12);
+    let set = SetPreference {
+        signal: Signal::Operator,
+        channel: Some(Channel::Letter),
+        evidence: Some(evidence("SUP-1")),
+        expressed_at: Some(Millis(START - DAY)),
+        ..driven.preference(Change::OptOut, &[1], &["sale"])
+    };
+    let command = driven.command(Body::SetPreference(set));
+    let encoded = command.encode();
+    assert_round_trip("command-channel", &command, &encoded, Command::decode);
+    driven.apply(&command).unwrap();
+    let event = driven.events.last().unwrap();
+    assert_round_trip("leaf-channel", event, &event.encode(), Event::decode);
+}
+
+#[test]
 fn partially_accepted_request_reply_matches_golden() {
     let mut driven = StateHarness::at_level(3);
     let reply = driven.opt_out(&[1], &["sale", "nosuch"]);

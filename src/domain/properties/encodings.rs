@@ -245,6 +245,7 @@ fn events() -> impl Strategy<Value = Event> {
                 consent_text,
                 decisions,
                 from_parent: revision % 2 == 1,
+                channel: Channel::try_from(i32::from(revision.to_le_bytes()[0] % 16)).ok(),
                 list: follows.map(|follows| ListRef {
                     name: ListName::unnamed(),
                     import_id: expressed_at.map(|at| RequestId::new(at, [7; 10])),

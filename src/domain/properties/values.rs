@@ -227,7 +227,8 @@ pub(super) fn set_preferences() -> impl Strategy<Value = SetPreference> {
                     children,
                     list: None,
                     opaque_key: None,
-                    channel: None,
+                    channel: Channel::try_from(i32::from(schema_version.to_le_bytes()[0] % 16))
+                        .ok(),
                 }
             },
         )

@@ -3,14 +3,13 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::{Override, Registry};
+use refrain_admission::Permission::{Audit, Override, Registry};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    self, ApproveChangeRequest, ApproveOverrideRequest, ListOverridesRequest,
-    ListPendingChangesRequest, OverrideState, Pending, RevokeOverrideRequest,
-    WithdrawChangeRequest, pending_change::Change,
+    self, ApproveChangeRequest, ApproveOverrideRequest, ListPendingChangesRequest, OverrideState,
+    Pending, RevokeOverrideRequest, WithdrawChangeRequest, pending_change::Change,
 };
 
 use super::{
@@ -25,7 +24,7 @@ use crate::fields::Fields;
 pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/approvals",
     name: "Approvals",
-    permissions: &[Registry, Override],
+    permissions: &[Registry, Override, Audit],
     equivalents: &[
         "refrain changes list",
         "refrain changes approve CHANGE",
@@ -64,7 +63,7 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         h1 { "Approvals" }
         p.soft { "Changes that permit additional use of personal data must be approved by a \
             second person. Proposals expire after 24 hours." }
-        @if visitor.has_permission(&[Override]) && !visitor.has_global_permission(Override) {
+        @if visitor.has_permission(&[Override]) && !overrides::can_list(visitor) {
             section { p.none { (overrides::HIDDEN_NOTICE) } }
         } @else if cards.is_empty() {
             section {
@@ -85,10 +84,8 @@ pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Ov
             .list_pending_changes(visitor.call(LIST)?, ListPendingChangesRequest {});
         changes = if_permitted(response.await)?.unwrap_or_default().changes;
     }
-    if visitor.has_global_permission(Override) {
-        let call = visitor.call(overrides::LIST)?;
-        let response = visitor.web.list_overrides(call, ListOverridesRequest {});
-        proposed = response.await?.overrides;
+    if overrides::can_list(visitor) {
+        proposed = overrides::list(visitor).await?;
         proposed.retain(|proposal| proposal.state() == OverrideState::Proposed);
     }
     Ok((changes, proposed))
@@ -170,8 +167,8 @@ fn card(
                 @if is_proposer {
                     p.soft { "You submitted this proposal, so someone else must approve it." }
                 } @else if !can_approve {
-                    p.soft { "To approve this proposal, you must have the required permission for \
-                        all namespaces and purposes." }
+                    p.soft { "To approve this proposal, you need the " code { (permission) }
+                        " permission for all namespaces and purposes." }
                 } @else if warning.is_some() {
                     label.tick {
                         input type="checkbox" required;
@@ -185,9 +182,11 @@ fn card(
                             @if warning.is_some() { "Suspend opt-outs" } @else { "Approve" }
                         }
                     }
-                    button.quiet type="submit" name="what" value={ "withdraw-" (kind) }
-                        formnovalidate {
-                        @if is_proposer { "Withdraw" } @else { "Reject" }
+                    @if visitor.has_permission(&[permission]) {
+                        button.quiet type="submit" name="what" value={ "withdraw-" (kind) }
+                            formnovalidate {
+                            @if is_proposer { "Withdraw" } @else { "Reject" }
+                        }
                     }
                 }
             }

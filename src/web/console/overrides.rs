@@ -3,7 +3,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Override as MayOverride;
+use refrain_admission::Permission::{Audit, Override as MayOverride};
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Input},
@@ -26,7 +26,7 @@ use crate::fields::Fields;
 pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/overrides",
     name: "Overrides",
-    permissions: &[MayOverride],
+    permissions: &[MayOverride, Audit],
     equivalents: &[
         "refrain override list",
         "refrain override propose --purpose sale --service shop --reason TEXT --for 2h",
@@ -36,7 +36,8 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-pub const LIST: CallPolicy = CallPolicy::of("OverrideService/ListOverrides");
+const LIST: CallPolicy = CallPolicy::of("OverrideService/ListOverrides");
+const AUDIT: CallPolicy = CallPolicy::of("AuditService/Export");
 const PROPOSE: CallPolicy = CallPolicy::of("OverrideService/ProposeOverride");
 const REVOKE: CallPolicy = CallPolicy::of("OverrideService/RevokeOverride");
 
@@ -55,9 +56,12 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: &Notice) -> Response
 }
 
 async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
-    // Opening this page requires only the permission to propose overrides. The list is hidden from
-    // users who are not permitted to read it.
-    visitor.call(PROPOSE)?;
+    // Users who may propose overrides but not list them see only the form. Auditors see only the
+    // list.
+    let can_change = visitor.has_permission(PROPOSE.permissions);
+    if !can_change {
+        visitor.call(AUDIT)?;
+    }
     let overrides = if_permitted(list_decided(visitor).await)?;
     Ok(html! {
         h1 { "Overrides" }
@@ -68,14 +72,18 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
             Some(overrides)
                 if overrides.iter().any(|entry| entry.state() == OverrideState::Active) => {}
             Some(_) => section {
-                (empty_state(Icon::PAUSE, "No active overrides", &html! { "Every opt-out is being \
-                    enforced. In an emergency, such as a product recall, request an override below." }))
+                (empty_state(Icon::PAUSE, "No active overrides", &html! {
+                    "Every opt-out is being enforced."
+                    @if can_change {
+                        " In an emergency, such as a product recall, request an override below."
+                    }
+                }))
             },
         }
         @for entry in overrides.iter().flatten() {
             section {
                 (summary(entry, visitor.now()))
-                @if entry.state() == OverrideState::Active {
+                @if can_change && entry.state() == OverrideState::Active {
                     form.acts method="post" action=(NAV_ITEM.path) {
                         input type="hidden" name="id" value=(entry.override_id);
                         button.stop type="submit" name="what" value="end" { "Revoke" }
@@ -83,17 +91,30 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 }
             }
         }
-        (proposal_form(fields))
+        @if can_change { (proposal_form(fields)) }
     })
+}
+
+/// Returns whether the user may read the list of overrides.
+pub fn can_list(visitor: &Visitor) -> bool {
+    visitor.has_global_permission(MayOverride) || visitor.has_global_permission(Audit)
+}
+
+/// Returns all overrides, oldest first.
+pub async fn list(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
+    let response = if visitor.has_global_permission(Audit) {
+        visitor.web.audit_overrides(visitor.call(AUDIT)?).await
+    } else {
+        let call = visitor.call(LIST)?;
+        (visitor.web.list_overrides(call, ListOverridesRequest {})).await
+    };
+    Ok(response?.overrides)
 }
 
 /// Returns the overrides that are no longer pending. Active overrides come before ended ones, and
 /// each group is sorted newest first.
 pub async fn list_decided(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
-    let response = visitor
-        .web
-        .list_overrides(visitor.call(LIST)?, ListOverridesRequest {});
-    let mut overrides = response.await?.overrides;
+    let mut overrides = list(visitor).await?;
     overrides.retain(|entry| entry.state() != OverrideState::Proposed);
     overrides.reverse();
     overrides.sort_by_key(|entry| entry.state() != OverrideState::Active);

@@ -70,7 +70,10 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
     }
     services.sort_by_key(|seen| {
         let score = scores.get(seen.service.as_str()).copied();
-        (rank(score), Reverse(seen.below_floor), Reverse(seen.calls))
+        // A service without reports cannot be assessed, which is worse than a clean record.
+        let is_assessed = score.is_some_and(|score| score.judged > 0);
+        let (below_floor, calls) = (Reverse(seen.below_floor), Reverse(seen.calls));
+        (rank(score), below_floor, is_assessed, calls)
     });
     let mut kinds = BTreeMap::<String, u64>::new();
     let chosen = scores

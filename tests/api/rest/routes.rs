@@ -52,6 +52,7 @@ pub const ROUTES: [(&[Permission], &[&str]); 11] = [
             "GET /admin/v1/violations",
             "POST /v1/{namespace}/processing:query",
             "GET /admin/v1/scores",
+            "GET /admin/v1/statistics",
             "GET /admin/v1/anomalies",
             "GET /admin/v1/anomaly-settings",
             "GET /v1/{namespace}/receipts/{revision}",

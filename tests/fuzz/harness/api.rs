@@ -163,7 +163,7 @@ fn principals() -> Principals {
 }
 
 /// The gRPC methods to fuzz.
-const GRPC_METHODS: [&str; 51] = [
+const GRPC_METHODS: [&str; 52] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -215,6 +215,7 @@ const GRPC_METHODS: [&str; 51] = [
     "PreferenceService/CreatePageLink",
     "PreferenceService/ListImports",
     "MonitorService/ListProcessing",
+    "AuditService/GetStatistics",
 ];
 
 /// Fuzzes the gRPC API.
@@ -249,7 +250,7 @@ pub fn requests(data: &[u8]) {
 }
 
 /// The REST routes to fuzz. Each `*` is replaced with a value from the input.
-const ROUTES: [(&str, &str); 46] = [
+const ROUTES: [(&str, &str); 47] = [
     ("POST", "/v1/*/check"),
     ("POST", "/v1/*/batch-check"),
     ("POST", "/v1/*/stamps/verify"),
@@ -296,6 +297,7 @@ const ROUTES: [(&str, &str); 46] = [
     ("GET", "/metrics"),
     ("POST", "/v1/*/evidence:erase"),
     ("POST", "/v1/*/identifiers:link"),
+    ("GET", "/admin/v1/statistics?*"),
 ];
 
 /// Fuzzes the REST API.

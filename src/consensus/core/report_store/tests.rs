@@ -1,1 +1,166 @@
+use refrain_domain::{Namespace, ServiceName, fixtures};
+use refrain_storage::memory::{MemoryFiles, Operation};
 
+use super::*;
+
+const RETENTION: Retention = Retention {
+    max_age_ms: 10 * DAY_MS,
+    max_bytes: 1 << 20,
+};
+
+fn open(files: &MemoryFiles, retention: Retention, now: u64) -> ReportStore {
+    ReportStore::open(Arc::new(files.clone()), retention, Millis(now)).unwrap()
+}
+
+fn insert(store: &ReportStore, people: &[u8], at: u64) {
+    let report = ProcessingReport {
+        namespace: Namespace::default_namespace(),
+        tokens: fixtures::subjects(people),
+        purpose: fixtures::name("sale"),
+        service: ServiceName::parse("shop").unwrap(),
+        acts_for_service: true,
+        schema_version: 0,
+        at: Millis(at),
+        proof: Proof::None,
+    };
+    let evaluated = [(&report, ReportVerdict::Compliant)];
+    store.insert(&Principal::cluster(), evaluated.into_iter(), Millis(at));
+}
+
+fn write(store: &ReportStore, at: u64) -> io::Result<()> {
+    insert(store, &[1], at);
+    store.flush(|| Millis(at))
+}
+
+fn token(person: u8) -> [u8; 16] {
+    fixtures::subject(person).token.bytes
+}
+
+/// Returns the times of the first person's reports, and the time since which they are complete.
+fn found(store: &ReportStore, now: u64) -> (Vec<u64>, u64) {
+    let reply = store.find("default", &[token(1)], 1_000, Millis(now));
+    let times = reply.reports.iter().map(|report| report.at_ms);
+    (times.collect(), reply.since_ms)
+}
+
+#[test]
+fn lookup_matches_any_identifier_once_in_queue_file_and_filter() {
+    let files = MemoryFiles::new();
+    let assert_found = |store: &ReportStore| {
+        let count = |namespace, people: &[u8]| {
+            let tokens: Vec<_> = people.iter().copied().map(token).collect();
+            store.find(namespace, &tokens, 10, Millis(9)).reports.len()
+        };
+        let people: [&[u8]; 3] = [&[2], &[1, 2], &[3]];
+        assert_eq!(people.map(|people| count("default", people)), [1, 1, 0]);
+        assert_eq!(count("other", &[1]), 0);
+    };
+    let store = open(&files, RETENTION, 0);
+    insert(&store, &[1, 2], 5);
+    assert_found(&store);
+    assert!(files.paths().is_empty(), "`insert` must not do I/O");
+    store.flush(|| Millis(6)).unwrap();
+    assert_found(&store);
+    let store = open(&files, RETENTION, 7);
+    assert!(store.index_segment(Millis(8)) && !store.index_segment(Millis(8)));
+    assert_found(&store);
+}
+
+#[test]
+fn flushed_reports_survive_a_crash() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 1);
+    write(&store, 10).unwrap();
+    write(&store, 20).unwrap();
+    files.crash();
+    let store = open(&files, RETENTION, 30);
+    write(&store, 40).unwrap();
+    assert_eq!(found(&store, 50), (vec![40, 20, 10], 1));
+}
+
+#[test]
+fn expired_reports_are_hidden_and_then_deleted() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 0);
+    for day in 1..=30 {
+        write(&store, day * DAY_MS).unwrap();
+    }
+    let expected = (21..=30).rev().map(|day| day * DAY_MS).collect();
+    assert_eq!(found(&store, 30 * DAY_MS), (expected, 20 * DAY_MS));
+    assert!(files.paths().len() <= 12, "{:?}", files.paths());
+    store.flush(|| Millis(41 * DAY_MS)).unwrap();
+    assert_eq!(files.paths(), [Path::new(SINCE_FILE)]);
+}
+
+#[test]
+fn size_limit_drops_the_oldest_reports_and_is_remembered() {
+    let files = MemoryFiles::new();
+    let retention = Retention {
+        max_bytes: 400,
+        ..RETENTION
+    };
+    let store = open(&files, retention, 0);
+    for day in 1..=9 {
+        write(&store, day * DAY_MS).unwrap();
+        let segments = files.paths().into_iter();
+        let segments = segments.filter(|path| path != Path::new(SINCE_FILE));
+        let sizes = segments.map(|path| files.size(&path).unwrap().unwrap());
+        assert!(sizes.sum::<u64>() <= 400);
+    }
+    let now = 9 * DAY_MS;
+    let (times, since) = found(&open(&files, retention, now), now);
+    assert!((1..9).contains(&times.len()) && times[0] == now);
+    assert_eq!(times.last(), Some(&since));
+}
+
+#[test]
+fn zero_retention_stores_nothing() {
+    let files = MemoryFiles::new();
+    let retention = Retention {
+        max_age_ms: 0,
+        ..RETENTION
+    };
+    let store = open(&files, retention, 0);
+    write(&store, 5).unwrap();
+    assert_eq!((found(&store, 6), files.paths()), ((vec![], 6), vec![]));
+}
+
+#[test]
+fn failed_write_is_reported_as_a_gap() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 0);
+    write(&store, 10).unwrap();
+    files.fail(|operation, _| (operation == Operation::Write).then_some(io::ErrorKind::Other));
+    assert!(write(&store, 20).is_err());
+    files.heal();
+    write(&store, 30).unwrap();
+    assert_eq!(found(&open(&files, RETENTION, 40), 40), (vec![30, 10], 20));
+}
+
+#[test]
+fn nearly_full_disk_is_left_to_the_log() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 0);
+    write(&store, 10).unwrap();
+    files.set_free_bytes(Some(limits::REPORT_DISK_RESERVE / 2));
+    let error = write(&store, 20).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::StorageFull);
+    assert_eq!(found(&store, 30), (vec![], 20));
+}
+
+#[test]
+fn damaged_frame_is_a_gap_but_a_torn_tail_is_not() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 0);
+    write(&store, 10).unwrap();
+    write(&store, 20).unwrap();
+    let path = segment::path(10);
+    let mut bytes = files.read(&path).unwrap().unwrap();
+    files
+        .write_durably(&path, &bytes[..bytes.len() - 3])
+        .unwrap();
+    assert_eq!(found(&open(&files, RETENTION, 30), 30), (vec![10], 0));
+    bytes[30] ^= 1;
+    files.write_durably(&path, &bytes).unwrap();
+    assert_eq!(found(&open(&files, RETENTION, 30), 30), (vec![20], 30));
+}

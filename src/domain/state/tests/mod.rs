@@ -3,6 +3,8 @@
 mod allow;
 mod anomalies;
 mod approvals;
+mod census;
+mod channels;
 mod consent;
 mod decisions;
 mod evaluate;

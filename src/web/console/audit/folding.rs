@@ -1,8 +1,9 @@
-//! The rows of the audit log. The events of an import, or of an undo, share one expandable row.
+//! The rows of the audit log. The events of an import or of an undo share one expandable row, as do
+//! consecutive probes.
 
 use maud::{Markup, html};
 use refrain_formats::labels;
-use refrain_proto::v1::{Event, EventKind};
+use refrain_proto::v1::{Event, EventKind, Signal};
 
 use super::NAV_ITEM;
 use crate::console::{
@@ -21,11 +22,13 @@ const SAMPLE_SIZE: usize = 5;
 enum Bulk {
     Import,
     Undo,
+    Probe,
 }
 
 impl Bulk {
     fn of(event: &Event) -> Option<Self> {
         match event.kind() {
+            _ if event.signal() == Signal::Probe => Some(Self::Probe),
             _ if event.list.is_empty() => None,
             EventKind::OptOut | EventKind::Linked => Some(Self::Import),
             EventKind::ImportUndone => Some(Self::Undo),
@@ -67,7 +70,7 @@ impl Row {
         Bulk::of(&self.first) == Some(bulk)
             && list_name(&self.first) == list_name(event)
             && self.first.kind() != EventKind::ImportUndone
-            && (bulk == Bulk::Undo || is_same_import && self.first.principal == event.principal)
+            && (bulk != Bulk::Import || is_same_import && self.first.principal == event.principal)
     }
 
     fn cells(&self) -> Vec<Markup> {
@@ -83,16 +86,22 @@ impl Row {
             describe_event(first)
         } else {
             let (list, before) = (list_name(first), (newest.revision + 1).to_string());
-            let all = with_query(NAV_ITEM.path, &[("list", list), ("before", &before)]);
+            let all = with_query(
+                NAV_ITEM.path,
+                &[("list", list), ("before", &before), ("fold", "no")],
+            );
             html! {
                 details {
                     summary {
                         @match Bulk::of(first) {
-                            Some(Bulk::Undo) => "Import undone in ",
-                            _ if self.import_id.is_empty() => "Opt-outs added to ",
-                            _ => "Import into ",
+                            Some(Bulk::Probe) => "Synthetic probes",
+                            Some(Bulk::Undo) => { "Import undone in " (names([list])) }
+                            _ if self.import_id.is_empty() => {
+                                "Opt-outs added to " (names([list]))
+                            }
+                            _ => { "Import into " (names([list])) }
                         }
-                        (names([list])) ": " (labels::pluralize(self.count, "event"))
+                        ": " (labels::pluralize(self.count, "event"))
                     }
                     ul.sample {
                         @for event in &self.sample {
@@ -102,7 +111,7 @@ impl Row {
                             }
                         }
                     }
-                    a href=(all) { "Show the events of this list" }
+                    a href=(all) { "Show each event" }
                 }
             }
         };
@@ -131,7 +140,13 @@ impl Rows {
     /// Adds the next older event. Returns `false` if it needs a new row and the page is full.
     pub fn push(&mut self, event: Event) -> bool {
         let bulk = Bulk::of(&event).filter(|_| self.fold);
-        let mut rows = self.rows.iter_mut().rev();
+        // Probes never stop, so a row that took all of them would have to read the whole log.
+        let candidates = if bulk == Some(Bulk::Probe) {
+            1
+        } else {
+            PAGE_SIZE
+        };
+        let mut rows = self.rows.iter_mut().rev().take(candidates);
         if let Some(row) = bulk.and_then(|bulk| rows.find(|row| row.includes(&event, bulk))) {
             row.count += 1;
             if row.import_id.is_empty() {

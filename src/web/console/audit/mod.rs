@@ -55,8 +55,7 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> {
     let filter = AuditFilter::from_fields(visitor, fields)?;
     let (request, before) = (filter.request.clone(), fields.number("before"));
-    // The events of one list are what a folded row links to, so they are not folded again.
-    let mut rows = Rows::new(!fields.has("list"));
+    let mut rows = Rows::new(fields.get("fold") != "no");
     let accept = |event| !filter.matches(&event) || rows.push(event);
     let search = visitor
         .web

@@ -85,7 +85,10 @@ pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fi
                 // Pressing Enter in a field activates the first button. This one prevents an
                 // accidental opt-out of everything.
                 button hidden disabled {}
-                button type="submit" name="what" value="all" { "Opt out of all" }
+                div.acts {
+                    button type="submit" name="what" value="all" { "Opt out of all" }
+                    a href="#decisions" { "Choose purposes" }
+                }
             }
         }
     }

@@ -61,12 +61,13 @@ pub fn render(
     });
     let table = table("Decisions", &["Purpose", "Allowed", "Reason"], rows);
     html! {
-        section #decisions {
+        section aria-labelledby="purposes" {
+            h2 #purposes { "Purposes" }
             details {
                 summary {
                     @if can_opt_out { "View or choose individual purposes" } @else { "View all purposes" }
                 }
-                (table)
+                div #decisions { (table) }
                 @if can_opt_out {
                     div.acts {
                         button type="submit" form="opt-out" name="what" value="ticked" {

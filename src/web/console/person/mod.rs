@@ -158,7 +158,8 @@ async fn lookup_result(
         }
         (decisions::render(visitor, &preferences, &purposes))
         @if can(OPT_IN) || can(ERASE) {
-            section {
+            section aria-labelledby="more" {
+                h2 #more { "Other actions" }
                 @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
                 @if can(ERASE) { (erase_form(person)) }
             }
@@ -253,10 +254,15 @@ fn summary(preferences: &GetPreferencesResponse, violations: usize) -> Markup {
     let optional: Vec<_> = decisions
         .filter(|entry| entry.reason() != Reason::Essential)
         .collect();
-    let denied = optional
-        .iter()
-        .filter(|entry| entry.decision() != Decision::Allow)
-        .count();
+    let unconsented = || {
+        let denied = optional.iter().filter(|entry| {
+            entry.decision() != Decision::Allow && entry.reason() != Reason::OptedOut
+        });
+        denied.map(|entry| entry.purpose.as_str())
+    };
+    let needs_consent: Vec<_> = unconsented()
+        .filter(|name| !unconsented().any(|other| is_below(name, other)))
+        .collect();
     let is_everything = !optional.is_empty()
         && optional
             .iter()
@@ -264,16 +270,15 @@ fn summary(preferences: &GetPreferencesResponse, violations: usize) -> Markup {
     html! {
         h2 #summary {
             @if is_everything { "Opted out of all non-essential purposes" }
-            @else if denied == 0 { "This person's data can be used for all purposes" }
-            @else {
-                "This person's data cannot be used for " (denied) " of " (optional.len())
-                " non-essential purposes"
-            }
+            @else if opted_out.is_empty() { "No opt-outs" }
+            @else { "Opted out of " (labels::pluralize(opted_out.len() as u64, "purpose")) }
         }
         dl {
-            @if !is_everything {
-                dt { "Opted out of" }
-                dd { @if opted_out.is_empty() { span.soft { "Nothing" } } (names(opted_out)) }
+            @if !is_everything && !opted_out.is_empty() {
+                dt { "Opted out of" } dd { (names(opted_out)) }
+            }
+            @if !needs_consent.is_empty() {
+                dt { "Needs consent" } dd { (names(needs_consent)) }
             }
             @if !opted_in.is_empty() { dt { "Opted in to" } dd { (names(opted_in)) } }
             @let changes = preferences.preferences.iter();

@@ -4,9 +4,9 @@ use std::time::SystemTime;
 
 use refrain::proto::v1::{
     AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Evidence, ExportRequest,
-    GetAnomalySettingsRequest, GetScoresRequest, ListAnomaliesRequest, ListProcessingRequest,
-    ListViolationsRequest, Processing, ReportProcessingRequest, SetOptInRequest, SetOptOutRequest,
-    ViolationKind, audit_service_client::AuditServiceClient,
+    GetAnomalySettingsRequest, GetScoresRequest, GetStatisticsRequest, ListAnomaliesRequest,
+    ListProcessingRequest, ListViolationsRequest, Processing, ReportProcessingRequest,
+    SetOptInRequest, SetOptOutRequest, ViolationKind, audit_service_client::AuditServiceClient,
     monitor_service_client::MonitorServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
@@ -117,6 +117,10 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     exported.reverse();
     assert!(complete);
     assert_eq!(exported, listed.events);
+    let statistics = auditor.get_statistics(GetStatisticsRequest::default());
+    let violations = statistics.await.unwrap().into_inner().violations;
+    let found = violations.iter().find(|found| found.service == "grpc-shop");
+    assert_eq!(found.map(|found| found.count), Some(2));
     let was = ConfigureAnomaliesRequest {
         request_id: String::new(),
         settings: Some(current),

@@ -43,6 +43,12 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
         .read(far, "/admin/v1/scores?service=rest-shop")
         .await;
     assert_eq!(scores["scores"][0]["score"], 75.0, "{scores}");
+    let statistics = fixture.read(far, "/admin/v1/statistics?purpose=sale").await;
+    let mut violations = statistics["violations"].as_array().unwrap().iter();
+    assert!(
+        violations.any(|found| found["service"] == "rest-shop" && found["count"] == 1),
+        "{statistics}"
+    );
     let settings = "/admin/v1/anomaly-settings";
     let current = fixture.read(near, settings).await;
     let route = ("PUT", settings);
@@ -61,6 +67,7 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
     let paths = [
         "/admin/v1/violations",
         "/admin/v1/scores",
+        "/admin/v1/statistics",
         "/admin/v1/anomalies",
         settings,
     ];
