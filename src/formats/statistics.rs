@@ -95,7 +95,7 @@ pub fn rows(
             &[],
         ));
     }
-    rows.push(counts_row("requests", "All purposes", statistics.total));
+    rows.push(counts_row("requests", "Total", statistics.total));
     rows.push(counts_row(
         "requests",
         "Sale or sharing",

@@ -37,13 +37,13 @@ const PAGES: [&str; 12] = [
 ];
 
 /// A minimal browser that keeps the session cookie.
-struct Browser<'a> {
+pub struct Browser<'a> {
     node: &'a Node,
     cookie: String,
 }
 
 impl<'a> Browser<'a> {
-    fn new(node: &'a Node) -> Self {
+    pub fn new(node: &'a Node) -> Self {
         let cookie = String::new();
         Self { node, cookie }
     }
@@ -77,7 +77,7 @@ impl<'a> Browser<'a> {
     }
 
     /// Submits a same-origin form.
-    async fn post(&self, path: &str, form: &str) -> RawResponse {
+    pub async fn post(&self, path: &str, form: &str) -> RawResponse {
         let origin = format!("Origin: http://{}\r\n", self.node.running.client_address);
         let headers = self.headers() + &origin;
         send_raw(self.node, "POST", path, &headers, form.as_bytes()).await
@@ -353,7 +353,7 @@ async fn override_requires_second_approver() {
             .await
             .body;
         assert!(
-            [",newsletter,", "The flood", "expires_at"]
+            [",newsletter,", "The flood", "applies to everyone until"]
                 .iter()
                 .all(|text| table.contains(text)),
             "{table}"
@@ -386,7 +386,7 @@ async fn purpose_is_previewed_and_html_escaped() {
             .contains("denied by default")
     );
     let table = browser.get("/console/audit/export").await.body;
-    assert!(table.contains("purpose_rule"), "{table}");
+    assert!(table.contains("denied by default"), "{table}");
     let widens = "name=marketing.fax&rule=allow&what=save";
     let rejected = browser.post("/console/purposes", widens).await;
     assert!(
@@ -449,7 +449,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
     );
     let page = ida.post("/console/person", &format!("who={ADA}")).await;
     assert!(
-        page.code == 200 && page.body.contains(">History<"),
+        page.code == 200 && page.body.contains(">Timeline<"),
         "{}",
         page.body
     );
@@ -485,9 +485,10 @@ async fn audit_pages_list_each_event_once_newest_first() {
     let node = Node::start().await;
     node.opt_out_many(600).await;
     let browser = Browser::new(&node);
-    let (mut next, mut seen) = (Some(String::new()), Vec::<u64>::new());
+    let (mut next, mut seen) = (Some("fold=no".to_owned()), Vec::<u64>::new());
     while let Some(query) = next {
         let page = browser.get(&format!("/console/audit?{query}")).await.body;
+        let page = page.replace("&amp;", "&");
         let receipts = page.split("/console/receipts/").skip(1);
         seen.extend(receipts.map(|rest| rest.split('?').next().unwrap().parse::<u64>().unwrap()));
         next = page
@@ -495,6 +496,8 @@ async fn audit_pages_list_each_event_once_newest_first() {
             .map(|parts| parts.1.split('"').next().unwrap().to_owned());
     }
     assert_eq!(seen, (1..=601).rev().collect::<Vec<_>>());
+    let folded = browser.get("/console/audit").await.body;
+    assert!(folded.contains(": 600 events") && !folded.contains("Older events"));
     assert!(
         browser
             .get("/console/audit?kind=CREATED")
@@ -507,7 +510,7 @@ async fn audit_pages_list_each_event_once_newest_first() {
             .get("/console/audit?until=2001-01-01")
             .await
             .body
-            .contains("No matching events.")
+            .contains("No matching events")
     );
 }
 
@@ -557,11 +560,11 @@ async fn export_and_erasure_cover_only_linked_identifiers() {
             .post("/console/person/erase", &person_form)
             .await
             .body
-            .contains("erased the consent evidence for 1 opt-in")
+            .contains("erased the evidence for 1 request")
     );
     let ambiguous = browser.post("/console/person", "who=4155550123").await.body;
     assert!(
-        ambiguous.contains("could be a phone number or an account ID")
+        ambiguous.contains("Which type of identifier is this?")
             && !ambiguous.contains("Opt out of")
     );
 }
@@ -631,6 +634,29 @@ async fn approvals_page_describes_affected_import_and_namespace() {
     ] {
         assert!(page.contains(expected), "{page}");
     }
+}
+
+#[tokio::test]
+async fn auditor_sees_overrides_but_cannot_act_on_them() {
+    let audit = vec![grant(&[Permission::Audit], None, None)];
+    let principals = [
+        ("ida", all_grants()),
+        ("ole", all_grants()),
+        ("auditor", audit),
+    ];
+    let node = with_principals(principals.map(|(name, grants)| (name.to_owned(), grants))).await;
+    let form = "purposes=sale&services=shop&reason=Recall&hours=1&what=propose";
+    let ida = Browser::signed_in(&node, "ida").await;
+    assert_eq!(ida.post("/console/overrides", form).await.code, 200);
+    let auditor = Browser::signed_in(&node, "auditor").await;
+    let page = auditor.get("/console/approvals").await.body;
+    assert!(
+        page.contains("Recall") && !page.contains("-override\""),
+        "{page}"
+    );
+    let page = auditor.get("/console/overrides").await;
+    assert!(page.code == 200 && !page.body.contains("Request an override"));
+    assert_eq!(auditor.post("/console/overrides", form).await.code, 403);
 }
 
 #[tokio::test]

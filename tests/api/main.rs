@@ -10,6 +10,7 @@ mod cli;
 mod cluster;
 mod consent;
 mod console;
+mod console_documents;
 mod console_lists;
 mod decision;
 mod evidence;

@@ -112,7 +112,7 @@ async fn opt_in_records_displayed_text_as_evidence() {
     let statement = read["evidence"]["statement"].as_str().unwrap();
     assert!(
         statement.contains("willigen Sie ein")
-            && statement.ends_with("marketing.email: Werbung per E-Mail."),
+            && statement.ends_with("marketing.email (Werbe-E-Mails): Werbung per E-Mail."),
         "{statement}"
     );
     assert_eq!(read["evidence"]["ip_address"], "127.0.0.1");

@@ -241,7 +241,7 @@ async fn imports_are_not_requests_and_the_checkpoint_covers_the_counted_events()
 async fn invalid_queries_are_rejected() {
     let node = Node::start().await;
     for (query, status, reason) in [
-        ("purpose=nosuch", 400, "PURPOSE_UNKNOWN"),
+        ("purpose=nosuch", 404, "PURPOSE_UNKNOWN"),
         ("namespace=nosuch", 404, "NAMESPACE_UNKNOWN"),
         (
             "since=2026-02-01T00:00:00Z&until=2026-01-01T00:00:00Z",

@@ -145,7 +145,7 @@ async fn get_request_does_not_opt_out() {
     let path = link(&node, link_request(ADA, &["marketing.email"])).await;
     let before = revision(&node).await;
     let page = send_raw(&node, "GET", &path, PAGE, b"").await;
-    assert_page(&page, 200, "Marketing by e-mail.");
+    assert_page(&page, 200, "Newsletters and offers by email.");
     assert!(
         page.body.contains(r#"<form method="post">"#),
         "{}",

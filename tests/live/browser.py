@@ -43,7 +43,7 @@ PAGES = [
     "/cluster",
 ]
 # In milliseconds. The timeout is generous because other tests may be loading the machine.
-TIMEOUT = 60_000
+TIMEOUT = int(os.environ.get("XT", 60_000))
 expect.set_options(timeout=TIMEOUT)
 # XSS payload for every free-text field.
 XSS_PAYLOAD = "<img src=x onerror=window.ran=1><script>window.ran=1</script>"
@@ -92,7 +92,7 @@ class Window:
         expect(self.page.get_by_role("heading", name=person)).to_be_visible()
 
     def opt_out(self, button="Opt out of all"):
-        self.page.get_by_label("Received by").select_option("email")
+        self.page.get_by_label("Received by").select_option(label="Email")
         self.press(button)
 
     def timeline(self, text):

@@ -12,7 +12,10 @@ with chromium() as browser:
             window.screenshot("console-person")
         else:
             window.open(path)
-        expect(window.page.locator("main .empty, main p.none")).to_have_count(0)
+        if path == "/overrides":
+            window.expect_text("Product recall notice")
+        else:
+            expect(window.page.locator("main .empty"), path).to_have_count(0)
         if path in PICTURES:
             window.screenshot("console-" + PICTURES[path])
         check_page(window, "/console" + path)

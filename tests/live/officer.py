@@ -78,7 +78,7 @@ def name_is_not_taken_for_an_account(ida):
     expect(ida.page.get_by_role("button", name="Opt out")).to_have_count(0)
     check(ida, "type question")
     before = call("GET", "/admin/v1/statistics")["total"]
-    form = {"who": "Ada Lovelace", "what": "all", "channel": "phone"}
+    form = {"who": "Ada Lovelace", "what": "all", "channel": "PHONE"}
     forced = ida.context.request.post(URL + "/console/person/opt-out", form=form, headers={"origin": URL})
     assert forced.status == 400 and call("GET", "/admin/v1/statistics")["total"] == before
     ida.look_up("ada@exmaple.com")
@@ -146,7 +146,7 @@ def preview_counts_identifiers(ida):
     ida.open("/purposes")
     ida.page.locator("#change input[name=name]").fill("sale.brokers")
     ida.press("Preview")
-    ida.expect_text("13 identifiers opted out")
+    ida.expect_text("12 identifiers opted out")
     check(ida, "purpose preview")
 
 
@@ -200,7 +200,7 @@ def override(ida, ole):
 def reports(ida):
     call("PATCH", "/v1/default/preferences", {"identifiers": email("bob@example.com"), "preferences": {"sale": "out"}})
     ida.open("/reports")
-    ida.page.get_by_label("Source").select_option(label="Staff")
+    ida.page.get_by_role("combobox", name="Source").select_option(label="Staff")
     ida.press("Apply")
     expect(cells(ida, "By source", "Staff: Letter")).to_have_text(["Staff: Letter", "1", "0", "0"])
     expect(cells(ida, "By namespace", "default")).to_have_text(["default", "1", "0", "0"])
@@ -236,8 +236,8 @@ def audit_log(ida):
     check(ida, "audit log")
     [approved] = [row for row in read_csv(ida.download("Export CSV", "button")) if row["kind"] == "OVERRIDE_BEGAN"]
     assert "event" not in approved and approved["reason"] == "'" + FORMULA, approved
-    ida.page.get_by_label("Purpose").select_option("sale")
-    ida.page.get_by_label("Source").select_option(label="Staff")
+    ida.page.get_by_role("combobox", name="Purpose").select_option("sale")
+    ida.page.get_by_role("combobox", name="Source").select_option(label="Staff")
     ida.press("Search")
     expect(ida.page.get_by_role("table", name="Events").get_by_role("row")).to_have_count(2)
     [row] = read_csv(ida.download("Export CSV", "button"))

@@ -5,7 +5,6 @@ import hmac
 import json
 import os
 import queue
-import re
 import signal
 import time
 from http.server import BaseHTTPRequestHandler
@@ -84,7 +83,7 @@ def preference_center(ada):
     ada.expect_text(XSS_PAYLOAD)
     check_page(ada, "preference center")
     email_switch = ada.page.get_by_role("switch", name="Weekly newsletter")
-    expect(email_switch).to_have_accessible_description(re.compile(r"\w"))
+    expect(email_switch).to_contain_text("Newsletters and offers by email.")
     expect(email_switch).not_to_be_checked()
     email_switch.press("Space")
     expect(email_switch).to_be_checked()

@@ -83,11 +83,21 @@ fn demo_has_something_to_show_on_every_page() {
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines();
     let printed = lines.by_ref().map(Result::unwrap);
-    let printed: Vec<_> = printed.take_while(|line| !line.starts_with("Ctrl-C")).collect();
+    let printed: Vec<_> = printed
+        .take_while(|line| !line.starts_with("Ctrl-C"))
+        .collect();
     let log = printed.join("\n");
-    let url = log.split_whitespace().find_map(|word| word.strip_suffix("/console"));
+    let url = log
+        .split_whitespace()
+        .find_map(|word| word.strip_suffix("/console"));
     let dir = tempfile::tempdir().unwrap();
-    let mut browser = script_command(&python, "demo.py", url.expect(&log), demo.0.id(), dir.path());
+    let mut browser = script_command(
+        &python,
+        "demo.py",
+        url.expect(&log),
+        demo.0.id(),
+        dir.path(),
+    );
     assert_passes(&mut browser, || log);
 }
 
@@ -156,7 +166,8 @@ async fn browse(scripts: &[&str]) {
     // The files that the browser downloaded can be verified offline.
     let mut downloads = vec![("receipt.json", "opted out of *")];
     if scripts.contains(&"officer.py") {
-        downloads.extend(["confirmation.html", "dossier.html"].map(|name| (name, "ada@example.com")));
+        downloads
+            .extend(["confirmation.html", "dossier.html"].map(|name| (name, "ada@example.com")));
     }
     for (name, expected) in downloads {
         let file = dir.path().join(name);

@@ -97,6 +97,18 @@ fn stamps_guide_works() {
 }
 
 #[test]
+fn reports_guide_works() {
+    Guide {
+        page: "reports.md",
+        setup: "start
+            refrain opt-out --email ada@example.com --purpose sale",
+        expect: &["sale or sharing"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
 fn processing_reports_guide_works() {
     Guide {
         page: "processing-reports.md",

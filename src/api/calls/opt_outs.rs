@@ -77,6 +77,8 @@ impl Api {
         }
         let signal = match convert::signal(request.signal) {
             Ok(signal @ (Signal::ListUnsubscribe | Signal::Operator | Signal::Probe)) => signal,
+            // The channel itself is dropped, because it would record every retry as a new request.
+            _ if request.channel != 0 => Signal::Operator,
             _ => Signal::User,
         };
         Some(SetPreference {

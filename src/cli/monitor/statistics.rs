@@ -7,8 +7,8 @@ use refrain_formats::{labels, statistics};
 use refrain_table::csv_line;
 
 use crate::cli::shared::{
-    Bad, Bold, CommandResult, EventArgs, Paint, Plain, Session, exit, group_digits, json,
-    non_empty_or, one_of, rfc3339, time,
+    Bad, Bold, CommandResult, Paint, Plain, Session, exit, group_digits, json, non_empty_or,
+    one_of, rfc3339, time,
 };
 
 const SOURCES: [(&str, &str); 5] = [
@@ -26,8 +26,14 @@ const SOURCES: [(&str, &str); 5] = [
 /// the signed checkpoint.
 #[derive(Debug, Args)]
 pub struct StatisticsArgs {
-    #[command(flatten)]
-    events: EventArgs,
+    /// Count only this namespace; the global --namespace option has no effect on this command
+    #[arg(long, value_name = "NAME", default_value_t)]
+    of_namespace: String,
+
+    /// Start of the period: a date (2026-01-01) or a duration before now (90d) [default: 30 days
+    /// before its end]
+    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
+    since: Option<Timestamp>,
 
     /// End of the period, which is not included: for the year 2026, pass --since 2026-01-01 --until
     /// 2027-01-01 [default: the end of today]
@@ -54,8 +60,8 @@ pub struct StatisticsArgs {
 impl StatisticsArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let request = GetStatisticsRequest {
-            namespace: self.events.of_namespace,
-            since: self.events.since,
+            namespace: self.of_namespace,
+            since: self.since,
             until: self.until,
             purposes: self.purpose,
             signal: self.signal.unwrap_or_default().into(),
@@ -69,7 +75,7 @@ impl StatisticsArgs {
             }
             return Ok(exit::OK);
         }
-        let text = tables(&response, session.output.paint).join("\n\n");
+        let text = tables(&request, &response, session.output.paint).join("\n\n");
         session.output.show(text, json(&response))
     }
 }
@@ -110,15 +116,21 @@ fn counts_table(
     )
 }
 
-fn tables(response: &GetStatisticsResponse, paint: Paint) -> Vec<String> {
+fn tables(
+    request: &GetStatisticsRequest,
+    response: &GetStatisticsResponse,
+    paint: Paint,
+) -> Vec<String> {
     let [first, last] = statistics::period(response);
     let events = labels::pluralize(response.revision, "event");
     let mut parts = vec![format!("{first} to {last} (UTC), based on {events}")];
+    let filters = statistics::describe_filters(request);
+    parts.extend((!filters.is_empty()).then(|| format!("Only {filters}")));
     if response.truncated {
         parts.push(paint.text(Bad, "The report is incomplete. Choose a shorter period."));
     }
     let mut purposes = vec![
-        ("all purposes".to_owned(), response.total),
+        ("total".to_owned(), response.total),
         ("sale or sharing".to_owned(), response.sale_or_sharing),
     ];
     purposes.extend((response.purposes.iter()).map(|row| (row.name.clone(), row.counts)));

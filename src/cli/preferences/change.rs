@@ -82,8 +82,7 @@ pub struct ChangeArgs {
     /// (2026-01-31T12:00:00Z), a date (2026-01-31) or a duration before now (1h, 7d).
     ///
     /// A backdated opt-in revokes only the opt-outs made before the given time. An opt-out always
-    /// takes effect at the current time, regardless of this flag. To backdate opt-outs, use
-    /// `refrain import`.
+    /// takes effect at the current time, and reports use this flag as the date of the request.
     #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
     said_at: Option<Timestamp>,
 

@@ -127,7 +127,11 @@ impl Index {
         let start = requested.max(self.first_day).min(end);
         let (since, until) = (Millis(start * DAY_MS), Millis(end * DAY_MS));
         let days: Vec<_> = self.days.range(start..end).collect();
-        let purposes = query.registry.purposes().filter(|entry| !entry.essential);
+        let (registry, selected) = (&query.registry, &query.purposes);
+        let purposes = registry.purposes().filter(|entry| {
+            let overlaps = |name| registry.overlaps(name, &entry.name);
+            !entry.essential && (selected.is_empty() || selected.iter().any(overlaps))
+        });
         let matcher = &mut Matcher {
             query,
             purposes: purposes.map(|purpose| &purpose.name).collect(),

@@ -63,6 +63,10 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         h1 { "Approvals" }
         p.soft { "Changes that permit additional use of personal data must be approved by a \
             second person. Proposals expire after 24 hours." }
+        @if !visitor.has_permission(LIST.permissions) {
+            p.soft { "Only proposed overrides are shown. To see other proposals, you need the "
+                code { (Registry) } " permission." }
+        }
         @if visitor.has_permission(&[Override]) && !overrides::can_list(visitor) {
             section { p.none { (overrides::HIDDEN_NOTICE) } }
         } @else if cards.is_empty() {

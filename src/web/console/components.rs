@@ -197,7 +197,7 @@ fn console_message(reason: &str) -> Option<&'static str> {
             "This proposal is no longer pending. It has been approved or withdrawn, or has expired."
         }
         "CHANGE_WIDENS_NOTHING" => "This change does not need approval. Preview it, then save it.",
-        "TIME_INVALID" => "Enter a valid date. The date of a request cannot be in the future.",
+        "TIME_INVALID" => "The date is invalid or out of range. Correct it and try again.",
         "SPAN_EMPTY" => "The end of the period must not be before its start.",
         "IMPORT_UNKNOWN" => "This import was not found, was already undone, or cannot be undone.",
         "MESSAGE_TOO_LARGE" => "The request is too large. Shorten the text or split the file.",

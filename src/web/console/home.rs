@@ -126,7 +126,7 @@ impl Overview {
                     form.row method="post" action=(person::NAV_ITEM.path) {
                         input name="who" required maxlength="512" autocomplete="off"
                             spellcheck="false" aria-label="Look up a person's preferences"
-                            placeholder="Email, phone number or account ID";
+                            placeholder="Email, phone or account ID";
                         button type="submit" { "Look up" }
                     }
                 }
@@ -253,7 +253,7 @@ fn figures(statistics: &GetStatisticsResponse) -> Markup {
                 Some(totals) => (figure(
                     "People opted out",
                     &group_digits(totals.opted_out),
-                    "of at least one purpose",
+                    "counted once per namespace",
                 )),
                 None => (figure("People opted out", "–", "still counting")),
             }

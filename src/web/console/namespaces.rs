@@ -107,7 +107,11 @@ async fn content(
                     }
                 }
             },
-            html! { (capitalize(&labels::settings(settings))) "." },
+            html! {
+                @for clause in labels::settings(settings).split("; ") {
+                    div { (capitalize(clause)) "." }
+                }
+            },
         ]
     });
     let selected_name = namespaces

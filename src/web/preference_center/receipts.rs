@@ -72,7 +72,9 @@ async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
         Err(Failure::Input(Input::FileRequired)) => {
             return Ok(ctx.page(StatusCode::OK, "verify", &form));
         }
-        Err(Failure::Transport(Transport::MessageTooLarge)) => None,
+        Err(Failure::Transport(Transport::MessageTooLarge)) => {
+            return Ok(ctx.page(StatusCode::UNPROCESSABLE_ENTITY, "too_large", &form));
+        }
         Err(failure) => return Err(failure),
     };
     Ok(match verified {

@@ -4,19 +4,25 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
+use refrain_api::{
+    convert::responses,
+    middleware::access::CallPolicy,
+    status::{Failure, Input},
+};
 use refrain_base::{clock, limits};
 use refrain_domain::escaped;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
-    Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
-    ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
+    Change, Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier,
+    Purpose, ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse,
+    Signal, identifier::Form,
 };
+use sha2::{Digest as _, Sha256};
 
 use super::{PersonQuery, lookup::kind_noun, render};
 use crate::{
     console::{
-        components::{DAY, Notice, names, parse_day},
+        components::{DAY, Notice, names, parse_day, unix_timestamp},
         visitor::{SERVICE, Visitor},
     },
     download::download,
@@ -58,11 +64,15 @@ fn channels() -> impl Iterator<Item = (&'static str, Channel)> {
 /// Renders the opt-out form, with the values in `entered` if there are any.
 pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fields>) -> Markup {
     let value = |name| entered.map_or("", |fields| fields.get(name));
+    let day = |offset: i64| labels::day(&unix_timestamp(visitor.now() + offset * DAY));
+    let mut nonce = [0; 16];
+    visitor.web.parts().entropy.fill(&mut nonce);
     html! {
         section aria-labelledby="record" {
             h2 #record { "Record an opt-out" }
             form #opt-out method="post" action="/console/person/opt-out" {
                 (person.hidden_inputs())
+                input type="hidden" name="nonce" value=(hex::encode(nonce));
                 @if visitor.web.authority().records_channels() {
                     label { "Received by"
                         select name="channel" required {
@@ -80,7 +90,8 @@ pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fi
                     }
                 }
                 label { "Date of request " small { "Leave empty for today." }
-                    input type="date" name="requested_on" value=(value("requested_on"));
+                    input type="date" name="requested_on" value=(value("requested_on"))
+                        min=(day(-366)) max=(day(1));
                 }
                 // Pressing Enter in a field activates the first button. This one prevents an
                 // accidental opt-out of everything.
@@ -183,6 +194,41 @@ pub fn erase_form(person: &PersonQuery) -> Markup {
     }
 }
 
+/// Records an opt-out, at most once for each submission of the same form.
+///
+/// An opt-out with a channel is never redundant, so without an idempotency key a double click or a
+/// reload would count as a second request in reports.
+async fn record_once(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    fields: &Fields,
+    request: SetOptOutRequest,
+) -> Result<SetOptOutResponse, Failure> {
+    if fields.has("nonce") {
+        let form = Sha256::digest(format!("{:?}", Vec::from_iter(fields.pairs())));
+        let keyed = SetOptOutRequest {
+            request_id: hex::encode(form),
+            ..request.clone()
+        };
+        let response = visitor
+            .web
+            .set_opt_out(visitor.call(OPT_OUT)?, keyed)
+            .await?;
+        // A retry returns the first response. If the person has opted in since, opt out again.
+        let is_current = person.preferences(visitor).await.is_ok_and(|current| {
+            let mut records = current.preferences.iter();
+            !records.any(|it| it.change() == Change::OptIn && it.revision > response.revision)
+        });
+        if is_current {
+            return Ok(response);
+        }
+    }
+    visitor
+        .web
+        .set_opt_out(visitor.call(OPT_OUT)?, request)
+        .await
+}
+
 pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
     let person = PersonQuery::from_fields(&fields);
     let purposes = if fields.get("what") == "all" {
@@ -210,10 +256,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             receipt: true,
             ..Default::default()
         };
-        visitor
-            .web
-            .set_opt_out(visitor.call(OPT_OUT)?, request)
-            .await
+        record_once(&visitor, &person, &fields, request).await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
@@ -222,6 +265,9 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
                 @if purposes == ["*"] { "all non-essential purposes" } @else { (names(&purposes)) }
                 " for the " (kind_noun(&person.kind)) " " strong { (escaped(&person.value)) }
                 ". The opt-out is in effect on all nodes."
+                @if fields.has("requested_on") {
+                    " The request is dated " (fields.get("requested_on")) "."
+                }
             }
             (receipt_link(response.revision, response.receipt.as_ref()))
         }

@@ -93,21 +93,35 @@ pub fn is_below(name: &str, ancestor: &str) -> bool {
     (name.strip_prefix(ancestor)).is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Returns the person's choices. An opt-out of a child also denies a check for its parent, so a
-/// parent is included only if all of its descendants have the same outcome.
+/// Returns the person's choices.
+///
+/// An opt-out of a child also denies a check for its parent, but is not a choice about the parent.
+/// A purpose is therefore included only if the newest record that covers it agrees with its
+/// decision, or if a record outside its subtree decides the whole subtree.
 pub fn choices(preferences: &GetPreferencesResponse) -> Vec<Choice<'_>> {
     let decisions = &preferences.decisions;
-    let chosen = decisions.iter().filter(|decision| {
-        let mut below = decisions
-            .iter()
-            .filter(|other| is_below(&other.purpose, &decision.purpose));
-        matches!(decision.reason(), Reason::OptedOut | Reason::OptedIn)
-            && below.all(|other| other.reason == decision.reason)
-    });
-    let choices = chosen.map(|decision| Choice {
-        purpose: &decision.purpose,
-        opted_out: decision.reason() == Reason::OptedOut,
-        record: deciding_record(preferences, decision),
+    let choices = decisions.iter().filter_map(|decision| {
+        let purpose = decision.purpose.as_str();
+        let opted_out = match decision.reason() {
+            Reason::OptedOut => true,
+            Reason::OptedIn => false,
+            _ => return None,
+        };
+        let covering = preferences.preferences.iter().filter(|record| {
+            ["*", purpose].contains(&&*record.purpose) || is_below(purpose, &record.purpose)
+        });
+        let own = covering.filter(|record| !record.unconfirmed);
+        let own = own.max_by_key(|record| (record.revision, record.purpose.len()));
+        let own = own.filter(|record| (record.change() == Change::OptOut) == opted_out);
+        let deciding = deciding_record(preferences, decision);
+        let is_from_child = deciding.is_some_and(|record| is_below(&record.purpose, purpose));
+        let mut below = (decisions.iter()).filter(|other| is_below(&other.purpose, purpose));
+        let is_uniform = !is_from_child && below.all(|other| other.reason == decision.reason);
+        (own.is_some() || is_uniform).then_some(Choice {
+            purpose,
+            opted_out,
+            record: if is_uniform { deciding } else { own },
+        })
     });
     choices.collect()
 }

@@ -13,7 +13,7 @@ use refrain_api::{
     status::{Failure, Input},
 };
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
-use refrain_domain::{PurposeName, Rejection, escaped};
+use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
     Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest,
@@ -23,8 +23,8 @@ use refrain_table::events::{readable_header, readable_line};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, actions::READ, decisions::choices, lookup::kind_label, render, reports,
-    timeline::list_events,
+    LOOK_UP, PersonQuery, actions::READ, decisions::choices, lookup::kind_noun, override_notices,
+    render, reports, timeline::list_events,
 };
 use crate::{
     console::{
@@ -38,6 +38,9 @@ use crate::{
 
 pub const CONFIRMATION_PATH: &str = "/console/person/confirmation";
 pub const DOSSIER_PATH: &str = "/console/person/dossier";
+
+/// Maximum length of a company name that the user enters.
+const MAX_NAME_CHARS: usize = 80;
 
 const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
@@ -56,7 +59,7 @@ pub fn buttons(
                 @if visitor.web.parts().pages.brand(&person.namespace).name.is_empty() {
                     label { "Company name "
                         small { "Shown on the documents. Set it in the pages file to skip this field." }
-                        input name="company" required maxlength="200";
+                        input name="company" required maxlength=(MAX_NAME_CHARS);
                     }
                 }
                 div.acts {
@@ -93,6 +96,7 @@ struct Document<'a> {
     person: PersonQuery,
     company: String,
     preferences: GetPreferencesResponse,
+    overrides: Markup,
 }
 
 impl<'a> Document<'a> {
@@ -100,15 +104,18 @@ impl<'a> Document<'a> {
         require_any_permission(visitor.call(LOOK_UP)?.caller(), &[OptOut, Audit])?;
         let person = PersonQuery::from_fields(fields);
         let company = match &*visitor.web.parts().pages.brand(&person.namespace).name {
-            "" => fields.get("company").chars().take(200).collect(),
+            "" if !fields.has("company") => return Err(Input::CompanyRequired.into()),
+            // The signature must not make the user's own words look like the company's.
+            "" => {
+                let name: String = fields.get("company").chars().take(MAX_NAME_CHARS).collect();
+                format!("{name} (name entered by {})", visitor.name())
+            }
             configured => configured.to_owned(),
         };
-        if company.is_empty() {
-            return Err(Input::CompanyRequired.into());
-        }
         Ok(Self {
             visitor,
             preferences: person.preferences(visitor).await?,
+            overrides: override_notices(visitor, &person).await?,
             person,
             company: escaped(&company).into_owned(),
         })
@@ -145,6 +152,7 @@ impl<'a> Document<'a> {
             @if choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
                 (table("Choices", &["Purpose", "Choice", "Recorded"], rows))
             }
+            (self.overrides)
         }
     }
 
@@ -153,11 +161,15 @@ impl<'a> Document<'a> {
         let (web, person) = (&self.visitor.web, &self.person);
         let issued = labels::utc_minute(&unix_timestamp(self.visitor.now()));
         let identifier = escaped(&person.value);
+        let concerns = format!("{} \"{identifier}\"", kind_noun(&person.kind));
+        let issuer = self.visitor.name();
         let summary = [
-            ("Issued", &*issued),
             ("Document", title),
             ("Company", &self.company),
-            (kind_label(&person.kind), &identifier),
+            ("Concerns", &concerns),
+            ("Namespace", &person.namespace),
+            ("Issued", &issued),
+            ("Issued by", issuer),
         ];
         let page = html! {
             (DOCTYPE)
@@ -180,16 +192,19 @@ impl<'a> Document<'a> {
                     main {
                         h1 { (title) }
                         dl {
-                            dt { (kind_label(&person.kind)) } dd { strong { (identifier) } }
-                            dt { "Issued" } dd { (issued) }
+                            dt { "Concerns" }
+                            dd { strong { (identifier) } " (" (kind_noun(&person.kind)) ")" }
+                            @if person.namespace != Namespace::default_namespace().as_str() {
+                                dt { "Scope" } dd { "Only the records of " code { (person.namespace) } }
+                            }
+                            dt { "Issued" } dd { (issued) " by " (issuer) }
                         }
                         (content)
                     }
                     footer {
                         "This file is digitally signed, so any change to it can be detected. Keep the \
                          original: a printout or a copy saved from a browser has no signature. To \
-                         verify it, upload it to the receipt verification page of " (self.company)
-                        ", or run " code { "refrain verify FILE --keys KEYS" }
+                         verify it, upload it to the company's receipt verification page, or run " code { "refrain verify FILE --keys KEYS" }
                         " offline with the public keys from that page."
                     }
                 }
@@ -205,7 +220,7 @@ pub async fn confirmation(visitor: Visitor, fields: Fields) -> Response {
     let signed = async {
         let document = Document::open(&visitor, &fields).await?;
         let content = html! {
-            p { (document.company) " confirms that it had these choices on record for you at the time \
+            p { "We confirm that these choices were on record for you at the time \
                 of issue. Choices do not apply to essential uses, such as legal notices." }
             (document.choices())
         };

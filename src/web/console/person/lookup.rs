@@ -155,7 +155,7 @@ pub fn kind_noun(kind: &str) -> String {
 pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
     let namespace = namespaces::selector(visitor, &person.namespace).await;
     // If the identifier type is the one that would be inferred from the value, leave the selector
-    // on "Detect automatically". The next search then infers the type from the newly entered value.
+    // on "Automatic". The next search then infers the type from the newly entered value.
     let chosen = if person.kind == infer_kind(&person.value) {
         ""
     } else {
@@ -170,7 +170,7 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
                 }
                 label { "Identifier type"
                     select name="type" {
-                        option value="" { "Detect automatically" }
+                        option value="" { "Automatic" }
                         @for (kind, caption) in KINDS {
                             option value=(kind) selected[kind == chosen] { (caption) }
                         }

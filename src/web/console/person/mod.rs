@@ -40,7 +40,7 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain preferences --email ada@example.com",
         "refrain history --email ada@example.com",
         "refrain processing --email ada@example.com",
-        "refrain opt-out --email ada@example.com --all",
+        "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
         "POST /v1/{namespace}/preferences:query",
         "POST /v1/{namespace}/processing:query",
         "PATCH /v1/{namespace}/preferences",
@@ -141,6 +141,7 @@ async fn lookup_result(
     };
     let timeline = Timeline::page(visitor, person, fields.number("before")).await;
     let violations = timeline.as_ref().map_or(0, Timeline::violations);
+    let has_reports = timeline.as_ref().is_ok_and(Timeline::has_reports);
     let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
     let has_record = preferences.last_revision > 0 || !preferences.preferences.is_empty();
@@ -150,7 +151,7 @@ async fn lookup_result(
         section aria-labelledby="summary" {
             (summary(&preferences, violations))
             (override_notices)
-            @if has_record { (documents::buttons(visitor, person, &preferences)) }
+            @if has_record || has_reports { (documents::buttons(visitor, person, &preferences)) }
         }
         div.columns.person {
             (or_error_notice(timeline))

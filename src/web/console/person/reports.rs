@@ -36,7 +36,9 @@ pub async fn load(
         .await?;
     let reports = &mut response.reports;
     if reports.len() >= limit {
-        response.complete_since = reports.last().and_then(|oldest| oldest.processed_at);
+        let oldest = reports.last().and_then(|oldest| oldest.processed_at);
+        let times = oldest.into_iter().chain(response.complete_since);
+        response.complete_since = times.max_by_key(|at| (at.seconds, at.nanos));
     }
     // Reports expire, but violations are also stored permanently in the journal.
     for event in response.violations.drain(..) {

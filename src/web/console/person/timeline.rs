@@ -86,6 +86,10 @@ impl Timeline {
         processing.flat_map(|response| &response.reports)
     }
 
+    pub fn has_reports(&self) -> bool {
+        self.reports().next().is_some()
+    }
+
     pub fn violations(&self) -> usize {
         self.reports()
             .filter(|report| report.violation.is_some())

@@ -140,7 +140,7 @@ impl Report {
     fn requests(&self) -> Markup {
         let statistics = &self.statistics;
         let mut rows = vec![
-            request_cells(html! { strong { "All purposes" } }, statistics.total),
+            request_cells(html! { strong { "Total" } }, statistics.total),
             request_cells(
                 html! { strong { "Sale or sharing" } },
                 statistics.sale_or_sharing,

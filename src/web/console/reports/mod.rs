@@ -232,7 +232,8 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
             p { small {
                 "A request counts once, however many linked identifiers it reached. It counts for \
                  every purpose that it affects, so an opt-out of everything appears in each row. A \
-                 person who asks again on another day makes a second request. "
+                 repeated request counts again after 24 hours, or whenever staff enter it. A \
+                 person counts once in each namespace that has their preference. "
                 @match totals {
                     Some(totals) => { "People were counted on " (time(totals.counted_at.as_ref())) "." }
                     None => "The current totals are still being counted.",

@@ -1,0 +1,158 @@
+//! Measures how long a year's report takes, and how much statistics slow down checks.
+//!
+//! `cargo bench --bench statistics [-- EVENTS]` starts one node and records one opt-out for each of
+//! `EVENTS` people, 10 million by default. The requests are dated at random over the last year.
+
+#![allow(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "the harness is shared with the tests, which use the remaining items"
+)]
+
+#[path = "../tests/processes/support.rs"]
+mod support;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use refrain::{
+    client::{Client, identifier},
+    clock::{Clock as _, DAY_MS, Millis, SystemClock},
+    proto::v1::{self, Signal},
+};
+use tokio::time::sleep;
+
+use self::support::{Node, http_client};
+
+const PURPOSES: [&str; 6] = [
+    "*",
+    "marketing",
+    "marketing.email",
+    "sale",
+    "sharing",
+    "analytics",
+];
+const SIGNALS: [Signal; 3] = [Signal::User, Signal::ListUnsubscribe, Signal::Operator];
+const CHECK_TIME: Duration = Duration::from_secs(3);
+const ROUNDS: usize = 5;
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    // Ignore the `--bench` flag that `cargo bench` passes to the binary.
+    let events = std::env::args().skip(1).find(|one| one != "--bench");
+    let events = events.map_or(Ok(10_000_000), |one| one.parse());
+    let events: u64 = events.context("expected a number of events")?;
+    let dir = tempfile::tempdir()?;
+    let mut node = Node::start_single(&dir).await;
+    let client = Client::builder().endpoint(&node.client).build()?;
+    let year_ago = Millis(SystemClock.now().0 - 365 * DAY_MS);
+    let started = Instant::now();
+    let writes = stream::iter(0..events).map(|person| client.opt_out(request(person, year_ago)));
+    let writes = writes.buffer_unordered(512);
+    writes.try_for_each(async |_| Ok(())).await?;
+    println!("recorded {events} opt-outs in {:.0?}", started.elapsed());
+
+    node.terminate().await;
+    node.restart().await;
+    node.until_ready().await;
+    let started = Instant::now();
+    let rebuilding = check_rates(&client).await?;
+    let query = v1::GetStatisticsRequest {
+        since: Some(year_ago.timestamp()),
+        ..Default::default()
+    };
+    let mut total = client.statistics(query.clone()).await;
+    let was_rebuilding = total.is_err();
+    while total.is_err() && started.elapsed() < Duration::from_secs(3_600) {
+        sleep(Duration::from_secs(1)).await;
+        total = client.statistics(query.clone()).await;
+    }
+    let total = total?.total.unwrap_or_default();
+    ensure!(total.opt_outs == events, "counted {total:?}");
+    println!("caught up {:.0?} after a restart", started.elapsed());
+
+    let since = &year_ago.timestamp().to_string()[..10];
+    let url = |page: &str| format!("http://{}/console/{page}?since={since}", node.client);
+    for page in ["reports", "reports/compliance", "reports/compliance.csv"] {
+        let mut times = Vec::new();
+        for _ in 0..ROUNDS {
+            times.push(open(&url(page)).await?);
+        }
+        println!("{page}: {times:.0?}");
+    }
+
+    // Let the count of people finish, which the first page started.
+    let totals = v1::GetStatisticsRequest {
+        totals: true,
+        ..query
+    };
+    while client.statistics(totals.clone()).await?.totals.is_none() {}
+    let idle = check_rates(&client).await?;
+    let reader = async {
+        loop {
+            open(&url("reports")).await?;
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let reading = tokio::select! {
+        rate = check_rates(&client) => rate?,
+        failed = reader => return failed,
+    };
+    println!("checks per second when idle: {idle:.0}");
+    println!(
+        "relative, with one report per second: {:.2}",
+        reading / idle
+    );
+    if was_rebuilding {
+        println!("relative, while catching up: {:.2}", rebuilding / idle);
+    }
+    Ok(())
+}
+
+fn request(person: u64, year_ago: Millis) -> v1::SetOptOutRequest {
+    let mut random = StdRng::seed_from_u64(person);
+    let at = Millis(year_ago.0 + random.random_range(0..365 * DAY_MS));
+    v1::SetOptOutRequest {
+        identifiers: vec![identifier::email(format!("{person}@example.com"))],
+        purposes: vec![(*PURPOSES.choose(&mut random).unwrap()).to_owned()],
+        signal: (*SIGNALS.choose(&mut random).unwrap()).into(),
+        expressed_at: Some(at.timestamp()),
+        ..Default::default()
+    }
+}
+
+/// Returns the time that it takes to download a page.
+async fn open(url: &str) -> anyhow::Result<Duration> {
+    let (http, started) = (http_client(), Instant::now());
+    let response = http.get(url).send().await?.error_for_status()?;
+    response.bytes().await?;
+    Ok(started.elapsed())
+}
+
+/// Returns the median number of checks per second that 32 callers make.
+async fn check_rates(client: &Client) -> anyhow::Result<f64> {
+    let mut rates = Vec::new();
+    for _ in 0..ROUNDS {
+        let end = Instant::now() + CHECK_TIME;
+        let callers = (0..32).map(async |caller| {
+            let mut count = 0_u32;
+            while Instant::now() < end {
+                let check = v1::CheckRequest {
+                    identifiers: vec![identifier::email(format!("{caller}-{count}@example.com"))],
+                    purpose: "analytics".to_owned(),
+                    ..Default::default()
+                };
+                let denied = client.check(check).await.err();
+                ensure!(denied.is_none(), "{denied:?}");
+                count += 1;
+            }
+            anyhow::Ok(count)
+        });
+        rates.push(try_join_all(callers).await?.iter().sum::<u32>());
+    }
+    rates.sort_unstable();
+    Ok(f64::from(rates[ROUNDS / 2]) / CHECK_TIME.as_secs_f64())
+}
