@@ -43,7 +43,7 @@ PAGES = [
     "/cluster",
 ]
 # In milliseconds. The timeout is generous because other tests may be loading the machine.
-TIMEOUT = int(os.environ.get("XT", 60_000))
+TIMEOUT = 60_000
 expect.set_options(timeout=TIMEOUT)
 # XSS payload for every free-text field.
 XSS_PAYLOAD = "<img src=x onerror=window.ran=1><script>window.ran=1</script>"

@@ -130,10 +130,10 @@ impl Index {
             return;
         };
         match (event.kind, &event.detail) {
-            (EventKind::OptOut | EventKind::OptIn | EventKind::Preferences, _) => {
-                if is_original(event) {
-                    self.add_request(event, namespace);
-                }
+            (EventKind::OptOut | EventKind::OptIn | EventKind::Preferences, _)
+                if is_original(event) =>
+            {
+                self.add_request(event, namespace);
             }
             (EventKind::Violation, Detail::Violations(found)) => {
                 let scope = self.scope(namespace, vec![found.purpose.clone()]);

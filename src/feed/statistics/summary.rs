@@ -146,10 +146,12 @@ impl Index {
             violations: violations(&days, matcher),
             ..requests(&days, matcher)
         };
-        response.truncated = truncate(&mut response.imports)
-            | truncate(&mut response.overrides)
-            | truncate(&mut response.violations)
-            | (start > requested);
+        let were_cut = [
+            truncate(&mut response.imports),
+            truncate(&mut response.overrides),
+            truncate(&mut response.violations),
+        ];
+        response.truncated = start > requested || were_cut.contains(&true);
         response
     }
 

@@ -71,8 +71,10 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
             section { p.none { (overrides::HIDDEN_NOTICE) } }
         } @else if cards.is_empty() {
             section {
-                (empty_state(Icon::CHECK, "No pending approvals", &html! { "A proposal appears here \
-                    when someone requests an override, undoes an import or loosens a purpose." }))
+                (empty_state(Icon::CHECK, "No pending approvals", &html! {
+                    "A proposal appears here when someone requests an override, undoes an import \
+                     or loosens a purpose."
+                }))
             }
         }
         @for card in cards { (card) }
@@ -99,8 +101,8 @@ fn override_card(visitor: &Visitor, proposal: &v1::Override) -> Markup {
     let scope = proposal.scope.clone().unwrap_or_default();
     let warning = scope.subject.is_none().then(|| {
         html! {
-            "If you approve, " (names(&scope.services)) " may use the data of every person who opted \
-             out of " (names(&scope.purposes)) ", from now until "
+            "If you approve, " (names(&scope.services)) " may use the data of every person who \
+             opted out of " (names(&scope.purposes)) ", from now until "
             (time(proposal.expires_at.as_ref())) ". Processing during that time cannot be undone."
         }
     });
@@ -118,8 +120,8 @@ async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure>
     let change = (pending.change.as_ref()).and_then(|wrapper| wrapper.change.as_ref());
     let warning = match change {
         Some(Change::Purpose(purpose)) if purpose.essential => Some(html! {
-            "If you approve, every existing opt-out of " (names([&purpose.name])) " stops applying, \
-             and no one can opt out of it. The change does not expire."
+            "If you approve, every existing opt-out of " (names([&purpose.name])) " stops \
+             applying, and no one can opt out of it. The change does not expire."
         }),
         _ => None,
     };

@@ -125,7 +125,9 @@ impl Trend {
                 }
                 svg role="img" preserveAspectRatio="none"
                     viewBox={ "0 0 " (self.columns.len() * 10) " 200" }
-                    aria-label={ (self.series) " and opt-ins per " (unit) ", " (first) " to " (last) } {
+                    aria-label={
+                        (self.series) " and opt-ins per " (unit) ", " (first) " to " (last)
+                    } {
                     path d="M0 0H9999M0 100H9999M0 200H9999" {}
                     @for (index, column) in self.columns.iter().enumerate() {
                         @let (out, back) = (height(column.opt_outs), height(column.opt_ins));

@@ -196,7 +196,8 @@ impl Overview {
                 &score.service
             };
             let text = html! {
-                strong { (name) } " " (kinds.collect::<Vec<_>>().join(" and ")) " in the last 7 days."
+                strong { (name) } " " (kinds.collect::<Vec<_>>().join(" and "))
+                " in the last 7 days."
             };
             let path = with_query(services::NAV_ITEM.path, &[("service", &score.service)]);
             items.push(item(true, text, &path, "View violations"));
@@ -210,14 +211,17 @@ impl Overview {
             let text = html! {
                 "An override suspends "
                 @if scope.subject.is_some() { "one person's" } @else { "everyone's" }
-                " opt-outs of " (names(&scope.purposes)) " until " (time(entry.expires_at.as_ref())) "."
+                " opt-outs of " (names(&scope.purposes))
+                " until " (time(entry.expires_at.as_ref())) "."
             };
             items.push(item(true, text, overrides::NAV_ITEM.path, "View overrides"));
         }
         let connectors = self.connectors.iter().flatten();
         let unhealthy = connectors.filter(|connector| !connector.healthy).count() as u64;
         if unhealthy > 0 {
-            let text = html! { (pluralize(unhealthy, "connector")) " may not be enforcing recent opt-outs." };
+            let text = html! {
+                (pluralize(unhealthy, "connector")) " may not be enforcing recent opt-outs."
+            };
             items.push(item(true, text, "#connectors", "View connectors"));
         }
         if self.pending > 0 {
@@ -274,7 +278,10 @@ fn cluster_health(status: &StatusResponse) -> Markup {
                     li {
                         span {
                             (node.client_address) " "
-                            small { @if node.node_id == status.leader_id { "leader" } @else { (node.role) } }
+                            small {
+                                @if node.node_id == status.leader_id { "leader" }
+                                @else { (node.role) }
+                            }
                         }
                         @if !node.reachable { span.no { "Unreachable" } }
                         @else if ready { span.yes { "Ready" } }
@@ -305,14 +312,18 @@ fn connector_health(connectors: &[Connector]) -> Markup {
                         li {
                             span {
                                 (status.name) " " small { (status.kind) }
-                                @if !status.error.is_empty() { small.more { (with_code_spans(&status.error)) } }
+                                @if !status.error.is_empty() {
+                                    small.more { (with_code_spans(&status.error)) }
+                                }
                             }
                             @if connector.healthy { span.yes { "In sync" } }
                             @else if status.error.is_empty() { span.no { "Behind" } }
                             @else { span.no { "Failing" } }
                         }
                     }
-                    @if connectors.len() > shown { li.soft { (connectors.len() - shown) " more in sync" } }
+                    @if connectors.len() > shown {
+                        li.soft { (connectors.len() - shown) " more in sync" }
+                    }
                 }
             }
         }

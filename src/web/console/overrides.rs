@@ -157,7 +157,9 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
                 dt { "Checks allowed" }
                 dd {
                     (total)
-                    @for usage in &entry.lifted { " " small { "(" (usage.service) ": " (usage.count) ")" } }
+                    @for usage in &entry.lifted {
+                        " " small { "(" (usage.service) ": " (usage.count) ")" }
+                    }
                 }
             }
         }

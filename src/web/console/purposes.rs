@@ -77,9 +77,13 @@ async fn content(
                 }
             },
             html! {
-                (capitalize(&labels::describe_default(purpose))) small { (labels::purpose_annotations(purpose)) }
+                (capitalize(&labels::describe_default(purpose)))
+                small { (labels::purpose_annotations(purpose)) }
             },
-            html! { @if purpose.schema_floor > 0 { (purpose.schema_floor) } @else { span.soft { "None" } } },
+            html! {
+                @if purpose.schema_floor > 0 { (purpose.schema_floor) }
+                @else { span.soft { "None" } }
+            },
         ]
     });
     Ok(html! {

@@ -85,7 +85,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             .or_default() += tally.count;
     }
     let rows = services.iter().map(|seen| {
-        let scored = scores.get(seen.service.as_str());
+        let assessed = scores.get(seen.service.as_str());
         vec![
             html! {
                 @if seen.service.is_empty() { "Unnamed" } @else {
@@ -94,11 +94,15 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
                     }
                 }
             },
-            scored.map_or_else(|| html! { span.soft { "No reports" } }, |entry| status(entry)),
-            scored.map_or_else(Markup::default, |entry| score(entry)),
+            assessed.map_or_else(
+                || html! { span.soft { "No reports" } },
+                |entry| status(entry),
+            ),
+            assessed.map_or_else(Markup::default, |entry| score(entry)),
             number(seen.calls),
             html! {
-                @if seen.schema_version == 0 { span.soft { "Unknown" } } @else { (seen.schema_version) }
+                @if seen.schema_version == 0 { span.soft { "Unknown" } }
+                @else { (seen.schema_version) }
                 @if seen.below_floor > 0 {
                     " " span.no { (labels::pluralize(seen.below_floor, "call")) " below floor" }
                 }
@@ -125,9 +129,10 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         section aria-labelledby="asking" {
             h2 #asking { "Activity" " " small { "Worst first. Call counts update once a minute." } }
             @if services.is_empty() {
-                (empty_state(Icon::SERVICES, "No service has called yet", &with_code_spans("A service \
-                    appears here within a minute of its first check. Try `refrain check --service \
-                    shop --email ada@example.com --purpose sale`.")))
+                (empty_state(Icon::SERVICES, "No service has called yet", &with_code_spans(
+                    "A service appears here within a minute of its first check. Try `refrain check \
+                     --service shop --email ada@example.com --purpose sale`."
+                )))
             } @else {
                 (table("Services", &columns, rows))
             }
@@ -140,9 +145,10 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
                 }
             }
             @if violations.is_empty() {
-                (empty_state(Icon::CHECK, "No violations reported", &with_code_spans("Violations are \
-                    found in the processing reports that services send, for example with `refrain \
-                    report`. A service that sends none cannot be assessed.")))
+                (empty_state(Icon::CHECK, "No violations reported", &with_code_spans(
+                    "Violations are found in the processing reports that services send, for \
+                     example with `refrain report`. A service that sends none cannot be assessed."
+                )))
             } @else {
                 @if !kinds.is_empty() { (chart::bars("Last 7 days", &Vec::from_iter(kinds))) }
                 (events::violations(&violations))

@@ -62,7 +62,9 @@ async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
         Ok((_, file)) if document::is_document(&file.bytes) => {
             let verified = document::verify(&file.bytes, &keys).ok();
             verified.map(|verified| {
-                html! { ul { @for (name, value) in &verified.summary { li { (name) ": " (value) } } } }
+                html! {
+                    ul { @for (name, value) in &verified.summary { li { (name) ": " (value) } } }
+                }
             })
         }
         Ok((_, file)) => {

@@ -351,6 +351,15 @@ impl Generator<'_> {
             json!({ "marketing": "in", "sale": "out" }),
         )
         .await;
+        let mut by_letter = preferences_body(
+            &email_identifiers("mary@example.com"),
+            &json!({ "analytics": "out" }),
+        );
+        by_letter["signal"] = json!("operator");
+        by_letter["channel"] = json!("letter");
+        by_letter["reference"] = json!("SUP-1");
+        self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &by_letter)
+            .await;
         self.add_consents().await;
         self.import_and_undo().await;
         // Write enough events after the snapshot to fill a journal bundle (256 events). On restart,

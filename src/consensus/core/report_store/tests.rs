@@ -164,3 +164,14 @@ fn damaged_frame_is_a_gap_but_a_torn_tail_is_not() {
     files.write_durably(&path, &bytes).unwrap();
     assert_eq!(found(&open(&files, RETENTION, 30), 30), (vec![20], 30));
 }
+
+/// The data directory fixtures cannot cover segments, because their reports would expire.
+#[test]
+fn segment_format_is_stable() {
+    let files = MemoryFiles::new();
+    write(&open(&files, RETENTION, 0), 10).unwrap();
+    let stored = files.read(&segment::path(10)).unwrap().unwrap();
+    let expected = "000000405246525000010a0764656661756c74120473686f701a0473616c652207636c7573\
+        746572280a32140a1001010101010101010101010101010101100a26df613d";
+    assert_eq!(hex::encode(stored), expected);
+}

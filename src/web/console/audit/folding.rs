@@ -115,12 +115,13 @@ impl Row {
                 }
             }
         };
+        let has_receipt = self.count == 1 || first.kind() == EventKind::ImportUndone;
         vec![
             time(newest.received_at.as_ref()),
             description,
             event_actor(first),
             html! { (first.namespace) },
-            html! { @if self.count == 1 || first.kind() == EventKind::ImportUndone { (receipt_of(first)) } },
+            html! { @if has_receipt { (receipt_of(first)) } },
         ]
     }
 }

@@ -79,7 +79,9 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 }))
             }
             @if before > 0 {
-                p.acts { a.button.quiet href=(with_query(NAV_ITEM.path, &older)) { "Older events" } }
+                p.acts {
+                    a.button.quiet href=(with_query(NAV_ITEM.path, &older)) { "Older events" }
+                }
             }
         }
     })

@@ -205,7 +205,7 @@ async fn record_once(
     request: SetOptOutRequest,
 ) -> Result<SetOptOutResponse, Failure> {
     if fields.has("nonce") {
-        let form = Sha256::digest(format!("{:?}", Vec::from_iter(fields.pairs())));
+        let form = Sha256::digest(format!("{:?}", fields.pairs().collect::<Vec<_>>()));
         let keyed = SetOptOutRequest {
             request_id: hex::encode(form),
             ..request.clone()
@@ -384,9 +384,9 @@ pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
     };
     let notice = Notice::from_result(erased.await, |erased: u64| match erased {
         0 => html! { p { "No evidence to erase." } },
-        count => {
-            html! { p { "Permanently erased the evidence for " (labels::pluralize(count, "request")) "." } }
-        }
+        count => html! {
+            p { "Permanently erased the evidence for " (labels::pluralize(count, "request")) "." }
+        },
     });
     render(&visitor, &fields, notice).await
 }

@@ -65,7 +65,8 @@ pub fn render(
             h2 #purposes { "Purposes" }
             details {
                 summary {
-                    @if can_opt_out { "View or choose individual purposes" } @else { "View all purposes" }
+                    @if can_opt_out { "View or choose individual purposes" }
+                    @else { "View all purposes" }
                 }
                 div #decisions { (table) }
                 @if can_opt_out {

@@ -58,7 +58,9 @@ pub fn buttons(
                 (person.hidden_inputs())
                 @if visitor.web.parts().pages.brand(&person.namespace).name.is_empty() {
                     label { "Company name "
-                        small { "Shown on the documents. Set it in the pages file to skip this field." }
+                        small {
+                            "Shown on the documents. Set it in the pages file to skip this field."
+                        }
                         input name="company" required maxlength=(MAX_NAME_CHARS);
                     }
                 }
@@ -73,14 +75,20 @@ pub fn buttons(
                     }
                 }
                 p.footnote { small {
-                    @if can_confirm { "The confirmation is a signed, printable page for the person. " }
-                    @if can_compile { "The dossier has the history, reported data use and receipts." }
+                    @if can_confirm {
+                        "The confirmation is a signed, printable page for the person. "
+                    }
+                    @if can_compile {
+                        "The dossier has the history, reported data use and receipts."
+                    }
                 } }
                 @if can_compile && visitor.has_permission(READ.permissions) {
                     details {
                         summary { "Include evidence in the dossier" }
                         label { "Reason for including evidence"
-                            small { "Stored permanently in the audit log. Do not include personal data." }
+                            small {
+                                "Stored permanently in the audit log. Do not include personal data."
+                            }
                             input name="evidence_reason" maxlength="1024" autocomplete="off";
                         }
                     }
@@ -162,14 +170,14 @@ impl<'a> Document<'a> {
         let issued = labels::utc_minute(&unix_timestamp(self.visitor.now()));
         let identifier = escaped(&person.value);
         let concerns = format!("{} \"{identifier}\"", kind_noun(&person.kind));
-        let issuer = self.visitor.name();
+        let principal = self.visitor.name();
         let summary = [
             ("Document", title),
             ("Company", &self.company),
             ("Concerns", &concerns),
             ("Namespace", &person.namespace),
             ("Issued", &issued),
-            ("Issued by", issuer),
+            ("Issued by", principal),
         ];
         let page = html! {
             (DOCTYPE)
@@ -195,16 +203,19 @@ impl<'a> Document<'a> {
                             dt { "Concerns" }
                             dd { strong { (identifier) } " (" (kind_noun(&person.kind)) ")" }
                             @if person.namespace != Namespace::default_namespace().as_str() {
-                                dt { "Scope" } dd { "Only the records of " code { (person.namespace) } }
+                                dt { "Scope" }
+                                dd { "Only the records of " code { (person.namespace) } }
                             }
-                            dt { "Issued" } dd { (issued) " by " (issuer) }
+                            dt { "Issued" } dd { (issued) " by " (principal) }
                         }
                         (content)
                     }
                     footer {
-                        "This file is digitally signed, so any change to it can be detected. Keep the \
-                         original: a printout or a copy saved from a browser has no signature. To \
-                         verify it, upload it to the company's receipt verification page, or run " code { "refrain verify FILE --keys KEYS" }
+                        "This file is digitally signed, so any change to it can be detected. Keep \
+                         the original: a printout or a copy saved from a browser has no signature. \
+                         To verify it, upload it to the company's receipt verification page, or \
+                         run "
+                        code { "refrain verify FILE --keys KEYS" }
                         " offline with the public keys from that page."
                     }
                 }
@@ -288,12 +299,14 @@ async fn dossier_files(
         (document.choices())
         h2 { "History" }
         @if history.next_before_revision > 0 {
-            p.no { "Only the latest " (MAX_DOSSIER_ENTRIES) " events are included. The CSV export on \
-                the person's page has all of them." }
+            p.no { "Only the latest " (MAX_DOSSIER_ENTRIES) " events are included. The CSV \
+                export on the person's page has all of them." }
         }
         (table("History", &["Time", "Event", "By"], rows))
         h2 { "Reported data use" }
-        @if processing.reports.is_empty() { p { "No service has reported using this data." } } @else {
+        @if processing.reports.is_empty() {
+            p { "No service has reported using this data." }
+        } @else {
             (table("Reported data use", &["Time", "Use"], uses))
         }
         p { small { (reports::completeness(&processing)) } }

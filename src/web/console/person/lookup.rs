@@ -199,10 +199,12 @@ pub fn type_question(person: &PersonQuery) -> Markup {
             p {
                 @if looks_like_name(&person.value) {
                     strong { "This looks like a name. " }
-                    "Refrain does not know people by name, so an opt-out under a name would not stop \
-                     anything. Ask the person for their email address, phone number or account ID."
+                    "Refrain does not know people by name, so an opt-out under a name would not \
+                     stop anything. Ask the person for their email address, phone number or \
+                     account ID."
                 } @else {
-                    "An opt-out only works if it has the same type that your services use in checks."
+                    "An opt-out only works if it has the same type that your services use in \
+                     checks."
                 }
             }
             form.acts method="post" action=(NAV_ITEM.path) {

@@ -105,11 +105,16 @@ impl Timeline {
         let can_read_evidence = visitor.has_permission(READ.permissions);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
-            class: if event.kind() == EventKind::OptIn { "in" } else { "out" },
+            class: if event.kind() == EventKind::OptIn {
+                "in"
+            } else {
+                "out"
+            },
             body: html! {
                 (describe_event(event))
                 small.more {
-                    "By " (event_actor(event)) " · " (receipt(event.revision, &event.namespace, "Receipt"))
+                    "By " (event_actor(event)) " · "
+                    (receipt(event.revision, &event.namespace, "Receipt"))
                 }
                 @if can_read_evidence && !event.evidence_sha256.is_empty() {
                     (evidence_form(person, event))
@@ -149,8 +154,9 @@ impl Timeline {
             section aria-labelledby="timeline" {
                 h2 #timeline { "Timeline" }
                 @if entries.is_empty() {
-                    (empty_state(Icon::CLOCK, "Nothing recorded yet", &html! { "Opt-outs, opt-ins and \
-                        the uses of data that services report will appear here." }))
+                    (empty_state(Icon::CLOCK, "Nothing recorded yet", &html! {
+                        "Opt-outs, opt-ins and reported uses of data will appear here."
+                    }))
                 } @else {
                     (list(&visible))
                     @if !older.is_empty() {
@@ -160,7 +166,9 @@ impl Timeline {
                         (person.hidden_inputs())
                         @let before = self.history.next_before_revision;
                         @if before > 0 {
-                            button.quiet type="submit" name="before" value=(before) { "Older events" }
+                            button.quiet type="submit" name="before" value=(before) {
+                                "Older events"
+                            }
                         }
                         button.quiet type="submit" formaction=(EXPORT_PATH) {
                             (Icon::DOWNLOAD) "Export CSV"
@@ -168,7 +176,9 @@ impl Timeline {
                     }
                 }
                 @match &self.processing {
-                    Some(Ok(response)) => p.footnote { small { (reports::completeness(response)) } },
+                    Some(Ok(response)) => p.footnote {
+                        small { (reports::completeness(response)) }
+                    },
                     Some(Err(failure)) => (error_notice(failure)),
                     None => {}
                 }

@@ -13,10 +13,7 @@ use super::{
 };
 use crate::{
     console::{
-        components::{
-            Notice, attachment, capitalize, names, number, table, time, unix_timestamp,
-            with_code_spans,
-        },
+        components::{Notice, attachment, capitalize, names, number, table, time, unix_timestamp},
         icons::Icon,
         visitor::Visitor,
     },
@@ -55,7 +52,9 @@ pub async fn download(visitor: Visitor, fields: Fields) -> Response {
 /// counts as denied.
 fn request_cells(name: Markup, counts: Option<RequestCounts>) -> Vec<Markup> {
     let counts = counts.unwrap_or_default();
-    let days = |ms| html! { span.number { @if counts.opt_outs == 0 { "–" } @else { (labels::days(ms)) } } };
+    let days = |ms| {
+        html! { span.number { @if counts.opt_outs == 0 { "–" } @else { (labels::days(ms)) } } }
+    };
     vec![
         name,
         number(counts.opt_outs),
@@ -104,7 +103,9 @@ impl Report {
             div.heading data-static {
                 h1 { "Compliance report" }
                 div.acts {
-                    a.button.quiet href=(link(NAV_ITEM.path, fields, self.period)) { "Change period" }
+                    a.button.quiet href=(link(NAV_ITEM.path, fields, self.period)) {
+                        "Change period"
+                    }
                     a.button.quiet href=(link(CSV_PATH, fields, self.period)) {
                         (Icon::DOWNLOAD) "Download CSV"
                     }
@@ -128,9 +129,10 @@ impl Report {
             section {
                 h2 { "Signed checkpoint" }
                 p {
-                    "This report is based on the first " (labels::pluralize(statistics.revision, "event"))
-                    " of the journal. " (with_code_spans("An auditor can confirm with `refrain verify \
-                    --log URL --since FILE --all` that those events are unchanged, and recount them."))
+                    "This report is based on the first "
+                    (labels::pluralize(statistics.revision, "event")) " of the journal. An auditor \
+                     can confirm with " code { "refrain verify --log URL --since FILE --all" }
+                    " that those events are unchanged, and recount them."
                 }
                 pre { (statistics.checkpoint) }
             }
@@ -161,10 +163,12 @@ impl Report {
             section.numbers {
                 h2 { "Opt-out requests" }
                 (table("Opt-out requests", &columns, rows))
-                p { small { "The row for sale or sharing has the opt-out metrics of 11 CCR § 7102. \
-                    Days run from the date of a request to the time at which it took effect in \
-                    Refrain. Refrain applies every valid opt-out, so add any requests that were \
-                    denied or never entered. Rows of imported lists are not counted as requests." } }
+                p { small {
+                    "The row for sale or sharing has the opt-out metrics of 11 CCR § 7102. Days \
+                     run from the date of a request to the time at which it took effect in \
+                     Refrain. Refrain applies every valid opt-out, so add any requests that were \
+                     denied or never entered. Rows of imported lists are not counted as requests."
+                } }
             }
         }
     }

@@ -235,7 +235,9 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
                  repeated request counts again after 24 hours, or whenever staff enter it. A \
                  person counts once in each namespace that has their preference. "
                 @match totals {
-                    Some(totals) => { "People were counted on " (time(totals.counted_at.as_ref())) "." }
+                    Some(totals) => {
+                        "People were counted on " (time(totals.counted_at.as_ref())) "."
+                    }
                     None => "The current totals are still being counted.",
                 }
             } }
@@ -248,7 +250,8 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
                 }
                 section.numbers aria-labelledby="namespaces" {
                     h2 #namespaces { "By namespace" }
-                    (table("By namespace", &["Namespace", "Opt-outs", "Opt-ins", "List rows"], namespaces))
+                    @let columns = ["Namespace", "Opt-outs", "Opt-ins", "List rows"];
+                    (table("By namespace", &columns, namespaces))
                 }
             }
         }
