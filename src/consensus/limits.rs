@@ -47,10 +47,9 @@ pub const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that the leader delays an `AppendEntries` request that carries only the commit
 /// index. Under load, the next entries carry the index instead.
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(3);
-/// Number of consecutive requests without entries after which a replication stream is restarted.
-/// A stream whose next entry was purged yields such requests forever, and openraft looks for a new
-/// position only between streams.
-pub const MAX_EMPTY_APPENDS: u32 = 8;
+/// Number of requests after which a replication stream is restarted. openraft notices that a busy
+/// stream is outdated, for example because its next entry was purged, only between streams.
+pub const MAX_APPENDS_PER_STREAM: u32 = 128;
 /// Interval at which a node checks whether a member that lacks the `Pipe` call has been upgraded.
 pub const PIPE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for sending a snapshot, after which the transfer starts over.

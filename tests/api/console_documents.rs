@@ -66,6 +66,9 @@ async fn confirmation_lists_only_the_choices_that_the_person_made() {
     set(&node, "analytics", "in").await;
     set(&node, "analytics.heatmaps", "out").await;
     assert_eq!(choices(&node).await, [row("Heatmaps", true)]);
+    // An opt-in to the parent does not revoke the opt-out of the child.
+    set(&node, "analytics", "in").await;
+    assert_eq!(choices(&node).await, [row("Heatmaps", true)]);
 }
 
 #[tokio::test]

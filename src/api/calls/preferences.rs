@@ -23,6 +23,16 @@ impl Api {
         call: Call,
         request: GetPreferencesRequest,
     ) -> Result<GetPreferencesResponse, Failure> {
+        Ok(self.explain_preferences(call, request).await?.0)
+    }
+
+    /// Like [`Self::get_preferences`], but also returns the purposes that are denied only because
+    /// the person opted out of one of their descendants.
+    pub async fn explain_preferences(
+        &self,
+        call: Call,
+        request: GetPreferencesRequest,
+    ) -> Result<(GetPreferencesResponse, Vec<String>), Failure> {
         let Subject { namespace, tokens } =
             self.subject(&request.namespace, request.identifiers)?;
         let service = ServiceName::parse(&request.service)?;
@@ -50,13 +60,17 @@ impl Api {
         let found = found.await;
         self.record_usage(&service, schema_version, &found);
         let (found, persons) = found?;
-        Ok(GetPreferencesResponse {
+        let decisions = found.decisions.iter();
+        let by_descendant = decisions.filter(|(_, verdict)| verdict.refused_part.is_some());
+        let by_descendant = by_descendant.map(|(name, _)| name.to_string()).collect();
+        let response = GetPreferencesResponse {
             linked: persons
                 .iter()
                 .map(|person| responses::linked(person))
                 .collect(),
             ..responses::preferences(found)
-        })
+        };
+        Ok((response, by_descendant))
     }
 
     /// Lists the events that changed a subject's preferences.

@@ -31,7 +31,7 @@ use tonic::{Code, Status};
 use super::{Peers, pipe::Pipe};
 use crate::{
     limits::{
-        APPEND_TIMEOUT, COMMIT_NOTICE_DELAY, MAX_EMPTY_APPENDS, MAX_PEER_MESSAGE_BYTES,
+        APPEND_TIMEOUT, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM, MAX_PEER_MESSAGE_BYTES,
         READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT,
     },
     raft::{
@@ -225,20 +225,21 @@ impl RaftNetworkV2<Types> for PeerLink {
     {
         let results = async_stream::try_stream! {
             let mut requests = requests.fuse();
+            let mut remaining = MAX_APPENDS_PER_STREAM;
             // Each heartbeat is a stream of its own, so heartbeats are never delayed.
-            let (mut is_first, mut empty_requests) = (true, 0);
+            let mut is_first = true;
             while let Some(mut request) = requests.next().await {
                 if !std::mem::take(&mut is_first) && request.entries.is_empty() {
                     request = self.coalesce(request, &mut requests).await;
                 }
-                empty_requests = if request.entries.is_empty() { empty_requests + 1 } else { 0 };
                 let previous = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                 let response = self.append_entries(request, option.clone()).await?;
                 let result = response.into_stream_result(previous, last);
                 let is_complete = result.as_ref().is_ok_and(|matched| *matched == last);
                 yield result;
-                if !is_complete || empty_requests >= MAX_EMPTY_APPENDS {
+                remaining -= 1;
+                if !is_complete || remaining == 0 {
                     break;
                 }
             }

@@ -67,7 +67,7 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
             p.soft { "Only proposed overrides are shown. To see other proposals, you need the "
                 code { (Registry) } " permission." }
         }
-        @if visitor.has_permission(&[Override]) && !overrides::can_list(visitor) {
+        @if visitor.has_permission(&[Override, Audit]) && !overrides::can_list(visitor) {
             section { p.none { (overrides::HIDDEN_NOTICE) } }
         } @else if cards.is_empty() {
             section {

@@ -257,7 +257,7 @@ fn figures(statistics: &GetStatisticsResponse) -> Markup {
                 Some(totals) => (figure(
                     "People opted out",
                     &group_digits(totals.opted_out),
-                    "counted once per namespace",
+                    "once per namespace",
                 )),
                 None => (figure("People opted out", "–", "still counting")),
             }

@@ -4,18 +4,13 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_api::{
-    convert::responses,
-    middleware::access::CallPolicy,
-    status::{Failure, Input},
-};
+use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
 use refrain_base::{clock, limits};
 use refrain_domain::escaped;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
-    Change, Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier,
-    Purpose, ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, SetOptOutResponse,
-    Signal, identifier::Form,
+    Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
+    ReadEvidenceRequest, Receipt, SetOptInRequest, SetOptOutRequest, Signal, identifier::Form,
 };
 use sha2::{Digest as _, Sha256};
 
@@ -65,14 +60,18 @@ fn channels() -> impl Iterator<Item = (&'static str, Channel)> {
 pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fields>) -> Markup {
     let value = |name| entered.map_or("", |fields| fields.get(name));
     let day = |offset: i64| labels::day(&unix_timestamp(visitor.now() + offset * DAY));
-    let mut nonce = [0; 16];
-    visitor.web.parts().entropy.fill(&mut nonce);
+    let mut random = [0; 16];
+    visitor.web.parts().entropy.fill(&mut random);
+    // A failed attempt may have been recorded, so its retry keeps the nonce.
+    let nonce = entered.map(|fields| fields.get("nonce").to_owned());
+    let nonce = nonce.filter(|nonce| !nonce.is_empty());
+    let nonce = nonce.unwrap_or_else(|| hex::encode(random));
     html! {
         section aria-labelledby="record" {
             h2 #record { "Record an opt-out" }
             form #opt-out method="post" action="/console/person/opt-out" {
                 (person.hidden_inputs())
-                input type="hidden" name="nonce" value=(hex::encode(nonce));
+                input type="hidden" name="nonce" value=(nonce);
                 @if visitor.web.authority().records_channels() {
                     label { "Received by"
                         select name="channel" required {
@@ -194,39 +193,16 @@ pub fn erase_form(person: &PersonQuery) -> Markup {
     }
 }
 
-/// Records an opt-out, at most once for each submission of the same form.
+/// Returns a key that is the same for every submission of one form with the same values.
 ///
-/// An opt-out with a channel is never redundant, so without an idempotency key a double click or a
-/// reload would count as a second request in reports.
-async fn record_once(
-    visitor: &Visitor,
-    person: &PersonQuery,
-    fields: &Fields,
-    request: SetOptOutRequest,
-) -> Result<SetOptOutResponse, Failure> {
-    if fields.has("nonce") {
-        let form = Sha256::digest(format!("{:?}", fields.pairs().collect::<Vec<_>>()));
-        let keyed = SetOptOutRequest {
-            request_id: hex::encode(form),
-            ..request.clone()
-        };
-        let response = visitor
-            .web
-            .set_opt_out(visitor.call(OPT_OUT)?, keyed)
-            .await?;
-        // A retry returns the first response. If the person has opted in since, opt out again.
-        let is_current = person.preferences(visitor).await.is_ok_and(|current| {
-            let mut records = current.preferences.iter();
-            !records.any(|it| it.change() == Change::OptIn && it.revision > response.revision)
-        });
-        if is_current {
-            return Ok(response);
-        }
+/// An opt-out with a channel is never redundant, so without a key a double click or a reload would
+/// count as a second request in reports.
+fn idempotency_key(fields: &Fields) -> String {
+    if !fields.has("nonce") {
+        return String::new();
     }
-    visitor
-        .web
-        .set_opt_out(visitor.call(OPT_OUT)?, request)
-        .await
+    let form: Vec<_> = fields.pairs().collect();
+    hex::encode(Sha256::digest(format!("{form:?}")))
 }
 
 pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
@@ -244,6 +220,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             None => Channel::Unspecified,
         };
         let request = SetOptOutRequest {
+            request_id: idempotency_key(&fields),
             namespace: person.namespace.clone(),
             identifiers: person.identifiers(),
             purposes: purposes.clone(),
@@ -256,7 +233,10 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             receipt: true,
             ..Default::default()
         };
-        record_once(&visitor, &person, &fields, request).await
+        visitor
+            .web
+            .set_opt_out(visitor.call(OPT_OUT)?, request)
+            .await
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {

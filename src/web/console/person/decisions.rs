@@ -83,10 +83,12 @@ pub fn render(
 }
 
 /// A purpose on which the person has a preference in effect.
-pub struct Choice<'a> {
-    pub purpose: &'a str,
-    pub opted_out: bool,
-    pub record: Option<&'a Preference>,
+pub struct Choice {
+    pub purpose: String,
+    /// `OptedOut`, `OptedIn` or `ConsentEnded`.
+    pub reason: Reason,
+    /// `None` if the record belongs to the parent namespace.
+    pub record: Option<Preference>,
 }
 
 /// Returns whether `name` is a descendant of the purpose `ancestor`.
@@ -94,35 +96,18 @@ pub fn is_below(name: &str, ancestor: &str) -> bool {
     (name.strip_prefix(ancestor)).is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Returns the person's choices.
-///
-/// An opt-out of a child also denies a check for its parent, but is not a choice about the parent.
-/// A purpose is therefore included only if the newest record that covers it agrees with its
-/// decision, or if a record outside its subtree decides the whole subtree.
-pub fn choices(preferences: &GetPreferencesResponse) -> Vec<Choice<'_>> {
-    let decisions = &preferences.decisions;
-    let choices = decisions.iter().filter_map(|decision| {
-        let purpose = decision.purpose.as_str();
-        let opted_out = match decision.reason() {
-            Reason::OptedOut => true,
-            Reason::OptedIn => false,
-            _ => return None,
-        };
-        let covering = preferences.preferences.iter().filter(|record| {
-            ["*", purpose].contains(&&*record.purpose) || is_below(purpose, &record.purpose)
-        });
-        let own = covering.filter(|record| !record.unconfirmed);
-        let own = own.max_by_key(|record| (record.revision, record.purpose.len()));
-        let own = own.filter(|record| (record.change() == Change::OptOut) == opted_out);
-        let deciding = deciding_record(preferences, decision);
-        let is_from_child = deciding.is_some_and(|record| is_below(&record.purpose, purpose));
-        let mut below = (decisions.iter()).filter(|other| is_below(&other.purpose, purpose));
-        let is_uniform = !is_from_child && below.all(|other| other.reason == decision.reason);
-        (own.is_some() || is_uniform).then_some(Choice {
-            purpose,
-            opted_out,
-            record: if is_uniform { deciding } else { own },
-        })
+/// Returns the person's choices. The purposes in `by_descendant` are left out: an opt-out of a
+/// child also denies a check for its parent, but is not a choice about the parent.
+pub fn choices(preferences: &GetPreferencesResponse, by_descendant: &[String]) -> Vec<Choice> {
+    use Reason::{ConsentEnded, OptedIn, OptedOut};
+    let chosen = preferences.decisions.iter().filter(|decision| {
+        matches!(decision.reason(), OptedOut | OptedIn | ConsentEnded)
+            && !by_descendant.contains(&decision.purpose)
+    });
+    let choices = chosen.map(|decision| Choice {
+        purpose: decision.purpose.clone(),
+        reason: decision.reason(),
+        record: deciding_record(preferences, decision).cloned(),
     });
     choices.collect()
 }

@@ -16,14 +16,14 @@ use refrain_base::limits::MAX_DOSSIER_ENTRIES;
 use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
-    Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest,
+    Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest, Reason,
     identifier::Form,
 };
 use refrain_table::events::{readable_header, readable_line};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, actions::READ, decisions::choices, lookup::kind_noun, override_notices,
+    LOOK_UP, PersonQuery, actions::READ, decisions::Choice, lookup::kind_noun, override_notices,
     render, reports, timeline::list_events,
 };
 use crate::{
@@ -45,12 +45,8 @@ const MAX_NAME_CHARS: usize = 80;
 const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
 /// Renders the download buttons for the documents that the user may create.
-pub fn buttons(
-    visitor: &Visitor,
-    person: &PersonQuery,
-    preferences: &GetPreferencesResponse,
-) -> Markup {
-    let can_confirm = visitor.has_permission(&[OptOut, Audit]) && !choices(preferences).is_empty();
+pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> Markup {
+    let can_confirm = visitor.has_permission(&[OptOut, Audit]) && !choices.is_empty();
     let can_compile = visitor.has_permission(&[Audit]);
     html! {
         @if can_confirm || can_compile {
@@ -76,10 +72,12 @@ pub fn buttons(
                 }
                 p.footnote { small {
                     @if can_confirm {
-                        "The confirmation is a signed, printable page for the person. "
+                        "The confirmation shows the person their current choices. "
                     }
                     @if can_compile {
-                        "The dossier has the history, reported data use and receipts."
+                        "The dossier answers a complaint: it has the history, reported data use, \
+                         violations and receipts. It names your services and staff, so review it \
+                         before you share it."
                     }
                 } }
                 @if can_compile && visitor.has_permission(READ.permissions) {
@@ -104,6 +102,7 @@ struct Document<'a> {
     person: PersonQuery,
     company: String,
     preferences: GetPreferencesResponse,
+    choices: Vec<Choice>,
     overrides: Markup,
 }
 
@@ -120,9 +119,11 @@ impl<'a> Document<'a> {
             }
             configured => configured.to_owned(),
         };
+        let (preferences, choices) = person.preferences(visitor).await?;
         Ok(Self {
             visitor,
-            preferences: person.preferences(visitor).await?,
+            preferences,
+            choices,
             overrides: override_notices(visitor, &person).await?,
             person,
             company: escaped(&company).into_owned(),
@@ -135,9 +136,8 @@ impl<'a> Document<'a> {
             &self.visitor.web.parts().pages,
             self.visitor.web.authority().registry(),
         );
-        let choices = choices(&self.preferences);
-        let rows = choices.iter().map(|choice| {
-            let name = choice.purpose;
+        let rows = self.choices.iter().map(|choice| {
+            let (name, record) = (choice.purpose.as_str(), choice.record.as_ref());
             let purpose = PurposeName::parse(name)
                 .ok()
                 .and_then(|name| registry.get(&name));
@@ -148,16 +148,20 @@ impl<'a> Document<'a> {
                     small.more { (escaped(pages.purpose_description("en", name, description))) }
                 },
                 html! {
-                    @if choice.opted_out { "Opted out" } @else { "Opted in" }
-                    @if let Some(until) = choice.record.and_then(|record| record.valid_until) {
+                    @match choice.reason {
+                        Reason::OptedIn => "Opted in",
+                        Reason::ConsentEnded => "Consent ended",
+                        _ => "Opted out",
+                    }
+                    @if let Some(until) = record.and_then(|record| record.valid_until) {
                         small.more { "until " (labels::day(&until)) }
                     }
                 },
-                time(choice.record.and_then(|record| record.received_at.as_ref())),
+                time(record.and_then(|record| record.received_at.as_ref())),
             ]
         });
         html! {
-            @if choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
+            @if self.choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
                 (table("Choices", &["Purpose", "Choice", "Recorded"], rows))
             }
             (self.overrides)
@@ -278,7 +282,7 @@ async fn dossier_files(
         let name = format!("receipts/receipt-{}.json", event.revision);
         let evidence = match (event.evidence_sha256.is_empty(), reason) {
             (true, _) => html! {},
-            (false, "") => html! { small.more { "Evidence was recorded but not requested." } },
+            (false, "") => html! { small.more { "The evidence is on file but not included." } },
             (false, reason) => evidence(visitor, event, reason).await?,
         };
         rows.push(vec![

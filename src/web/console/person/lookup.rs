@@ -6,7 +6,10 @@ use refrain_proto::v1::{
     GetPreferencesRequest, GetPreferencesResponse, Identifier, identifier::Form,
 };
 
-use super::{LOOK_UP, NAV_ITEM};
+use super::{
+    LOOK_UP, NAV_ITEM,
+    decisions::{Choice, choices},
+};
 use crate::{
     console::{
         components::if_permitted,
@@ -74,12 +77,15 @@ impl PersonQuery {
             .collect())
     }
 
-    pub async fn preferences(&self, visitor: &Visitor) -> Result<GetPreferencesResponse, Failure> {
-        let request = self.preferences_request(visitor);
-        visitor
-            .web
-            .get_preferences(visitor.call(LOOK_UP)?, request)
-            .await
+    /// Returns the person's preferences, and the choices that they amount to.
+    pub async fn preferences(
+        &self,
+        visitor: &Visitor,
+    ) -> Result<(GetPreferencesResponse, Vec<Choice>), Failure> {
+        let (call, request) = (visitor.call(LOOK_UP)?, self.preferences_request(visitor));
+        let (preferences, by_descendant) = visitor.web.explain_preferences(call, request).await?;
+        let choices = choices(&preferences, &by_descendant);
+        Ok((preferences, choices))
     }
 
     fn preferences_request(&self, visitor: &Visitor) -> GetPreferencesRequest {

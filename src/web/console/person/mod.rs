@@ -21,7 +21,7 @@ use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, R
 
 use self::{
     actions::{ERASE, OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
-    decisions::{choices, is_below},
+    decisions::{Choice, is_below},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
     timeline::Timeline,
 };
@@ -128,7 +128,7 @@ async fn lookup_result(
     fields: &Fields,
     keep_input: bool,
 ) -> Result<Markup, Failure> {
-    let preferences = person.preferences(visitor).await?;
+    let (preferences, choices) = person.preferences(visitor).await?;
     let purposes = visitor
         .web
         .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
@@ -149,9 +149,9 @@ async fn lookup_result(
     Ok(html! {
         (warnings(person, has_record))
         section aria-labelledby="summary" {
-            (summary(&preferences, violations))
+            (summary(&preferences, &choices, violations))
             (override_notices)
-            @if has_record || has_reports { (documents::buttons(visitor, person, &preferences)) }
+            @if has_record || has_reports { (documents::buttons(visitor, person, &choices)) }
         }
         div.columns.person {
             (or_error_notice(timeline))
@@ -238,19 +238,14 @@ fn warnings(person: &PersonQuery, has_record: bool) -> Markup {
     }
 }
 
-fn summary(preferences: &GetPreferencesResponse, violations: usize) -> Markup {
-    let choices = choices(preferences);
-    let topmost = |opted_out: bool| -> Vec<&str> {
-        let chosen = || {
-            choices
-                .iter()
-                .filter(|choice| choice.opted_out == opted_out)
-        };
-        let names = chosen().map(|choice| choice.purpose);
-        let names = names.filter(|name| !chosen().any(|other| is_below(name, other.purpose)));
+fn summary(preferences: &GetPreferencesResponse, choices: &[Choice], violations: usize) -> Markup {
+    let topmost = |reason: Reason| -> Vec<&str> {
+        let chosen = || choices.iter().filter(|choice| choice.reason == reason);
+        let names = chosen().map(|choice| choice.purpose.as_str());
+        let names = names.filter(|name| !chosen().any(|other| is_below(name, &other.purpose)));
         names.collect()
     };
-    let (opted_out, opted_in) = (topmost(true), topmost(false));
+    let (opted_out, opted_in) = (topmost(Reason::OptedOut), topmost(Reason::OptedIn));
     let decisions = preferences.decisions.iter();
     let optional: Vec<_> = decisions
         .filter(|entry| entry.reason() != Reason::Essential)
@@ -264,10 +259,10 @@ fn summary(preferences: &GetPreferencesResponse, violations: usize) -> Markup {
     let needs_consent: Vec<_> = unconsented()
         .filter(|name| !unconsented().any(|other| is_below(name, other)))
         .collect();
-    let is_everything = !optional.is_empty()
-        && optional
-            .iter()
-            .all(|entry| entry.reason() == Reason::OptedOut);
+    let refused = choices
+        .iter()
+        .filter(|choice| choice.reason == Reason::OptedOut);
+    let is_everything = !optional.is_empty() && refused.count() == optional.len();
     html! {
         h2 #summary {
             @if is_everything { "Opted out of all non-essential purposes" }

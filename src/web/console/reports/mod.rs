@@ -192,9 +192,9 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
     });
     let columns = [
         "Purpose",
-        "Opt-outs",
-        "Opt-ins",
-        "List rows",
+        "Opt-outs in period",
+        "Opt-ins in period",
+        "List rows in period",
         "People opted out now",
         "People opted in now",
     ];
@@ -216,7 +216,7 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
         dl.figures {
             (figure("Opt-out requests", &group_digits(total.opt_outs), "made by people"))
             (figure("Opt-ins", &group_digits(total.opt_ins), "with evidence of consent"))
-            (figure("List rows", &group_digits(total.listed), "from imports and connectors"))
+            (figure("List rows", &group_digits(total.listed), "imported or synced"))
             (figure("Median time to effect", &median, &mean))
         }
         section aria-labelledby="trend" {
@@ -230,10 +230,10 @@ fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
             h2 #purposes { "By purpose" }
             (table("By purpose", columns, purposes))
             p { small {
-                "A request counts once, however many linked identifiers it reached. It counts for \
-                 every purpose that it affects, so an opt-out of everything appears in each row. A \
-                 repeated request counts again after 24 hours, or whenever staff enter it. A \
-                 person counts once in each namespace that has their preference. "
+                "Opt-outs are the requests in this period: one per person, unless a person asked \
+                 again. A request counts once, however many linked identifiers it reached, and for \
+                 every purpose that it affects. The last two columns ignore the period, and \
+                 count a person once per namespace. "
                 @match totals {
                     Some(totals) => {
                         "People were counted on " (time(totals.counted_at.as_ref())) "."
