@@ -36,8 +36,8 @@ const PURPOSES: [&str; 6] = [
     "analytics",
 ];
 const SIGNALS: [Signal; 3] = [Signal::User, Signal::ListUnsubscribe, Signal::Operator];
-const CHECK_TIME: Duration = Duration::from_secs(3);
-const ROUNDS: usize = 5;
+const CHECK_TIME: Duration = Duration::from_secs(2);
+const ROUNDS: usize = 9;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -59,7 +59,10 @@ async fn main() -> anyhow::Result<()> {
     node.restart().await;
     node.until_ready().await;
     let started = Instant::now();
-    let rebuilding = check_rates(&client).await?;
+    let mut rebuilding = Vec::new();
+    for _ in 0..ROUNDS {
+        rebuilding.push(check_rate(&client).await?);
+    }
     let query = v1::GetStatisticsRequest {
         since: Some(year_ago.timestamp()),
         ..Default::default()
@@ -79,9 +82,9 @@ async fn main() -> anyhow::Result<()> {
     for page in ["reports", "reports/compliance", "reports/compliance.csv"] {
         let mut times = Vec::new();
         for _ in 0..ROUNDS {
-            times.push(open(&url(page)).await?);
+            times.push(open(&url(page)).await?.as_millis());
         }
-        println!("{page}: {times:.0?}");
+        println!("{page}: {times:?} ms");
     }
 
     // Let the count of people finish, which the first page started.
@@ -90,24 +93,28 @@ async fn main() -> anyhow::Result<()> {
         ..query
     };
     while client.statistics(totals.clone()).await?.totals.is_none() {}
-    let idle = check_rates(&client).await?;
-    let reader = async {
-        loop {
-            open(&url("reports")).await?;
-            sleep(Duration::from_secs(1)).await;
+    // Alternate between the two cases, so that both see the same drift in the machine's speed.
+    let (mut idle, mut reading) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        idle.push(check_rate(&client).await?);
+        let reader = async {
+            loop {
+                open(&url("reports")).await?;
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            rate = check_rate(&client) => reading.push(rate?),
+            failed = reader => return failed,
         }
-    };
-    let reading = tokio::select! {
-        rate = check_rates(&client) => rate?,
-        failed = reader => return failed,
-    };
-    println!("checks per second when idle: {idle:.0}");
-    println!(
-        "relative, with one report per second: {:.2}",
-        reading / idle
-    );
+    }
+    let baseline = median(&mut idle);
+    println!("checks per second when idle: {idle:.0?}");
+    let relative = median(&mut reading) / baseline;
+    println!("relative, with one report per second: {relative:.2}");
     if was_rebuilding {
-        println!("relative, while catching up: {:.2}", rebuilding / idle);
+        let relative = median(&mut rebuilding) / baseline;
+        println!("relative, while catching up: {relative:.2}");
     }
     Ok(())
 }
@@ -132,27 +139,28 @@ async fn open(url: &str) -> anyhow::Result<Duration> {
     Ok(started.elapsed())
 }
 
-/// Returns the median number of checks per second that 32 callers make.
-async fn check_rates(client: &Client) -> anyhow::Result<f64> {
-    let mut rates = Vec::new();
-    for _ in 0..ROUNDS {
-        let end = Instant::now() + CHECK_TIME;
-        let callers = (0..32).map(async |caller| {
-            let mut count = 0_u32;
-            while Instant::now() < end {
-                let check = v1::CheckRequest {
-                    identifiers: vec![identifier::email(format!("{caller}-{count}@example.com"))],
-                    purpose: "analytics".to_owned(),
-                    ..Default::default()
-                };
-                let denied = client.check(check).await.err();
-                ensure!(denied.is_none(), "{denied:?}");
-                count += 1;
-            }
-            anyhow::Ok(count)
-        });
-        rates.push(try_join_all(callers).await?.iter().sum::<u32>());
-    }
-    rates.sort_unstable();
-    Ok(f64::from(rates[ROUNDS / 2]) / CHECK_TIME.as_secs_f64())
+fn median(rates: &mut [f64]) -> f64 {
+    rates.sort_by(f64::total_cmp);
+    rates[rates.len() / 2]
+}
+
+/// Returns the number of checks per second that 32 callers make.
+async fn check_rate(client: &Client) -> anyhow::Result<f64> {
+    let end = Instant::now() + CHECK_TIME;
+    let callers = (0..32).map(async |caller| {
+        let mut count = 0_u32;
+        while Instant::now() < end {
+            let check = v1::CheckRequest {
+                identifiers: vec![identifier::email(format!("{caller}-{count}@example.com"))],
+                purpose: "analytics".to_owned(),
+                ..Default::default()
+            };
+            let denied = client.check(check).await.err();
+            ensure!(denied.is_none(), "{denied:?}");
+            count += 1;
+        }
+        Ok(count)
+    });
+    let checks: u32 = try_join_all(callers).await?.iter().sum();
+    Ok(f64::from(checks) / CHECK_TIME.as_secs_f64())
 }
