@@ -132,8 +132,7 @@ pub const MAX_LISTED_IMPORTS: usize = 5;
 /// Maximum interval between a data broker's downloads of the deletion lists from California's DROP
 /// platform, in days. The interval is set by law.
 pub const DROP_CYCLE_DAYS: i64 = 45;
-/// Maximum number of imported opt-out lists in a namespace. Each list adds a lookup to every check.
-/// Error: `REGISTRY_FULL`.
+/// Maximum number of imported opt-out lists in a namespace. Error: `REGISTRY_FULL`.
 pub const MAX_LISTS_PER_NAMESPACE: usize = 256;
 /// Maximum number of imports tracked for each imported list. Further imports into the list cannot
 /// be undone.

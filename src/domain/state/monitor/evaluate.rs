@@ -1,8 +1,10 @@
 //! Evaluation of processing reports against the preferences that were in effect at the time of
 //! processing.
 
+use std::collections::HashMap;
+
 use super::super::State;
-use super::super::preferences::{Key, Record, Records};
+use super::super::preferences::{MergedRecords, Record, Records};
 use super::super::registry::NamespaceId;
 use crate::{
     change::Override,
@@ -113,34 +115,29 @@ impl State {
         history: Option<&[Event]>,
     ) -> Result<Option<Vec<(&'a SubjectToken, Record)>>, Rejection> {
         let since = minus_grace(report.at);
-        let key = |subject: &SubjectToken| Key::new(namespace, subject.token);
-        let opt_out = |records: &Records, tokens: &[SubjectToken]| {
-            let lists = (self.namespaces.lists(namespace), &[][..]);
-            let gathered = records.merge(namespace, None, lists, tokens);
-            let view = if gathered.is_populated {
-                gathered.view(Millis(0))
-            } else {
-                records.get(&key(&tokens[0])).to_view()
-            };
-            let denial = self.newest_denial(view, purpose)?;
+        let opt_out = |merged: MergedRecords| {
+            let denial = self.newest_denial(merged.view(Millis(0)), purpose)?;
             Some(*denial.record).filter(Record::opts_out)
         };
         let changed = report.tokens.iter().any(|subject| {
-            let slots = self.namespaces.slots(namespace);
-            let mut records = slots.map(|slot| self.records.get(&Key::new(slot, subject.token)));
-            records.any(|of| of.iter().any(|record| record.received_at() > since))
+            let mut records = self.records_by_partition(namespace, subject.token);
+            records.any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         let identifiers = SubjectToken::identifiers(&report.tokens);
         if !changed {
-            let opt_outs = identifiers
-                .filter_map(|tokens| Some((&tokens[0], opt_out(&self.records, tokens)?)));
+            let owner = |id| self.namespaces.owner(id);
+            let merged = |tokens| self.records.merge(namespace, None, owner, tokens);
+            let opt_outs =
+                identifiers.filter_map(|tokens| Some((&tokens[0], opt_out(merged(tokens))?)));
             return Ok(Some(opt_outs.collect()));
         }
         let Some(events) = history else {
             return Ok(None);
         };
-        // Rebuild the past records from the subject's events in a scratch table.
-        let mut past = Records::small();
+        // Rebuild the past records from the subject's events in a scratch table. The table numbers
+        // its own partitions, because a list may have lost its slot since.
+        let (mut past, mut partitions, home) = (Records::small(), HashMap::new(), NamespaceId(0));
+        partitions.insert(None, home);
         let mut fold = |events: &[Event]| {
             let own = |event: &&Event| event.namespace.as_ref() == Some(&report.namespace);
             for event in events.iter().filter(own) {
@@ -151,10 +148,14 @@ impl State {
                         .any(|token| token.subject.token == of.token)
                 };
                 let tokens = report.tokens.iter().filter(|token| named(token));
-                past.fold(&self.registry, &self.namespaces, event, tokens)?;
+                let next = NamespaceId(u16::try_from(partitions.len()).unwrap_or(u16::MAX));
+                let list = event.list.as_ref().map(|list| list.name.clone());
+                let partition = *partitions.entry(list).or_insert(next);
+                past.fold(&self.registry, (home, partition), event, tokens)?;
             }
             let identifiers = SubjectToken::identifiers(&report.tokens);
-            let opt_outs = identifiers.map(|tokens| opt_out(&past, tokens));
+            let opt_outs =
+                identifiers.map(|tokens| opt_out(past.merge(home, None, |_| home, tokens)));
             Ok(opt_outs.collect::<Vec<_>>())
         };
         let effective = events.partition_point(|event| event.received_at <= since);

@@ -92,20 +92,19 @@ impl State {
     /// Replaces `keys` with every key under which the person has records, in the namespace and in
     /// its lists.
     fn record_keys(&self, owner: NamespaceId, subject: &SubjectToken, keys: &mut Vec<Key>) {
-        let partitions = || self.namespaces.slots(owner);
-        let in_partitions = |token| partitions().map(move |id| Key::new(id, token));
+        let keys_of = |token| {
+            let partitions = self.records_by_partition(owner, token);
+            partitions.map(move |(id, _)| Key::new(id, token))
+        };
         keys.clear();
-        let linked = partitions()
-            .filter(|id| self.records.link(&Key::new(*id, subject.token)).is_some())
-            .find_map(|id| self.identifier(id, subject));
-        match linked {
+        let linked = self.link_partitions(owner, subject.token);
+        match linked.first().and_then(|id| self.identifier(*id, subject)) {
             Some(identifier) => {
                 let person = self.person(identifier).into_iter();
-                keys.extend(person.flat_map(|member| in_partitions(member.key.token())));
+                keys.extend(person.flat_map(|member| keys_of(member.key.token())));
             }
-            None => keys.extend(in_partitions(subject.token)),
+            None => keys.extend(keys_of(subject.token)),
         }
-        keys.retain(|key| !self.records.get(key).is_empty());
     }
 
     /// Returns the reason for the person's decision on each purpose, ignoring overrides.

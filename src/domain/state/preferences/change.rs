@@ -5,7 +5,7 @@
 
 use super::super::State;
 use super::super::apply::Apply;
-use super::super::registry::{NamespaceId, Namespaces};
+use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::Records;
 use crate::command::PERSON_WIDE_OPT_OUTS_LEVEL;
@@ -376,7 +376,9 @@ impl State {
 
     pub fn fold_preference(&mut self, event: &Event) -> Result<(), Rejection> {
         let tokens = event.tokens.iter().map(|token| &token.subject);
-        (self.records).fold(&self.registry, &self.namespaces, event, tokens)?;
+        let partition = self.namespaces.slot_of(event)?;
+        let owner = self.namespaces.owner(partition);
+        (self.records).fold(&self.registry, (owner, partition), event, tokens)?;
         if let Some(at) = event.opted_in_at() {
             self.track_opt_in(at);
         }
@@ -386,7 +388,6 @@ impl State {
             && event.signal != Signal::Unconfirmed
         {
             if event.tokens.len() > 1 {
-                let partition = self.namespaces.slot_of(event)?;
                 let tokens = event.tokens.iter().map(|token| token.subject.clone());
                 let tokens: Vec<SubjectToken> = tokens.collect();
                 self.link(partition, &tokens);
@@ -401,15 +402,15 @@ impl State {
 }
 
 impl Records {
-    /// Updates the records of `tokens` from a preference event.
+    /// Updates the records of `tokens` from a preference event. `partition` is the namespace
+    /// `owner` or one of its lists.
     pub fn fold<'a>(
         &mut self,
         registry: &Registry,
-        namespaces: &Namespaces,
+        (owner, partition): (NamespaceId, NamespaceId),
         event: &Event,
         tokens: impl Iterator<Item = &'a SubjectToken>,
     ) -> Result<(), Rejection> {
-        let partition = namespaces.slot_of(event)?;
         // If the event records an imported row, this is the list that the row belongs to. It is
         // `None` if the event removes an opt-out or copies one from a linked identifier.
         let source_list = event
@@ -490,7 +491,7 @@ impl Records {
                         record.set_extra_time(at);
                     }
                     if let Some(list) = source_list {
-                        let owner = Key::new(namespaces.owner(partition), subject.token);
+                        let owner = Key::new(owner, subject.token);
                         // Track which imports contributed this record, so that those imports can be
                         // undone. If an opt-in has revoked the previous record, do not carry over
                         // the earlier imports. Otherwise, the record would still be attributed to

@@ -395,10 +395,11 @@ impl State {
     }
 
     pub fn merge_records(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> MergedRecords {
+        if tokens.len() < 2 && !self.has_lists(namespace) {
+            return MergedRecords::default();
+        }
         let parent = self.namespaces.parent(namespace);
-        let parent_lists = parent.map_or(&[][..], |id| self.namespaces.lists(id));
-        let lists = (self.namespaces.lists(namespace), parent_lists);
-        self.records.merge(namespace, parent, lists, tokens)
+        (self.records).merge(namespace, parent, |id| self.namespaces.owner(id), tokens)
     }
 
     /// Returns a view of an identifier's records across all of its tokens, evaluated at time `at`.

@@ -1,5 +1,6 @@
 //! Links between the identifiers of one person, stored as a circular linked list (a ring).
 
+use hashbrown::HashSet;
 use refrain_proto::persisted::UsageSection;
 
 use super::super::State;
@@ -102,16 +103,27 @@ impl State {
     /// namespace and its imported lists.
     pub fn person(&self, one: Identifier) -> Vec<Identifier> {
         let home = one.key.namespace();
-        let partitions: Vec<NamespaceId> = self.namespaces.slots(home).collect();
-        if partitions.len() == 1 {
+        if !self.namespaces.has_lists(self.namespaces.owner(home)) {
             return self.records.person(one);
         }
-        let mut person = vec![one];
+        // `exhausted` contains the members of the rings that cannot add anything to `person`.
+        let (mut person, mut exhausted) = (vec![one], HashSet::new());
         let mut visited = 0;
         while let Some(next) = person.get(visited).copied() {
             visited += 1;
-            for partition in &partitions {
-                for other in self.records.person(next.in_partition(*partition)) {
+            for partition in self.link_partitions(home, next.key.token()) {
+                let start = next.in_partition(partition);
+                if exhausted.contains(&start.key) {
+                    continue;
+                }
+                let ring = self.records.person(start);
+                // A ring can store a different type for `start`, which only a walk from another
+                // member finds.
+                let stored = self.records.link(&start.key);
+                if stored.is_some_and(|link| link.type_number == start.type_number) {
+                    exhausted.extend(ring.iter().map(|member| member.key));
+                }
+                for other in ring {
                     let other = other.in_partition(home);
                     if !person.contains(&other) && person.len() < limits::MAX_LINKED_TOKENS {
                         person.push(other);

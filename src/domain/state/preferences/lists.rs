@@ -418,7 +418,7 @@ impl Apply<'_> {
         let Some(follows) = ended_by else {
             return Ok(());
         };
-        let partitions: Vec<NamespaceId> = self.state.namespaces.slots(partition).collect();
+        let partitions = (self.state).record_partitions(partition, persons.iter().flatten());
         for target in partitions
             .into_iter()
             .filter(|candidate| must_unlink || *candidate == partition)

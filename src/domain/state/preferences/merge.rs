@@ -39,43 +39,36 @@ pub struct MergedRecords {
 impl Records {
     /// Merges the records that are stored under the subject tokens of one identifier.
     ///
-    /// `lists` is a pair: the partitions of the namespace's imported lists, and the partitions of
-    /// the parent namespace's imported lists. Records in the parent namespace are read only if the
-    /// identifier's token in that namespace is known.
+    /// `owner` returns the namespace that a partition belongs to. Records in the parent namespace
+    /// are read only if the identifier's token in that namespace is known.
     pub fn merge(
         &self,
         namespace: NamespaceId,
         parent: Option<NamespaceId>,
-        lists: (&[NamespaceId], &[NamespaceId]),
+        owner: impl Fn(NamespaceId) -> NamespaceId,
         tokens: &[SubjectToken],
     ) -> MergedRecords {
-        let mut merged = MergedRecords::default();
-        if tokens.len() < 2 && lists.0.is_empty() && lists.1.is_empty() {
-            return merged;
-        }
-        merged.is_populated = true;
-        let denies = |record: &&Record| record.opts_out();
+        let mut merged = MergedRecords {
+            is_populated: true,
+            ..MergedRecords::default()
+        };
         for subject in tokens {
-            let own = self.get(&Key::new(namespace, subject.token));
-            let inherited = self.inherited(parent, subject);
-            for list in lists.0 {
-                let listed = self.get(&Key::new(*list, subject.token));
-                keep_newest(&mut merged.listed, listed.iter().filter(denies));
-            }
-            let parent_subject = parent.and_then(|id| subject.in_parent(id.0));
-            for list in parent_subject.iter().flat_map(|_| lists.1) {
-                let token = parent_subject
-                    .as_ref()
-                    .map_or(subject.token, |in_parent| in_parent.token);
-                let listed = self.get(&Key::new(*list, token));
-                keep_newest(&mut merged.listed, listed.iter().filter(denies));
-            }
-            if subject.role == TokenRole::PhoneSuffix {
-                keep_newest(&mut merged.listed, own.iter().filter(denies));
-                keep_newest(&mut merged.listed, inherited.iter().filter(denies));
-            } else {
-                keep_newest(&mut merged.own, own.iter());
-                keep_newest(&mut merged.inherited, inherited.iter());
+            let mut add = |namespace, token, stated: &mut Vec<Record>| {
+                let partitions = self.of_token(token);
+                for (id, records) in partitions.filter(|(id, _)| owner(*id) == namespace) {
+                    if id == namespace && subject.role != TokenRole::PhoneSuffix {
+                        keep_newest(stated, records.iter());
+                    } else {
+                        let opt_outs = records.iter().filter(|record| record.opts_out());
+                        keep_newest(&mut merged.listed, opt_outs);
+                    }
+                }
+            };
+            add(namespace, subject.token, &mut merged.own);
+            if let Some(parent) = parent
+                && let Some(in_parent) = subject.in_parent(parent.0)
+            {
+                add(parent, in_parent.token, &mut merged.inherited);
             }
         }
         merged

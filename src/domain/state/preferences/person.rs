@@ -113,11 +113,11 @@ impl State {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let partition = self.namespaces.slot_of(event)?;
-        let partitions: Vec<NamespaceId> = match &event.list {
-            Some(_) => vec![partition],
-            None => self.namespaces.slots(partition).collect(),
-        };
         for subject in tokens {
+            let partitions = match &event.list {
+                Some(_) => vec![partition],
+                None => self.link_partitions(partition, subject.token),
+            };
             for partition in &partitions {
                 if let Some(one) = self.identifier(*partition, subject) {
                     self.records.unlink(one);
@@ -319,8 +319,7 @@ impl Apply<'_> {
         let persons = self.state.persons(id, &unlink.tokens);
         let follows = event.id;
         let reply = self.record_and_reply(Some(event))?;
-        let partitions: Vec<NamespaceId> = self.state.namespaces.slots(id).collect();
-        for partition in partitions {
+        for partition in self.state.record_partitions(id, persons.iter().flatten()) {
             self.release(&unlink.namespace, partition, &persons, follows)?;
         }
         Ok(reply)

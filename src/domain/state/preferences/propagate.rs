@@ -55,11 +55,8 @@ impl State {
         let [one] = person else {
             return false;
         };
-        let mut partitions = self.namespaces.slots(one.key.namespace());
-        partitions.all(|partition| {
-            let mut records = self.records.get(&one.in_partition(partition).key).iter();
-            !records.any(Record::opts_in)
-        })
+        let mut partitions = self.records_by_partition(one.key.namespace(), one.key.token());
+        !partitions.any(|(_, records)| records.iter().any(Record::opts_in))
     }
 
     /// Returns the opt-outs that are recorded under `sources` but missing from some keys in
@@ -159,7 +156,7 @@ impl Apply<'_> {
             if self.state.can_skip_propagation(&person) {
                 continue;
             }
-            let partitions: Vec<NamespaceId> = self.state.namespaces.slots(id).collect();
+            let partitions = self.state.record_partitions(id, &person);
             let subjects = |at: usize| self.state.namespaces.subject(person[at]);
             let subjects: Vec<_> = (0..person.len()).map_while(subjects).collect();
             let keys = |partition: &NamespaceId| -> Vec<Key> {
@@ -184,7 +181,8 @@ impl Apply<'_> {
                 }
             }
             if !namespace.is_probe() {
-                self.state.sync_repeat_times(partitions[0], &subjects);
+                let owner = self.state.namespaces.owner(id);
+                self.state.sync_repeat_times(owner, &subjects);
             }
         }
         Ok(())

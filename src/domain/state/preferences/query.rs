@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::iter;
 
+use hashbrown::HashSet;
+
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::decide::{DecisionQuery, Verdict};
@@ -103,18 +105,16 @@ impl State {
             let active = view.own.iter();
             let active = active.filter_map(|record| self.resolve_record(&key, record));
             let mut active: Vec<StoredPreference> = active.collect();
-            for list in self.namespaces.lists(namespace_id) {
-                let keys = tokens.iter().map(|token| Key::new(*list, token.token));
-                // A list stores the same records under every token of an identifier, so it is
-                // enough to read the first token that has records.
-                let listed = keys.map(|key| (key, self.records.get(&key)));
-                let listed =
-                    { listed }.find(|(_, list_records)| list_records.iter().next().is_some());
-                if let Some((key, list_records)) = listed {
-                    let listed = list_records
-                        .iter()
-                        .filter_map(|record| self.resolve_record(&key, record));
-                    active.extend(listed);
+            // A list stores the same records under every token of an identifier, so it is enough to
+            // read the first token that has records.
+            let mut read = HashSet::new();
+            for SubjectToken { token, .. } in tokens {
+                for (list, listed) in self.records_by_partition(namespace_id, *token) {
+                    if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
+                        let (key, listed) = (Key::new(list, *token), listed.iter());
+                        active
+                            .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
+                    }
                 }
             }
             active.sort_unstable_by(|a, b| {
@@ -132,11 +132,13 @@ impl State {
             Some((purpose.name.clone(), verdict))
         });
         let days = u64::from(self.namespaces.ask_again_after(namespace_id));
+        let named = SubjectToken::identifiers(requested.tokens);
+        let named = named.map(|tokens| (tokens, self.merge_records(namespace_id, tokens)));
+        let named: Vec<_> = named.collect();
         let ask_again_at = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
-            let opt_out_times = SubjectToken::identifiers(requested.tokens).filter_map(|tokens| {
-                let merged = self.merge_records(namespace_id, tokens);
-                let view = self.identifier_view(namespace_id, tokens, &merged, requested.at);
+            let opt_out_times = named.iter().filter_map(|(tokens, merged)| {
+                let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
                 let record = self.newest_denial(view, id)?.record;
                 record
                     .opts_out()
@@ -260,12 +262,8 @@ impl State {
 
     /// Like `last_revision`, but takes the partition of a namespace or of one of its lists.
     pub fn last_revision_at(&self, id: NamespaceId, token: &Token) -> Revision {
-        let partitions = self.namespaces.slots(id);
-        let last = partitions.map(|partition| {
-            self.records
-                .get(&Key::new(partition, *token))
-                .last_revision()
-        });
+        let partitions = self.records_by_partition(id, *token);
+        let last = partitions.map(|(_, records)| records.last_revision());
         last.max().unwrap_or(0)
     }
 

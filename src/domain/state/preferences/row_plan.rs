@@ -96,14 +96,11 @@ impl Apply<'_> {
         };
         let (namespaces, records) = (&self.state.namespaces, &self.state.records);
         let owner = namespaces.owner(row.partition);
-        let is_unused = |slot| {
-            let key = Key::new(slot, subject.token);
-            records.get(&key).all().next().is_none() && records.link(&key).is_none()
-        };
         let is_new = subject.above.is_none()
             && namespaces.parent(owner).is_none()
             && records.region(&Key::new(owner, subject.token)).is_none()
-            && namespaces.slots(owner).all(is_unused);
+            && records.of_token(subject.token).next().is_none()
+            && records.linked_in(subject.token).next().is_none();
         is_new.then_some(subject)
     }
 }

@@ -1,15 +1,13 @@
 //! A compact copy-on-write map. There can be many millions of entries, and a standard hash table
 //! leaves up to half of its memory empty.
 
-use std::{
-    cmp::{Ordering, Reverse},
-    iter,
-    sync::Arc,
-};
+use std::{cmp::Reverse, hash::BuildHasher as _, iter, sync::Arc};
 
-use hashbrown::HashMap;
+use hashbrown::{DefaultHashBuilder, HashTable};
 
+use super::super::registry::NamespaceId;
 use super::record::Key;
+use crate::token::Token;
 
 /// The changes are merged once there is one for this many sorted entries.
 const ENTRIES_PER_CHANGE: usize = 16;
@@ -35,9 +33,11 @@ const SHARD_BITS: u64 = 0x03ff << 48;
 #[derive(Debug, Clone)]
 pub struct CompactMap<V> {
     sorted: Option<Arc<Sorted<V>>>,
-    /// Entries that override the array. `None` marks a removal. The hasher is randomly seeded to
-    /// prevent hash flooding, since callers can supply arbitrary tokens.
-    changes: HashMap<Key, Option<V>>,
+    /// Entries that override the array. `None` marks a removal. Only the token is hashed, so that
+    /// one probe finds the token's entries in all partitions.
+    changes: HashTable<(Key, Option<V>)>,
+    /// Randomly seeded to prevent hash flooding, since callers can supply arbitrary tokens.
+    hasher: DefaultHashBuilder,
     len: usize,
 }
 
@@ -55,7 +55,8 @@ impl<V> Default for CompactMap<V> {
     fn default() -> Self {
         Self {
             sorted: None,
-            changes: HashMap::new(),
+            changes: HashTable::new(),
+            hasher: DefaultHashBuilder::default(),
             len: 0,
         }
     }
@@ -67,22 +68,46 @@ impl<V: Clone> CompactMap<V> {
     }
 
     pub fn get(&self, key: &Key) -> Option<&V> {
-        if let Some(change) = self.changes.get(key) {
+        if let Some(change) = self.changed(key) {
             return change.as_ref();
         }
         let sorted = self.sorted.as_ref()?;
         Some(&sorted.entry(sorted.find(key)?).1)
     }
 
+    /// Returns a token's entries in all partitions, in arbitrary order. The cost depends only on
+    /// the number of those entries.
+    pub fn of_token(&self, token: Token) -> impl Iterator<Item = (&Key, &V)> {
+        let changed = self.changes.iter_hash(self.hasher.hash_one(token));
+        let changed = changed.filter(move |(key, _)| key.token() == token);
+        let changed = changed.filter_map(|(key, value)| Some((key, value.as_ref()?)));
+        let sorted = self.sorted.iter().flat_map(move |all| all.of_token(token));
+        let unchanged = sorted.filter(|(key, _)| self.changed(key).is_none());
+        changed.chain(unchanged.map(|(key, value)| (key, value)))
+    }
+
+    fn changed(&self, key: &Key) -> Option<&Option<V>> {
+        let hash = self.hasher.hash_one(key.token());
+        Some(&self.changes.find(hash, |(found, _)| found == key)?.1)
+    }
+
+    /// Returns the entry that overrides the array for `key`, inserting a removal if there is none.
+    fn change_mut(&mut self, key: Key) -> &mut Option<V> {
+        let hash = |key: &Key| self.hasher.hash_one(key.token());
+        let is_key = |(found, _): &(Key, _)| *found == key;
+        let entry = self.changes.entry(hash(&key), is_key, |(key, _)| hash(key));
+        &mut entry.or_insert((key, None)).into_mut().1
+    }
+
     pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
-        if self.changes.contains_key(key) {
-            return self.changes.get_mut(key)?.as_mut();
+        if self.changed(key).is_some() {
+            return self.change_mut(*key).as_mut();
         }
         let at = self.sorted.as_ref()?.find(key)?;
         // If a clone shares the array, copy only this entry.
         if self.sorted.as_mut().and_then(Arc::get_mut).is_none() && !self.is_merge_due() {
             let value = self.sorted.as_ref()?.entry(at).1.clone();
-            return self.changes.entry(*key).or_insert(Some(value)).as_mut();
+            return Some(self.change_mut(*key).insert(value));
         }
         Some(&mut Arc::make_mut(self.sorted.as_mut()?).entry_mut(at).1)
     }
@@ -114,12 +139,12 @@ impl<V: Clone> CompactMap<V> {
     /// Returns all entries in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &V)> {
         let mut changes: Vec<_> = self.changes.iter().collect();
-        changes.sort_unstable_by_key(|(key, _)| Reverse(**key));
+        changes.sort_unstable_by_key(|(key, _)| Reverse(*key));
         let pages = self.sorted.as_ref().map_or(&[][..], |sorted| &sorted.pages);
         let mut sorted = pages.iter().flatten().peekable();
         iter::from_fn(move || {
             loop {
-                let next_change = changes.last().map(|(key, _)| *key);
+                let next_change = changes.last().map(|(key, _)| key);
                 let precedes = |(key, _): &&(Key, V)| next_change.is_none_or(|next| key < next);
                 if let Some((key, value)) = sorted.next_if(precedes) {
                     return Some((key, value));
@@ -142,7 +167,7 @@ impl<V: Clone> CompactMap<V> {
     }
 
     fn change(&mut self, key: Key, value: Option<V>) {
-        self.changes.insert(key, value);
+        *self.change_mut(key) = value;
         if self.is_merge_due() {
             self.merge(Vec::new());
         }
@@ -154,7 +179,7 @@ impl<V: Clone> CompactMap<V> {
         let entries = self.iter().map(|(key, value)| (*key, value.clone()));
         let sorted = Sorted::new(entries.chain(appended), self.len);
         self.sorted = Some(Arc::new(sorted));
-        self.changes = HashMap::new();
+        self.changes = HashTable::new();
     }
 
     /// Returns the memory used by the entries, in bytes.
@@ -217,20 +242,33 @@ impl<V> Sorted<V> {
         usize::try_from(((bits >> 32) * slots) >> 32).unwrap_or_default()
     }
 
-    /// Returns the index of `key`. The search within a slot bisects, because callers can choose
-    /// tokens that all fall into one slot.
-    fn find(&self, key: &Key) -> Option<usize> {
+    /// Returns the entries of the directory slot of `key` that do not precede `key`, with their
+    /// indexes. The search bisects, because callers can choose tokens that all fall into one slot.
+    fn starting_at(&self, key: &Key) -> impl Iterator<Item = (usize, &(Key, V))> + use<'_, V> {
         let slot = self.slot_of(key);
-        let [mut start, mut end] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
+        let [mut start, slot_end] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
+        let mut end = slot_end;
         while start < end {
             let middle = start.midpoint(end);
-            match self.entry(middle).0.cmp(key) {
-                Ordering::Less => start = middle + 1,
-                Ordering::Equal => return Some(middle),
-                Ordering::Greater => end = middle,
+            if self.entry(middle).0 < *key {
+                start = middle + 1;
+            } else {
+                end = middle;
             }
         }
-        None
+        (start..slot_end).map(|index| (index, self.entry(index)))
+    }
+
+    fn find(&self, key: &Key) -> Option<usize> {
+        let (index, (found, _)) = self.starting_at(key).next()?;
+        (found == key).then_some(index)
+    }
+
+    /// Returns the entries of a token. They are adjacent, because keys sort by token first.
+    fn of_token(&self, token: Token) -> impl Iterator<Item = &(Key, V)> {
+        let entries = self.starting_at(&Key::new(NamespaceId(0), token));
+        let entries = entries.map(|(_, entry)| entry);
+        entries.take_while(move |(key, _)| key.token() == token)
     }
 }
 
@@ -240,9 +278,7 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::super::super::registry::NamespaceId;
     use super::*;
-    use crate::token::Token;
 
     /// Returns a key whose token is spread over all shards, over one shard, or adversarial.
     fn spread_key(n: u32, spread: u8) -> Key {
@@ -255,14 +291,15 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_btree_map(
-            changes in prop::collection::vec((0u32..400, 0..20u8), 0..1_500),
+            changes in prop::collection::vec((0u32..150, 0..3u16, 0..20u8), 0..1_500),
             spread in 0..3u8,
         ) {
             let (mut table, mut map) = (CompactMap::default(), BTreeMap::new());
             let mut clones = (table.clone(), map.clone());
-            for (value, (n, action)) in changes.into_iter().enumerate() {
+            for (value, (n, partition, action)) in changes.into_iter().enumerate() {
                 // Large values make the array span many pages.
-                let (key, value) = (spread_key(n, spread), [value; 64]);
+                let (token, value) = (spread_key(n, spread).token(), [value; 64]);
+                let key = Key::new(NamespaceId(partition), token);
                 match action {
                     0 => clones = (table.clone(), map.clone()),
                     1..8 => prop_assert_eq!(table.remove(&key), map.remove(&key)),
@@ -270,6 +307,10 @@ mod tests {
                 }
                 prop_assert_eq!(table.len(), map.len());
                 prop_assert_eq!(table.get(&key), map.get(&key));
+                let mut of_token: Vec<_> = table.of_token(token).collect();
+                of_token.sort_unstable();
+                let partitions = Key::new(NamespaceId(0), token)..Key::new(NamespaceId(3), token);
+                prop_assert!(of_token.into_iter().eq(map.range(partitions)));
                 let other = spread_key(n, (spread + 1) % 3);
                 prop_assert_eq!(table.get(&other), map.get(&other));
             }

@@ -29,12 +29,7 @@ impl Namespaces {
     /// cover all of the namespace's records.
     pub fn slots(&self, id: NamespaceId) -> impl Iterator<Item = NamespaceId> + '_ {
         let owner = self.owner(id);
-        std::iter::once(owner).chain(self.lists(owner).iter().copied())
-    }
-
-    pub fn list(&self, namespace_id: NamespaceId, name: &ListName) -> Option<NamespaceId> {
-        let lists = self.lists(namespace_id).iter().copied();
-        { lists }.find(|id| self.list_info(*id).is_some_and(|list| list.name == *name))
+        std::iter::once(owner).chain(self.lists(owner))
     }
 
     /// Returns the `ListRef` that identifies the imported list `id` in events, or `None` if `id`
@@ -157,7 +152,7 @@ impl State {
     pub fn has_lists(&self, id: NamespaceId) -> bool {
         let parent = self.namespaces.parent(id);
         let mut both = [Some(id), parent].into_iter().flatten();
-        both.any(|id| !self.namespaces.lists(id).is_empty())
+        both.any(|id| self.namespaces.has_lists(id))
     }
 
     /// Records the progress of an import undo: the journal has been scanned up to revision `to`.

@@ -18,6 +18,7 @@ use crate::{
     ids::{Millis, Revision},
     region::Region,
     registry::PurposeId,
+    token::Token,
 };
 
 pub use snapshot::RecordPosition;
@@ -121,6 +122,26 @@ impl Records {
         let shard = &self.shards[self.shard_of(key)];
         let first = shard.first.get(key);
         first.map_or_else(SubjectRecords::default, |first| shard.records(key, first))
+    }
+
+    /// Returns a token's records in each partition that has any, in arbitrary order.
+    pub fn of_token(
+        &self,
+        token: Token,
+    ) -> impl Iterator<Item = (NamespaceId, SubjectRecords<'_>)> {
+        let shard = self.token_shard(token);
+        let entries = shard.first.of_token(token);
+        entries.map(|(key, first)| (key.namespace(), shard.records(key, first)))
+    }
+
+    /// Returns the partitions in which a token is linked, in arbitrary order.
+    pub fn linked_in(&self, token: Token) -> impl Iterator<Item = NamespaceId> {
+        let links = self.token_shard(token).links.of_token(token);
+        links.map(|(key, _)| key.namespace())
+    }
+
+    fn token_shard(&self, token: Token) -> &Shard {
+        &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
     }
 
     /// Inserts a record, replacing any existing record in its slot.

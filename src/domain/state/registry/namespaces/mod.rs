@@ -112,8 +112,8 @@ struct NamespaceRow {
     parent: Option<NamespaceId>,
     /// Default country for phone numbers without a country code, if configured.
     phone_country: Option<Region>,
-    /// Slots of this namespace's lists, in creation order.
-    lists: Vec<NamespaceId>,
+    /// Slots of this namespace's lists.
+    lists: BTreeMap<ListName, NamespaceId>,
     /// Set if this row represents an imported list instead of a namespace. All other fields are
     /// then empty.
     list: Option<Box<ListInfo>>,
@@ -165,8 +165,21 @@ impl Namespaces {
     }
 
     /// Returns the IDs of a namespace's imported lists.
-    pub fn lists(&self, id: NamespaceId) -> &[NamespaceId] {
-        self.row(id).map_or(&[], |row| &row.lists)
+    pub fn lists(&self, id: NamespaceId) -> impl Iterator<Item = NamespaceId> + '_ {
+        let lists = self.row(id).map(|row| row.lists.values());
+        lists.into_iter().flatten().copied()
+    }
+
+    pub fn list(&self, id: NamespaceId, name: &ListName) -> Option<NamespaceId> {
+        self.row(id)?.lists.get(name).copied()
+    }
+
+    pub fn has_lists(&self, id: NamespaceId) -> bool {
+        self.list_count(id) > 0
+    }
+
+    fn list_count(&self, id: NamespaceId) -> usize {
+        self.row(id).map_or(0, |row| row.lists.len())
     }
 
     pub fn all_lists(&self) -> impl Iterator<Item = (NamespaceId, &ListInfo)> {
@@ -176,7 +189,7 @@ impl Namespaces {
 
     pub fn can_add_list(&self, owner: NamespaceId) -> bool {
         u16::try_from(self.rows.len()).is_ok()
-            && self.lists(owner).len() < limits::MAX_LISTS_PER_NAMESPACE
+            && self.list_count(owner) < limits::MAX_LISTS_PER_NAMESPACE
     }
 
     pub fn add_list(&mut self, list: ListInfo) -> Result<NamespaceId, Rejection> {
@@ -187,12 +200,12 @@ impl Namespaces {
         let id = u16::try_from(self.rows.len()).map(NamespaceId);
         let id = id.ok().filter(|_| self.can_add_list(list.owner));
         let id = id.ok_or(full)?;
-        let owner = usize::from(list.owner.0);
+        let owner = &mut self.rows[usize::from(list.owner.0)];
+        owner.lists.insert(list.name.clone(), id);
         self.rows.push(NamespaceRow {
             list: Some(Box::new(list)),
             ..NamespaceRow::default()
         });
-        self.rows[owner].lists.push(id);
         Ok(id)
     }
 
