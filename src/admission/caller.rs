@@ -100,6 +100,13 @@ impl Caller {
         self.is_granted(&Requirement::anywhere(permission), None)
     }
 
+    /// Returns `true` if any grant is limited to certain purposes. Renaming a purpose can then
+    /// change what the caller may do.
+    pub fn has_purpose_grants(&self) -> bool {
+        let mut grants = self.entry.grants.iter();
+        grants.any(|grant| grant.purposes.is_some())
+    }
+
     /// Checks that the caller's grants cover all `requirements`.
     ///
     /// With a `registry`, the former names of a renamed purpose also match. Without one, only the

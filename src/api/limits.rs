@@ -85,3 +85,13 @@ pub const REPORTS_PER_LOCK: usize = 100;
 /// Length of the pause after evaluating reports, as a multiple of the evaluation time. The pause
 /// leaves capacity for other requests.
 pub const REPORT_PAUSE_FACTOR: u32 = 19;
+
+// Tokenizing. The unit is the work for one plain email address, about a microsecond.
+
+/// Work after which a call yields to other tasks.
+pub const TOKENIZING_WORK_PER_YIELD: usize = 1_024;
+/// Maximum work of a batch that is evaluated under the state lock. A larger batch is evaluated on a
+/// clone of the state.
+pub const TOKENIZING_WORK_PER_LOCK: usize = 256;
+/// Maximum size of a check that waits in a stream, in bytes. Every valid check is smaller.
+pub const MAX_QUEUED_CHECK_BYTES: usize = 16 << 10;

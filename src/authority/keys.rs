@@ -100,6 +100,7 @@ mod tests {
                 event_id: EventId::new(Millis(at), [0; 10]),
                 principal: Principal::cluster(),
                 body,
+                settings_digest: None,
             });
             assert!(applied.reply.is_ok(), "{:?}", applied.reply);
         }

@@ -16,8 +16,8 @@ use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
-    PurposeName, Region, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State,
-    SubjectToken, Token, Violations,
+    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State,
+    SubjectToken, Token, TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -99,19 +99,22 @@ impl Authority {
         body: Body,
         deadline: Instant,
     ) -> Result<CommandOutcome, AccessError> {
-        self.write_until(AckLevel::Effective, caller, body, deadline)
+        self.write_until(AckLevel::Effective, caller, body, None, deadline)
             .await
     }
 
+    /// Like [`Self::write`], but with a choice of acknowledgment. If `settings_digest` is set, the
+    /// write is rejected unless it matches the namespace's [`TokenSettings`] at the commit.
     pub async fn write_until(
         &self,
         until: AckLevel,
         caller: &Caller,
         body: Body,
+        settings_digest: Option<u64>,
         deadline: Instant,
     ) -> Result<CommandOutcome, AccessError> {
         let authorize = |registry: Option<&Registry>| admission::authorize(caller, &body, registry);
-        traces::step("admission").in_scope(|| self.with_purpose_aliases(authorize))?;
+        self.authorize_current(caller, deadline, authorize).await?;
         let (schema_version, min_revision) = match &body {
             Body::SetPreference(set) => (set.schema_version, set.min_revision),
             Body::ReportSignal(report) => (report.schema_version, 0),
@@ -129,7 +132,7 @@ impl Authority {
             return Err(Unavailable::Deadline.into());
         }
         let principal = caller.principal().clone();
-        let proposal = EncodedProposal::from(Proposal { principal, body });
+        let proposal = EncodedProposal::new(Proposal { principal, body }, settings_digest);
         proposal.validate()?;
         let span = traces::step("authority.write");
         let written = self.consensus.write_until(until, proposal, deadline);
@@ -159,23 +162,31 @@ impl Authority {
             Err(AccessError::Unknown(_)) => true,
             Err(error) => return Err(error),
         };
-        match self.spool(caller, body).await {
-            Ok(()) => Ok(SubmitOutcome::Spooled),
-            Err(AccessError::Unavailable(error)) if maybe_applied => {
-                Err(AccessError::Unknown(error))
-            }
-            Err(error) => Err(error),
-        }
+        self.spool(caller, body, maybe_applied).await?;
+        Ok(SubmitOutcome::Spooled)
     }
 
     /// Stores an opt-out on this node's disk until it can be committed. On success, the opt-out has
-    /// been fsynced.
-    pub async fn spool(&self, caller: &Caller, body: Body) -> Result<(), AccessError> {
+    /// been fsynced. Set `maybe_applied` if an earlier attempt to write it had an unknown outcome.
+    ///
+    /// The opt-out is replayed whatever the namespace's settings are by then, so its tokens must not
+    /// depend on the phone country.
+    pub async fn spool(
+        &self,
+        caller: &Caller,
+        body: Body,
+        maybe_applied: bool,
+    ) -> Result<(), AccessError> {
         self.with_purpose_aliases(|registry| admission::authorize(caller, &body, registry))?;
         let principal = caller.principal().clone();
         let proposal = Proposal { principal, body };
         proposal.validate()?;
-        Ok(self.consensus.spool_opt_out(proposal).await?)
+        match self.consensus.spool_opt_out(proposal).await {
+            Err(WriteError::NotApplied { cause }) if maybe_applied => {
+                Err(AccessError::Unknown(cause))
+            }
+            spooled => Ok(spooled?),
+        }
     }
 
     /// Returns the time at which to stop waiting for the cluster and queue the opt-out on disk
@@ -214,25 +225,33 @@ impl Authority {
         authorize(None).or_else(|_| authorize(Some(&self.registry())))
     }
 
-    /// Returns the index and name of a namespace's parent, according to the local state.
-    ///
-    /// A stale result is safe. If this node is not yet aware of the parent, it creates subject
-    /// tokens without a parent component, and the state machine rejects those tokens.
-    pub fn parent(&self, namespace: &Namespace) -> Option<(u16, Namespace)> {
-        self.consensus.with_state(|state| state.parent(namespace))
+    /// Like [`Self::with_purpose_aliases`], but catches up before it denies a caller whose grants
+    /// name purposes. This node may not know a purpose's new name yet.
+    async fn authorize_current<E: Into<AccessError>>(
+        &self,
+        caller: &Caller,
+        deadline: Instant,
+        authorize: impl Fn(Option<&Registry>) -> Result<(), E>,
+    ) -> Result<(), AccessError> {
+        let attempt = || self.with_purpose_aliases(&authorize).map_err(Into::into);
+        match traces::step("admission").in_scope(attempt) {
+            Err(AccessError::Denied(_)) if caller.has_purpose_grants() => {}
+            result => return result,
+        }
+        Box::pin(self.catch_up(deadline)).await?;
+        attempt()
     }
 
-    /// Returns the namespace's default country for phone numbers without a country code. Reads the
-    /// local state, which may be stale.
-    pub fn phone_country(&self, namespace: &Namespace) -> Option<Region> {
+    /// Waits until the local state reflects every write that was acknowledged before this call.
+    pub async fn catch_up(&self, deadline: Instant) -> Result<(), Unavailable> {
+        self.consensus.read(deadline).await.map(drop)
+    }
+
+    /// Returns a namespace's token settings from the local state. They may be stale, so pass their
+    /// digest to [`Self::write_until`].
+    pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
         self.consensus
-            .with_state(|state| state.phone_country(namespace))
-    }
-
-    /// Returns whether all members support two features: multiple tokens per identifier, and
-    /// storing imported lists separately from the preferences that people set themselves.
-    pub fn supports_separate_lists(&self) -> bool {
-        self.consensus.with_state(State::has_list_partitions)
+            .with_state(|state| state.token_settings(namespace))
     }
 
     /// Returns whether the cluster is at feature level 9 or higher, according to the local state.
@@ -253,12 +272,6 @@ impl Authority {
             .with_state(State::lists_all_violation_subjects)
     }
 
-    /// Returns the child namespaces from the local state. A stale result is safe, because checks in
-    /// a child namespace also consult its parent.
-    pub fn children(&self, namespace: &Namespace) -> Vec<Namespace> {
-        self.consensus.with_state(|state| state.children(namespace))
-    }
-
     /// Returns the local purpose registry. It may be stale, so use it to resolve names but never to
     /// make decisions.
     pub fn registry(&self) -> Arc<Registry> {
@@ -277,7 +290,9 @@ impl Authority {
         deadline: Instant,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
-        traces::step("admission").in_scope(|| self.authorize(caller, &needs.into()))?;
+        let needs = needs.into();
+        let authorize = |registry: Option<&Registry>| caller.authorize(&needs, registry);
+        self.authorize_current(caller, deadline, authorize).await?;
         self.read_without_authorization(deadline, query).await
     }
 

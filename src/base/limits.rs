@@ -132,7 +132,8 @@ pub const MAX_LISTED_IMPORTS: usize = 5;
 /// Maximum interval between a data broker's downloads of the deletion lists from California's DROP
 /// platform, in days. The interval is set by law.
 pub const DROP_CYCLE_DAYS: i64 = 45;
-/// Maximum number of imported opt-out lists in a namespace. Error: `REGISTRY_FULL`.
+/// Maximum number of imported opt-out lists in a namespace, including those of its parent. From
+/// feature level 13, a list without entries or links does not count. Error: `REGISTRY_FULL`.
 pub const MAX_LISTS_PER_NAMESPACE: usize = 256;
 /// Maximum number of imports tracked for each imported list. Further imports into the list cannot
 /// be undone.
@@ -197,6 +198,10 @@ pub const MAX_LINKED_TYPES: usize = 64;
 pub const MAX_CHILD_NAMESPACES: usize = 64;
 /// Maximum number of registered namespaces. Error: `REGISTRY_FULL`.
 pub const MAX_NAMESPACES: usize = 10_000;
+/// Maximum number of slots in a cluster. Each namespace uses one slot, even after it is removed.
+/// Each list uses one in its namespace, one in each child namespace and at most one in the parent.
+/// From feature level 13, a list without entries or links frees its slots. Error: `REGISTRY_FULL`.
+pub const MAX_SLOTS: usize = 65_536;
 /// Maximum number of purposes covered by a browser opt-out signal, such as Global Privacy Control.
 /// Error: `TOO_MANY_PURPOSES`.
 pub const MAX_SIGNAL_PURPOSES: usize = 16;

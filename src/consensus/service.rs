@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
 use openraft::storage::Snapshot;
-use refrain_domain::{NodeId, Principal, Proposal, encode_reply};
+use refrain_domain::{EncodedProposal, NodeId, Principal, encode_reply};
 use refrain_proto::{
     peer::{
         AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
@@ -306,12 +306,12 @@ impl Peer for PeerService {
         let span = traces::peer_server_span(request.metadata().as_ref(), "Propose");
         let request = request.into_inner();
         let from = self.check_member(request.envelope).await?;
-        let proposal = Proposal::decode(&request.proposal)
+        let proposal = EncodedProposal::decode(&request.proposal)
             .map_err(|e| Status::failed_precondition(e.to_string()))?;
         let until = AckLevel::requested(request.return_at_commit);
         let outcome = match self
             .0
-            .propose_until(until, &proposal.into())
+            .propose_until(until, &proposal)
             .instrument(span)
             .await
         {

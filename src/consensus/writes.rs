@@ -19,7 +19,7 @@ use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
 use super::raft::types::{EncodedCommand, LogId, term_and_index};
-use crate::limits::{HANDOVER_TIMEOUT, LEADER_RETRY_DELAY};
+use crate::limits::{HANDOVER_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
 
 /// The point at which a write is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl Core {
         self.ensure_state_valid().map_err(WriteError::not_applied)?;
         // Check the feature level here as well as on the leader. A leader that runs an older
         // version would silently ignore unknown fields.
-        self.check_level(proposal.body())?;
+        self.check_level(proposal.body()).await?;
         match self.leader() {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
             Some((leader, _)) if leader == self.node_id() => {
@@ -187,7 +187,7 @@ impl Core {
     ) -> Result<(LogId, bytes::Bytes), WriteError> {
         self.ensure_can_propose(proposal.body())
             .map_err(WriteError::not_applied)?;
-        self.check_level(proposal.body())?;
+        self.check_level(proposal.body()).await?;
         let started_at = Instant::now();
         let now = self.now();
         let command = proposal.command(now, self.new_event_id(now));
@@ -214,14 +214,24 @@ impl Core {
 
     /// Rejects a command that requires a higher feature level than the cluster has enabled. Members
     /// that run different versions could apply such a command differently.
-    fn check_level(&self, body: &Body) -> Result<(), WriteError> {
+    async fn check_level(&self, body: &Body) -> Result<(), WriteError> {
         let needed = body.required_level();
-        if needed > self.with_state(State::feature_level).max(1) {
-            return Err(WriteError::Rejected(Rejection::FeatureLevelNeeded {
-                needed,
-            }));
+        let is_enabled = || needed <= self.with_state(State::feature_level).max(1);
+        if is_enabled() {
+            return Ok(());
         }
-        Ok(())
+        // This node may not have applied the level yet.
+        let read = Box::pin(self.read(Instant::now() + READ_ROUND_TIMEOUT));
+        read.await.map_err(|cause| match cause {
+            Unavailable::Deadline => WriteError::not_applied(Unavailable::NoQuorum),
+            cause => WriteError::not_applied(cause),
+        })?;
+        if is_enabled() {
+            return Ok(());
+        }
+        Err(WriteError::Rejected(Rejection::FeatureLevelNeeded {
+            needed,
+        }))
     }
 
     async fn forward(

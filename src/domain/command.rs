@@ -1,6 +1,7 @@
 //! Commands: the writes that are proposed to the leader and replicated through the Raft log.
 
 mod proposal;
+mod split;
 mod validate;
 
 use bytes::Bytes;
@@ -24,7 +25,6 @@ use super::purpose::{Purpose, default_purposes};
 use super::region::Region;
 use super::token::{KeyFingerprint, SubjectToken, TokenRole};
 use super::usage::ReportUsage;
-use crate::limits;
 
 pub use proposal::EncodedProposal;
 
@@ -58,7 +58,17 @@ pub use proposal::EncodedProposal;
 ///     records its later time (`state/preferences/redundancy.rs`).
 /// 12. An opt-out that staff enter has a channel and may have an encrypted reference. It is never
 ///     redundant.
-pub const FEATURE_LEVEL: u32 = 12;
+/// 13. A command is rejected if its tokens were derived with outdated namespace settings. An empty
+///     list frees its slot, and rows are applied only if all of their lists fit
+///     (`state/registry/namespaces/slots.rs`).
+pub const FEATURE_LEVEL: u32 = 13;
+
+/// The first feature level at which a command can carry the digest of its token settings.
+pub const SETTINGS_DIGEST_LEVEL: u32 = 13;
+
+/// The first feature level at which an empty list frees its slot, and at which a command checks all
+/// of its lists before it changes any.
+pub const SLOT_REUSE_LEVEL: u32 = 13;
 
 /// The first feature level at which an opt-out can have a channel and a reference.
 pub const CHANNEL_LEVEL: u32 = 12;
@@ -156,6 +166,9 @@ pub struct Command {
     pub event_id: EventId,
     pub principal: Principal,
     pub body: Body,
+    /// The digest of the namespace settings with which the tokens in `body` were derived. If it is
+    /// `None`, the command is applied whatever the settings are.
+    pub settings_digest: Option<u64>,
 }
 
 /// The operation that a command performs.
@@ -204,6 +217,25 @@ impl Body {
         match self {
             Self::SetPreference(set) => set.opaque_key,
             Self::ReportSignal(report) => report.opaque_key,
+            _ => None,
+        }
+    }
+
+    /// Returns the namespace of the subject tokens that a caller's request can contain.
+    pub fn subject_namespace(&self) -> Option<&Namespace> {
+        match self {
+            Self::SetPreference(SetPreference { namespace, .. })
+            | Self::ReportSignal(ReportSignal { namespace, .. })
+            | Self::ImportChunk(ImportChunk { namespace, .. })
+            | Self::AppendRows(AppendRows { namespace, .. })
+            | Self::LinkIdentifiers(LinkIdentifiers { namespace, .. })
+            | Self::EraseEvidence(EraseEvidence { namespace, .. })
+            | Self::ReadEvidence(ReadEvidence { namespace, .. }) => Some(namespace),
+            Self::Propose(propose) => match &propose.change {
+                ProposedChange::Unlink(unlink) => Some(&unlink.namespace),
+                ProposedChange::Override(terms) => Some(&terms.namespace),
+                _ => None,
+            },
             _ => None,
         }
     }
@@ -616,54 +648,5 @@ impl Create {
             feature_level: FEATURE_LEVEL,
             founder: None,
         }
-    }
-}
-
-impl ImportRow {
-    /// Splits rows into groups that each fit in one log entry.
-    pub fn split(rows: Vec<Self>) -> Vec<Vec<Self>> {
-        let mut parts: Vec<Vec<Self>> = Vec::new();
-        let (mut bytes, mut message) = (usize::MAX, Vec::new());
-        for row in rows {
-            message.clear();
-            encoding::direct::write_row(&row, &mut message);
-            // Protobuf framing adds one byte for the tag and at most five for the length.
-            let size = message.len() + 6;
-            let full = |part: &[Self]| {
-                part.len() >= limits::MAX_IMPORT_CHUNK_ROWS
-                    || bytes.saturating_add(size) > limits::MAX_IMPORT_CHUNK_BYTES
-            };
-            match parts.last_mut() {
-                Some(part) if !full(part) => {
-                    bytes += size;
-                    part.push(row);
-                }
-                _ => {
-                    bytes = size;
-                    parts.push(vec![row]);
-                }
-            }
-        }
-        parts
-    }
-}
-
-impl ImportChunk {
-    /// Splits the chunk into smaller chunks that each fit in one log entry.
-    pub fn split(self) -> Vec<Self> {
-        let mut next_row = self.first_row;
-        let parts = ImportRow::split(self.rows).into_iter().map(|rows| {
-            let first_row = next_row;
-            next_row += rows.len() as u64;
-            Self {
-                import_id: self.import_id,
-                namespace: self.namespace.clone(),
-                schema_version: self.schema_version,
-                first_row,
-                rows,
-                list: self.list.clone(),
-            }
-        });
-        parts.collect()
     }
 }

@@ -119,6 +119,8 @@ pub struct StateHarness {
     /// An offset in milliseconds that is added to the timestamp of each request ID. With a positive
     /// offset, each request appears to have been created after the previous request completed.
     pub request_id_offset_ms: u64,
+    /// If `Some`, collects the applied commands.
+    pub log: Option<Vec<Command>>,
 }
 
 impl StateHarness {
@@ -130,6 +132,7 @@ impl StateHarness {
             events: Vec::new(),
             commands: 0,
             request_id_offset_ms: 0,
+            log: None,
         }
     }
 
@@ -172,6 +175,9 @@ impl StateHarness {
     }
 
     pub fn apply(&mut self, command: &Command) -> Reply {
+        if let Some(log) = &mut self.log {
+            log.push(command.clone());
+        }
         let applied = self.state.apply(command);
         self.events
             .extend(applied.events.into_iter().map(|(event, _)| event));

@@ -89,6 +89,8 @@ pub use state::{
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};
-pub use tokenizer::{FormRef, IdentifierRef, Tokenizer, dedup_tokens, require_known_key};
+pub use tokenizer::{
+    FormRef, IdentifierRef, TokenSettings, Tokenizer, dedup_tokens, require_known_key,
+};
 pub use usage::{OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage};
 pub use validate::{check_purposes, check_tokens};

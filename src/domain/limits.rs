@@ -21,6 +21,9 @@ pub const DEFERRED_REPEATS: usize = 1_024;
 /// Time after which a repeated opt-in is recorded in a namespace that has lists, in milliseconds.
 /// An earlier repetition is treated as a double click.
 pub const CONSENT_RENEWAL_MS: u64 = 1_000;
+/// Maximum work in one import command, in records written plus pairs of tokens linked. A command is
+/// applied without yielding, so this keeps it to a few milliseconds.
+pub const IMPORT_CHUNK_WORK: usize = 4_096;
 
 // Membership and recovery
 

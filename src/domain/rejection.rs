@@ -207,6 +207,9 @@ rejections! {
              two-person approval; propose the change and have another principal approve it",
         REGISTRY_FULL RegistryFull { what: &'static str, limit: usize }
             "no more than {limit} {what} can be registered",
+        SETTINGS_CHANGED SettingsChanged
+            "the namespace's settings changed while the request was being processed; retry the \
+             request",
         REQUEST_ID_EXPIRED RequestIdExpired
             "the request ID is too old for the cluster to detect duplicates; read the current \
              preferences and, if the change is still needed, resend the request with a new ID",

@@ -2,9 +2,10 @@
 //! records.
 
 use refrain_proto::v1::{Identifier, identifier::Form};
+use sha2::{Digest as _, Sha256};
 
 use super::names::{IdentifierType, Namespace};
-use super::normalize::{is_canonical_address, spellings};
+use super::normalize::{has_country_code, is_canonical_address, spellings};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Token, TokenKey, TokenRole, value_sha256};
@@ -16,6 +17,14 @@ use crate::limits;
 pub struct IdentifierRef<'a> {
     pub r#type: &'a str,
     pub form: Option<FormRef<'a>>,
+}
+
+impl IdentifierRef<'_> {
+    /// Returns whether the namespace's phone country can change the identifier's tokens.
+    pub fn depends_on_country(&self) -> bool {
+        let is_national = |form| matches!(form, FormRef::Value(raw) if !has_country_code(raw));
+        self.r#type == "phone" && self.form.is_some_and(is_national)
+    }
 }
 
 /// The borrowed counterpart of [`Form`].
@@ -42,6 +51,49 @@ impl<'a> From<&'a Identifier> for IdentifierRef<'a> {
 impl<'a> From<&'a Self> for IdentifierRef<'a> {
     fn from(identifier: &'a Self) -> Self {
         *identifier
+    }
+}
+
+/// The replicated settings that determine the tokens of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenSettings {
+    pub namespace: Namespace,
+    /// See [`Tokenizer`].
+    pub parent: Option<(u16, Namespace)>,
+    /// See [`Tokenizer`].
+    pub country: Option<Region>,
+    /// The child namespaces and their phone countries, sorted by name.
+    pub children: Vec<(Namespace, Option<Region>)>,
+    /// Whether an identifier can have tokens with different roles (feature level 4).
+    pub has_roles: bool,
+    /// Whether identifiers are also linked in child namespaces (feature level 9).
+    pub links_children: bool,
+    /// Whether the state machine verifies the digest (feature level 13).
+    pub is_verified: bool,
+}
+
+impl TokenSettings {
+    /// Returns a digest of the parent, the phone country and the children. Commands carry it, so
+    /// the algorithm must never change.
+    pub fn digest(&self) -> u64 {
+        if self.parent.is_none() && self.country.is_none() && self.children.is_empty() {
+            return 0;
+        }
+        let mut hash = Sha256::new();
+        let mut add = |name: Option<&Namespace>, country: Option<&Region>| {
+            // Neither a name nor a country contains a zero byte.
+            hash.update(name.map_or("", Namespace::as_str));
+            hash.update([0]);
+            hash.update(country.map_or("", Region::as_str));
+            hash.update([0]);
+        };
+        let parent = self.parent.as_ref();
+        add(parent.map(|(_, name)| name), self.country.as_ref());
+        for (child, country) in &self.children {
+            add(Some(child), country.as_ref());
+        }
+        hash.update(parent.map_or(0, |(index, _)| *index).to_be_bytes());
+        u64::from_be_bytes(hash.finalize().first_chunk().copied().unwrap_or_default())
     }
 }
 

@@ -111,6 +111,13 @@ async fn opt_outs_spooled_without_quorum_are_replayed() {
         "{output}"
     );
 
+    // The node cannot confirm which country a number without a country code belongs to.
+    let body = json!({ "identifiers": [{ "type": "phone", "value": "020 7946 0958" }] });
+    let headers = "Content-Type: application/json\r\nSec-GPC: 1\r\n";
+    let path = "/v1/default/signals";
+    let (code, output) = http_request(last, "POST", path, headers, &body.to_string());
+    assert!(matches!(code, 503 | 504), "{code} {output}");
+
     // Invalid links are still rejected. API writes are not spooled, because their callers can
     // retry.
     let (code, output) = click(last, &links[0][..30], "");

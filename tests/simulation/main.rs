@@ -27,6 +27,7 @@ mod requests;
 mod run;
 mod scenarios;
 mod seeds;
+mod settings;
 mod subprocess;
 mod watchers;
 mod world;

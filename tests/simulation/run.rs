@@ -22,6 +22,7 @@ use crate::operator::Operator;
 use crate::person::Person;
 use crate::random::stream;
 use crate::record::{Phase, Record};
+use crate::settings;
 use crate::watchers::watch;
 use crate::world::network;
 
@@ -98,6 +99,11 @@ pub fn run(seed: u64, faults: Duration, verbose: bool) -> Summary {
     let person = Person::new(nodes, record.clone(), stream(seed, "person"));
     sim.client("person", async move {
         person.run().await;
+        Ok(())
+    });
+    let changes = settings::run(nodes, record.clone(), stream(seed, "settings"));
+    sim.client("settings", async move {
+        changes.await;
         Ok(())
     });
     for (id, filter) in feed::filters().into_iter().enumerate() {

@@ -107,9 +107,9 @@ impl Api {
     ) -> Result<(ExportFilter, Revision), Failure> {
         let mut namespace = convert::optional_namespace(&request.namespace)?;
         let mut tokens = Vec::new();
-        if !request.identifiers.is_empty() {
-            let namespace = namespace.get_or_insert_with(Namespace::default_namespace);
-            tokens = self.tokens(namespace, request.identifiers)?;
+        let identifiers = convert::RawIdentifiers(request.identifiers);
+        if !identifiers.is_empty() {
+            namespace.get_or_insert_with(Namespace::default_namespace);
         }
         let since = request.since.as_ref().map(convert::time).transpose()?;
         let since = since.unwrap_or_default();
@@ -123,6 +123,9 @@ impl Api {
         let deadline = call.deadline.long_call_step();
         let newest = self.read_with_deadline(call, deadline, need, |state, _| {
             if let Some(namespace) = &namespace {
+                if !identifiers.is_empty() {
+                    tokens = self.tokens_at(state, namespace, &identifiers)?;
+                }
                 super::check_namespace(state, namespace)?;
                 (tokens, _) =
                     resolve_tokens(state, namespace, &tokens, linked && !tokens.is_empty())?;

@@ -1,6 +1,7 @@
 //! Two-person approval for changes that could turn a DENY into an ALLOW.
 
 use refrain_admission::{self as admission, Permission, Requirement};
+use refrain_authority::AckLevel;
 use refrain_domain::{
     Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Rejection, RequestId,
     State, SubjectToken, UndoImport, Unlink, Withdraw,
@@ -14,7 +15,7 @@ use refrain_proto::v1::{
 use super::registry::RegistryOutcome;
 use crate::{
     Api, Call,
-    convert::{self, responses},
+    convert::{self, RawIdentifiers, responses},
     status::{Failure, Input},
 };
 
@@ -26,9 +27,10 @@ impl Api {
         request: ProposeChangeRequest,
     ) -> Result<ProposeChangeResponse, Failure> {
         let change = request.change.and_then(|change| change.change);
-        let change = self.convert_change(change.ok_or(Input::ChangeRequired)?)?;
+        let change = self.convert_change(&call, change.ok_or(Input::ChangeRequired)?);
+        let (change, digest) = change.await?;
         let done = self
-            .propose(&call, &request.request_id, change, request.reason)
+            .propose(&call, &request.request_id, change, digest, request.reason)
             .await?;
         Ok(ProposeChangeResponse {
             change_id: responses::event_id(done.event_id),
@@ -39,16 +41,23 @@ impl Api {
 
     /// Returns whether a change needs two-person approval, or an error if the change is invalid.
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
-        let change = self.convert_change(change)?;
+        let (change, _) = self.convert_change(&call, change).await?;
         let needs = admission::change(&change);
         self.read(&call, needs, |state, _| state.widens(&change))
             .await
     }
 
-    fn convert_change(&self, change: Change) -> Result<ProposedChange, Failure> {
-        Ok(match change {
+    /// Converts a change. If it has tokens, also returns the digest of their settings.
+    async fn convert_change(
+        &self,
+        call: &Call,
+        change: Change,
+    ) -> Result<(ProposedChange, Option<u64>), Failure> {
+        let mut digest = None;
+        let change = match change {
             Change::Purpose(purpose) => {
-                ProposedChange::Purpose(self.restore_description(convert::purpose(purpose)?))
+                let purpose = convert::purpose(purpose)?;
+                ProposedChange::Purpose(self.restore_description(call, purpose).await?)
             }
             Change::Floor(floor) => ProposedChange::SchemaFloor(convert::floor(&floor)?),
             Change::Settings(change) => {
@@ -61,17 +70,18 @@ impl Api {
                 import_id: RequestId::parse(&undo.import_id)?,
             }),
             Change::Unlink(unlink) => {
-                let subject = self.subject_for_write(&unlink.namespace, unlink.identifiers)?;
-                ProposedChange::Unlink(Unlink {
-                    namespace: subject.namespace,
-                    tokens: subject
-                        .tokens
-                        .iter()
-                        .map(SubjectToken::without_parent)
-                        .collect(),
-                })
+                let identifiers = RawIdentifiers(unlink.identifiers);
+                let namespace = convert::namespace(&unlink.namespace)?;
+                let (permission, deadline) = (Permission::Registry, call.deadline.step());
+                let converter = self.authorized_converter(call, permission, &namespace, deadline);
+                let converter = converter.await?;
+                digest = converter.digest();
+                let tokens = converter.write_tokens(&identifiers)?;
+                let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
+                ProposedChange::Unlink(Unlink { namespace, tokens })
             }
-        })
+        };
+        Ok((change, digest))
     }
 
     pub async fn approve_change(
@@ -121,6 +131,7 @@ impl Api {
         call: &Call,
         request_id: &str,
         change: ProposedChange,
+        settings_digest: Option<u64>,
         reason: String,
     ) -> Result<RegistryOutcome, Failure> {
         let (max_minutes, request_id) = match change.kind() {
@@ -138,7 +149,10 @@ impl Api {
             credential: call.caller.credential(),
             reason,
         });
-        self.write_registry(call, request_id, propose).await
+        let (until, caller, deadline) = (AckLevel::Effective, &call.caller, call.deadline.step());
+        let write =
+            (self.authority()).write_until(until, caller, propose, settings_digest, deadline);
+        RegistryOutcome::of(request_id, write.await?)
     }
 
     pub async fn approve<A: From<RegistryOutcome>>(

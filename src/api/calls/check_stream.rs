@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt as _};
 use refrain_authority::Unavailable;
 use refrain_proto::v1::{
-    CheckResponse, CheckStreamRequest, CheckStreamResponse, ItemError, check_stream_response,
+    CheckResponse, CheckStreamRequest, CheckStreamResponse, check_stream_response,
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -14,7 +14,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, Streaming};
 
-use super::check::Check;
+use super::check::RawChecks;
 use crate::{
     Api, Call, limits,
     middleware::read_ahead::ArrivalTime,
@@ -24,7 +24,7 @@ use crate::{
 /// A check that has been received and is awaiting evaluation.
 struct QueuedCheck {
     correlation_id: String,
-    check: Result<Check, Failure>,
+    check: Result<RawChecks, Failure>,
     /// Arrival time of the check, before any queuing delay.
     arrived_at: Instant,
     /// The permit that counts this check toward the stream's in-flight limit. It is released after
@@ -96,10 +96,8 @@ async fn receive(
         call.throttle_items(1).await?;
         let queued = QueuedCheck {
             correlation_id: request.correlation_id,
-            // Parse the check before queuing it, so that the queue contains only hashed subject
-            // tokens and never raw identifiers.
             check: (request.check.ok_or_else(|| Input::CheckRequired.into()))
-                .and_then(|check| api.parse_authorized_check(&call, check)),
+                .and_then(|check| Ok(RawChecks::bounded(&call, check)?)),
             arrived_at: arrival.as_ref().map_or_else(Instant::now, ArrivalTime::get),
             permit,
         };
@@ -120,46 +118,45 @@ async fn evaluate_batch(
     last_timeout: &mut Option<TimedOutRead>,
     batch: impl Iterator<Item = QueuedCheck>,
 ) -> Vec<(CheckStreamResponse, OwnedSemaphorePermit)> {
-    let (checks, echoes): (Vec<_>, Vec<_>) = batch
-        .map(|queued| {
-            let check = match last_timeout {
-                Some((since, failure)) if queued.arrived_at <= *since => Err(failure.clone()),
-                _ => queued.check,
-            };
-            (check, (queued.correlation_id, queued.permit))
-        })
-        .unzip();
+    let (mut requests, mut queued) = (RawChecks::default(), Vec::new());
+    for check in batch {
+        let admitted = match last_timeout {
+            Some((since, failure)) if check.arrived_at <= *since => Err(failure.clone()),
+            _ => check.check.map(|mut check| requests.0.append(&mut check.0)),
+        };
+        queued.push((admitted, check.correlation_id, check.permit));
+    }
     let (started_at, deadline) = (Instant::now(), call.deadline.long_call_step());
-    let mut verdicts = vec![Err(Failure::Panicked); checks.len()];
-    if checks.iter().any(Result::is_ok) {
-        match api.decide_all(call, &checks, deadline).await {
-            Ok((decided, _)) => verdicts = decided,
-            Err(failure) => {
+    let mut results = Vec::with_capacity(requests.0.len());
+    let mut failure = Failure::Panicked;
+    if !requests.0.is_empty() {
+        match api.decide_requests(call, requests, deadline).await {
+            Ok(decided) => {
+                let emit = |result: Result<&CheckResponse, _>| results.push(result.cloned());
+                api.emit_results(decided, deadline, emit).await;
+            }
+            Err(error) => {
                 if Instant::now() >= deadline {
-                    *last_timeout = Some((started_at, failure.clone()));
+                    *last_timeout = Some((started_at, error.clone()));
                 }
-                verdicts.fill(Err(failure));
+                failure = error;
             }
         }
     }
-    let mut results = Vec::with_capacity(checks.len());
-    let emit = |result: Result<&CheckResponse, ItemError>| {
-        results.push(match result {
-            Ok(response) => check_stream_response::Result::Ok(response.clone()),
-            Err(error) => check_stream_response::Result::Error(error),
-        });
-    };
-    api.emit_results(&checks, verdicts, deadline, emit).await;
-    results
+    let mut results = results.into_iter();
+    let responses = queued
         .into_iter()
-        .zip(echoes)
-        .map(|(result, (correlation_id, permit))| {
-            let result = Some(result);
+        .map(|(admitted, correlation_id, permit)| {
+            let result = admitted.and_then(|()| results.next().ok_or_else(|| failure.clone()));
+            let result = Some(match result.unwrap_or_else(|failure| Err(failure.into())) {
+                Ok(response) => check_stream_response::Result::Ok(response),
+                Err(error) => check_stream_response::Result::Error(error),
+            });
             let response = CheckStreamResponse {
                 correlation_id,
                 result,
             };
             (response, permit)
-        })
-        .collect()
+        });
+    responses.collect()
 }

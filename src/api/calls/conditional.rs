@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     Api, Call,
+    convert::Converter,
     status::Failure,
     view::{PREFERENCE_PERMISSIONS, View},
 };
@@ -30,11 +31,12 @@ impl Api {
         call: &Call,
         deadline: Instant,
         mut set: SetPreference,
+        converter: &Converter<'_>,
         until: AckLevel,
     ) -> Result<CommandOutcome, Failure> {
         let write = |body| {
             self.authority()
-                .write_until(until, &call.caller, body, deadline)
+                .write_until(until, &call.caller, body, converter.digest(), deadline)
                 .err_into::<Failure>()
         };
         let purposes = [&set.opt_out[..], &set.opt_in].concat();

@@ -1,11 +1,16 @@
 //! Audited reads and permanent erasure of opt-in evidence.
 
+use refrain_admission::Permission;
 use refrain_domain::{Body, CommandOutcome, EraseEvidence, ReadEvidence, Rejection};
 use refrain_proto::v1::{
     self, EraseEvidenceRequest, EraseEvidenceResponse, ReadEvidenceRequest, ReadEvidenceResponse,
 };
 
-use crate::{Api, Call, convert::responses, status::Failure};
+use crate::{
+    Api, Call,
+    convert::{self, RawIdentifiers, responses},
+    status::Failure,
+};
 
 impl Api {
     /// Returns the decrypted evidence of an opt-in. The access is first recorded in the journal,
@@ -15,20 +20,25 @@ impl Api {
         call: Call,
         request: ReadEvidenceRequest,
     ) -> Result<ReadEvidenceResponse, Failure> {
-        let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
-        let namespace = subject.namespace;
+        let deadline = call.deadline.step();
+        let converter =
+            self.authorized_converter(&call, Permission::Evidence, &namespace, deadline);
+        let converter = converter.await?;
         let read = Body::ReadEvidence(ReadEvidence {
             request_id,
             namespace: namespace.clone(),
-            tokens: subject.tokens,
+            tokens: converter.write_tokens(&identifiers)?,
             revision: request.revision,
             reason: request.reason,
         });
-        let deadline = call.deadline.step();
         let CommandOutcome::Registry {
             event_id, revision, ..
-        } = self.write_with_deadline(&call, deadline, read).await?
+        } = self
+            .write_converted(&call, &converter, read, deadline)
+            .await?
         else {
             return Err(Failure::Panicked);
         };
@@ -59,19 +69,25 @@ impl Api {
         call: Call,
         request: EraseEvidenceRequest,
     ) -> Result<EraseEvidenceResponse, Failure> {
-        let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
+        let deadline = call.deadline.step();
+        let converter = self.authorized_converter(&call, Permission::Erase, &namespace, deadline);
+        let converter = converter.await?;
         let erase = Body::EraseEvidence(EraseEvidence {
             request_id,
-            namespace: subject.namespace,
-            tokens: subject.tokens,
+            namespace,
+            tokens: converter.write_tokens(&identifiers)?,
         });
         let CommandOutcome::Erased {
             event_id,
             revision,
             erased,
             remaining,
-        } = self.write(&call, erase).await?
+        } = self
+            .write_converted(&call, &converter, erase, deadline)
+            .await?
         else {
             return Err(Failure::Panicked);
         };

@@ -1,9 +1,15 @@
 //! Linking of identifiers that belong to the same person.
 
+use refrain_admission::Permission;
 use refrain_domain::{Body, LinkIdentifiers};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
-use crate::{Api, Call, convert::Subject, status::Failure};
+use super::registry::RegistryOutcome;
+use crate::{
+    Api, Call,
+    convert::{self, RawIdentifiers, RawSubject},
+    status::Failure,
+};
 
 impl Api {
     /// Records that the identifiers belong to the same person. An opt-out for any one of them then
@@ -13,16 +19,24 @@ impl Api {
         call: Call,
         request: LinkIdentifiersRequest,
     ) -> Result<LinkIdentifiersResponse, Failure> {
-        let children = self.child_tokens_for_linking(&request.namespace, &request.identifiers);
-        let Subject { namespace, tokens } =
-            self.subject_for_write(&request.namespace, request.identifiers)?;
+        let identifiers = &RawIdentifiers(request.identifiers);
+        let namespace = &convert::namespace(&request.namespace)?;
         let request_id = self.request_id(&request.request_id)?;
-        let link = Body::LinkIdentifiers(LinkIdentifiers {
-            request_id,
+        let subject = RawSubject {
             namespace,
-            tokens,
-            children,
+            identifiers,
+            permission: Permission::OptOut,
+        };
+        let (call, deadline) = (&call, call.deadline.step());
+        let written = self.with_converter(call, subject, deadline, |converter| async move {
+            let link = Body::LinkIdentifiers(LinkIdentifiers {
+                request_id,
+                namespace: namespace.clone(),
+                tokens: converter.write_tokens(identifiers)?,
+                children: converter.child_tokens_for_linking(identifiers).await,
+            });
+            self.write_converted(call, &converter, link, deadline).await
         });
-        Ok(self.write_registry(&call, request_id, link).await?.into())
+        Ok(RegistryOutcome::of(request_id, written.await?)?.into())
     }
 }

@@ -16,9 +16,12 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 use tracing::Instrument as _;
+use zeroize::Zeroize as _;
 
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, Converter, Pacer, RawIdentifiers},
+    limits,
     status::{Failure, Input, Transport},
 };
 
@@ -33,7 +36,7 @@ impl Api {
             Some(Part::Header(header)) => header,
             Some(Part::Rows(_)) | None => return Err(Input::ImportHeaderRequired.into()),
         };
-        let mut import = Import::begin(self, call, &header)?;
+        let mut import = Import::begin(self, call, &header).await?;
         let imported = import.run(&mut messages).await;
         let (namespace, mut report) = (import.namespace, import.report);
         // Wait for the gates to apply the committed rows, even if the import failed. The error
@@ -75,7 +78,7 @@ impl Api {
         header: &ImportHeader,
         rows: v1::ImportRows,
     ) -> Result<ImportOptOutsResponse, Failure> {
-        let mut import = Import::begin(self, call, header)?;
+        let mut import = Import::begin(self, call, header).await?;
         import.add(rows).await?;
         import.flush().await?;
         import.finish_write().await?;
@@ -128,35 +131,6 @@ impl Api {
         })
     }
 
-    /// Tokenizes a row for a namespace and its children.
-    pub(super) fn import_row(
-        &self,
-        namespace: &Namespace,
-        children: &[Namespace],
-        row: v1::ImportRow,
-    ) -> Result<ImportRow, Rejection> {
-        let country = self.authority().phone_country(namespace);
-        let identifiers = row.identifiers.into_iter();
-        // Suffix matching is only needed if the namespace has no default country for phone numbers.
-        let normalize = |id| {
-            if country.is_none() {
-                with_phone_suffix(id)
-            } else {
-                id
-            }
-        };
-        let identifiers: Vec<v1::Identifier> = identifiers.map(normalize).collect();
-        let children = self.tokens_in_namespaces(children.to_vec(), &identifiers);
-        Ok(ImportRow::OptOut {
-            tokens: self.writable_tokens(self.tokens(namespace, identifiers)?),
-            purposes: convert::purposes(&row.purposes)?,
-            // Ignore an invalid timestamp instead of rejecting the row, so that the opt-out is not
-            // lost. The row is then treated like one without a timestamp.
-            expressed_at: row.expressed_at.and_then(|at| convert::time(&at).ok()),
-            children,
-        })
-    }
-
     async fn next_row(
         &self,
         call: &Call,
@@ -179,6 +153,33 @@ impl Api {
     }
 }
 
+/// Tokenizes a row for a namespace and its children.
+pub(super) async fn convert_row(
+    converter: &Converter<'_>,
+    row: v1::ImportRow,
+    pacer: &mut Pacer,
+) -> Result<ImportRow, Rejection> {
+    let mut identifiers = RawIdentifiers(row.identifiers);
+    if identifiers.len() > limits::MAX_IDENTIFIERS {
+        return Err(Rejection::TooManyIdentifiers);
+    }
+    for _ in 0..=converter.settings.children.len() {
+        pacer.spend(&identifiers).await;
+    }
+    // Suffix matching is only needed if the namespace has no default country for phone numbers.
+    if converter.settings.country.is_none() {
+        identifiers.0.iter_mut().for_each(use_phone_suffix);
+    }
+    Ok(ImportRow::OptOut {
+        tokens: converter.write_tokens(&identifiers)?,
+        purposes: convert::purposes(&row.purposes)?,
+        // Ignore an invalid timestamp instead of rejecting the row, so that the opt-out is not
+        // lost. The row is then treated like one without a timestamp.
+        expressed_at: row.expressed_at.and_then(|at| convert::time(&at).ok()),
+        children: converter.child_tokens(&identifiers).await,
+    })
+}
+
 pub(super) fn refusal((row, rejection): (u64, Rejection)) -> ImportRefusal {
     ImportRefusal {
         row,
@@ -190,17 +191,13 @@ pub(super) fn refusal((row, rejection): (u64, Rejection)) -> ImportRefusal {
 /// If `identifier` is a phone number without a country code, replaces it with a hash of its
 /// trailing digits. Imported lists often omit the country code. The resulting opt-out applies to
 /// every phone number that ends in those digits.
-fn with_phone_suffix(identifier: v1::Identifier) -> v1::Identifier {
-    match &identifier.form {
-        Some(Form::Value(raw)) if identifier.r#type == "phone" => {
-            let suffix = national_suffix(raw);
-            let suffix = suffix.map(|digits| Form::Sha256(value_sha256(&digits).to_vec()));
-            v1::Identifier {
-                form: suffix.or(identifier.form),
-                ..identifier
-            }
-        }
-        _ => identifier,
+fn use_phone_suffix(identifier: &mut v1::Identifier) {
+    if identifier.r#type == "phone"
+        && let Some(Form::Value(raw)) = &mut identifier.form
+        && let Some(digits) = national_suffix(raw)
+    {
+        raw.zeroize();
+        identifier.form = Some(Form::Sha256(value_sha256(&digits).to_vec()));
     }
 }
 
@@ -233,8 +230,9 @@ struct Import<'a> {
     call: &'a Call,
     id: RequestId,
     namespace: Namespace,
-    /// Child namespaces of `namespace`.
-    children: Vec<Namespace>,
+    /// The converter of the buffered rows.
+    converter: Converter<'a>,
+    pacer: Pacer,
     schema_version: u32,
     /// The list to import into. `None` if some cluster members do not yet support storing imported
     /// lists separately from other preferences.
@@ -257,16 +255,23 @@ struct PendingWrite {
 }
 
 impl<'a> Import<'a> {
-    fn begin(api: &'a Api, call: &'a Call, header: &ImportHeader) -> Result<Self, Rejection> {
+    async fn begin(api: &'a Api, call: &'a Call, header: &ImportHeader) -> Result<Self, Failure> {
         let namespace = convert::namespace(&header.namespace)?;
         let list = convert::optional_list(&header.list)?;
         let list = list.unwrap_or_else(ListName::unnamed);
+        let id = RequestId::parse(&header.import_id)?;
+        // Catch up first, because rows are not kept for a second conversion.
+        let deadline = call.deadline.long_call_step();
+        let converter = api.authorized_converter(call, Permission::Import, &namespace, deadline);
+        let converter = converter.await?;
         Ok(Self {
-            list: api.authority().supports_separate_lists().then_some(list),
+            // Roles and separate lists were introduced at the same feature level.
+            list: converter.settings.has_roles.then_some(list),
             api,
             call,
-            id: RequestId::parse(&header.import_id)?,
-            children: api.authority().children(&namespace),
+            id,
+            converter,
+            pacer: Pacer::default(),
             namespace,
             schema_version: header.schema_version,
             first_row: 0,
@@ -334,13 +339,13 @@ impl<'a> Import<'a> {
             self.first_row = message.first_row;
         }
         for row in message.rows {
-            // Yield to other tasks, because each row needs one HMAC for every combination of
-            // identifier and child namespace.
-            if !self.children.is_empty() {
-                tokio::task::yield_now().await;
+            if self.rows.is_empty() {
+                // The settings may have changed since the previous chunk.
+                let deadline = self.call.deadline.long_call_step();
+                self.converter = self.api.write_converter(&self.namespace, deadline).await?;
             }
             let number = self.first_row + self.rows.len() as u64;
-            let row = self.api.import_row(&self.namespace, &self.children, row);
+            let row = convert_row(&self.converter, row, &mut self.pacer).await;
             let row = row.unwrap_or_else(|rejection| {
                 self.rejected.push((number, rejection));
                 ImportRow::Refused
@@ -383,10 +388,11 @@ impl<'a> Import<'a> {
         // the end of the import. Without gates, a full acknowledgment costs nothing extra, so
         // request it for each chunk and skip the final wait.
         let until = AckLevel::requested(api.authority().has_gates());
+        let digest = self.converter.digest();
         let write = async move {
             let written = api
                 .authority()
-                .write_until(until, &call.caller, part, deadline);
+                .write_until(until, &call.caller, part, digest, deadline);
             written.await.map_err(Failure::from)
         };
         // Spawn the write so that its retries make progress while the next rows are received.

@@ -22,6 +22,7 @@ mod preferences;
 pub mod registry;
 pub mod reports;
 mod set_preferences;
+mod signals;
 mod stamps;
 pub mod statistics;
 mod sync;
@@ -50,7 +51,11 @@ impl Api {
             Ok(_) => false,
             // Match on the reason code instead of the enum variant, because a rejection from
             // another node always has the variant `Relayed`.
-            Err(Failure::Rejected(rejection)) => rejection.reason() == "SCHEMA_TOO_OLD",
+            Err(Failure::Rejected(rejection)) => match rejection.reason() {
+                // The node repeats the call.
+                "SETTINGS_CHANGED" => return,
+                reason => reason == "SCHEMA_TOO_OLD",
+            },
             Err(_) => return,
         };
         let usage = self.authority().usage();

@@ -3,12 +3,14 @@
 //! opt-out to be lost.
 
 use refrain_domain::{
-    Body, CommandOutcome, PurposeName, ServiceName, SetPreference, Signal, SubjectToken,
+    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal, SubjectToken,
 };
-use refrain_proto::v1::SetPreferencesRequest;
+use refrain_proto::v1::{Identifier, SetPreferencesRequest};
 
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, Converter, RawSubject},
+    limits,
     status::{Failure, OptOutsTaken},
 };
 
@@ -18,50 +20,59 @@ impl Api {
     pub async fn salvage_opt_outs(
         &self,
         call: &Call,
-        request: SetPreferencesRequest,
+        request: &SetPreferencesRequest,
+        subject: RawSubject<'_>,
         failure: Failure,
     ) -> Failure {
         let rejected = matches!(
             failure,
             Failure::Rejected(_) | Failure::Input(_) | Failure::Denied(_)
         );
-        let set = rejected.then(|| self.valid_opt_outs(request)).flatten();
-        let Some(set) = set else {
+        if !rejected {
             return failure;
-        };
-        let requested = set.opt_out.clone();
+        }
         let deadline = call.deadline.step();
-        let written = self.write_with_deadline(call, deadline, Body::SetPreference(set));
+        let written = self.with_converter(call, subject, deadline, |converter| async move {
+            let set = self.valid_opt_outs(request, subject.identifiers, &converter);
+            let set = set.await?;
+            let requested = set.opt_out.clone();
+            let written =
+                self.write_converted(call, &converter, Body::SetPreference(set), deadline);
+            Ok((written.await?, requested))
+        });
         let (recorded, purposes) = match written.await {
-            Ok(CommandOutcome::Preference(recorded)) => (recorded, requested),
-            Ok(CommandOutcome::OptOuts {
-                recorded, purposes, ..
-            }) => (recorded, purposes),
+            Ok((CommandOutcome::Preference(recorded), requested)) => (recorded, requested),
+            Ok((
+                CommandOutcome::OptOuts {
+                    recorded, purposes, ..
+                },
+                _,
+            )) => (recorded, purposes),
             _ => return failure,
         };
         OptOutsTaken::wrap(failure, &recorded, &purposes)
     }
 
-    /// Builds an opt-out command from the valid parts of a request. Returns `None` unless the
-    /// request has a valid namespace, at least one valid identifier and at least one valid purpose.
-    fn valid_opt_outs(&self, request: SetPreferencesRequest) -> Option<SetPreference> {
-        let namespace = convert::namespace(&request.namespace).ok()?;
-        let children = self.child_tokens(&request.namespace, &request.identifiers);
+    /// Builds an opt-out command from the valid parts of a request. Fails unless the request has at
+    /// least one valid identifier and at least one valid purpose.
+    async fn valid_opt_outs(
+        &self,
+        request: &SetPreferencesRequest,
+        identifiers: &[Identifier],
+        converter: &Converter<'_>,
+    ) -> Result<SetPreference, Rejection> {
         let mut tokens: Vec<SubjectToken> = Vec::new();
-        for identifier in request
-            .identifiers
-            .into_iter()
-            .take(limits::MAX_IDENTIFIERS)
-        {
-            let token = self.tokens(&namespace, vec![identifier]).ok();
-            for token in token
-                .into_iter()
-                .flat_map(|parsed| self.writable_tokens(parsed))
-            {
+        for identifier in identifiers.chunks(1).take(limits::MAX_IDENTIFIERS) {
+            for token in converter.write_tokens(identifier).unwrap_or_default() {
                 if !tokens.iter().any(|existing| existing.token == token.token) {
                     tokens.push(token);
                 }
             }
+        }
+        if tokens.is_empty() {
+            // `with_converter` tries again after this error if the phone country was stale.
+            let why = "none of the identifiers is valid";
+            return Err(Rejection::IdentifierInvalid { why });
         }
         let mut opt_out: Vec<PurposeName> = Vec::new();
         for name in request
@@ -72,8 +83,8 @@ impl Api {
             let name = PurposeName::parse(name).ok();
             opt_out.extend(name.filter(|name| !opt_out.contains(name)));
         }
-        if tokens.is_empty() || opt_out.is_empty() {
-            return None;
+        if opt_out.is_empty() {
+            return Err(Rejection::PurposesRequired);
         }
         let signal = match convert::signal(request.signal) {
             Ok(signal @ (Signal::ListUnsubscribe | Signal::Operator | Signal::Probe)) => signal,
@@ -81,15 +92,15 @@ impl Api {
             _ if request.channel != 0 => Signal::Operator,
             _ => Signal::User,
         };
-        Some(SetPreference {
+        Ok(SetPreference {
             expressed_at: request.expressed_at.and_then(|at| convert::time(&at).ok()),
             service: ServiceName::parse(&request.service).unwrap_or_else(|_| ServiceName::none()),
-            children,
+            children: converter.child_tokens(identifiers).await,
             // Generate a new request ID, so that the caller can reuse its original ID for the
             // corrected request.
             ..SetPreference::new_opt_out(
-                self.request_id("").ok()?,
-                namespace,
+                self.request_id("")?,
+                converter.settings.namespace.clone(),
                 tokens,
                 opt_out,
                 signal,

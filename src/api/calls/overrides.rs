@@ -29,13 +29,15 @@ impl Api {
         let expires_at = request.expires_at.ok_or(Input::ExpiryRequired)?;
         let expires_at = convert::time(&expires_at)?;
         let namespace = convert::namespace(&scope.namespace)?;
-        let subject = match scope.subject {
-            None => None,
-            Some(identifier) => self
-                .tokens(&namespace, vec![identifier])?
-                .into_iter()
-                .next(),
-        };
+        let (mut subject, mut digest) = (None, None);
+        if let Some(identifier) = scope.subject {
+            let identifiers = convert::RawIdentifiers(vec![identifier]);
+            let (permission, deadline) = (Permission::Override, call.deadline.step());
+            let converter = self.authorized_converter(&call, permission, &namespace, deadline);
+            let converter = converter.await?;
+            subject = converter.tokens(&identifiers)?.into_iter().next();
+            digest = converter.digest();
+        }
         // Parse at most one more service than the limit allows. The extra entry is enough for
         // validation to reject a list that is too long.
         let services = scope
@@ -52,7 +54,7 @@ impl Api {
             expires_at,
         });
         let done = self
-            .propose(&call, &request.request_id, change, String::new())
+            .propose(&call, &request.request_id, change, digest, String::new())
             .await?;
         Ok(ProposeOverrideResponse {
             override_id: responses::event_id(done.event_id),

@@ -13,7 +13,7 @@ use refrain_proto::v1::{
 
 use crate::{
     Api, Call,
-    convert::{self, Subject, page_size, responses},
+    convert::{self, RawIdentifiers, page_size, responses},
     status::Failure,
 };
 
@@ -33,8 +33,8 @@ impl Api {
         call: Call,
         request: GetPreferencesRequest,
     ) -> Result<(GetPreferencesResponse, Vec<String>), Failure> {
-        let Subject { namespace, tokens } =
-            self.subject(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let service = ServiceName::parse(&request.service)?;
         let region = convert::region(&request.region)?;
         let (schema_version, min_revision) = (request.schema_version, request.min_revision);
@@ -43,6 +43,7 @@ impl Api {
         let linked = request.linked.then(|| need(Permission::Audit));
         let needs = Requirements::from(need(Permission::Check)).and(linked);
         let found = self.read(&call, needs, |state, at| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_not_ahead(state, schema_version, min_revision)?;
             let query = DecisionQuery {
                 namespace: &namespace,
@@ -81,11 +82,12 @@ impl Api {
     ) -> Result<ListEventsResponse, Failure> {
         let limit = page_size(request.page_size)?;
         let service = ServiceName::parse(&request.service)?;
-        let Subject { namespace, tokens } =
-            self.subject(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
         let need = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
         let found = self.read_with_deadline(&call, deadline, need, |state, _| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_not_ahead(state, request.schema_version, request.min_revision)?;
             super::check_namespace(state, &namespace)?;
             state.check_schema(request.schema_version, &[])?;
@@ -119,15 +121,16 @@ impl Api {
         call: Call,
         request: GetTokensRequest,
     ) -> Result<GetTokensResponse, Failure> {
-        let Subject { namespace, tokens } =
-            self.subject(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
-        self.read(&call, need, |state, _| {
-            super::check_namespace(state, &namespace)
-        })
-        .await?;
-        // Return only one token per identifier until all members support multiple tokens.
-        let multi_token = self.authority().supports_separate_lists();
+        let read = self.read(&call, need, |state, _| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            super::check_namespace(state, &namespace)?;
+            // Return only one token per identifier until all members support multiple tokens.
+            Ok((tokens, state.has_list_partitions()))
+        });
+        let (tokens, multi_token) = read.await?;
         let identifiers = SubjectToken::identifiers(&tokens);
         let groups = identifiers.map(|group| if multi_token { group } else { &group[..1] });
         Ok(GetTokensResponse {

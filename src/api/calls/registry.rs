@@ -35,6 +35,27 @@ pub struct RegistryOutcome {
     pub purpose: Option<Purpose>,
 }
 
+impl RegistryOutcome {
+    pub fn of(request_id: RequestId, outcome: CommandOutcome) -> Result<Self, Failure> {
+        let CommandOutcome::Registry {
+            event_id,
+            revision,
+            changed,
+            purpose,
+        } = outcome
+        else {
+            return Err(Failure::Panicked);
+        };
+        Ok(Self {
+            request_id,
+            event_id,
+            revision,
+            changed,
+            purpose,
+        })
+    }
+}
+
 /// Implements `From<RegistryOutcome>` for response types that have the same fields. The `changed`
 /// field is present in only some of these types.
 macro_rules! registered {
@@ -74,22 +95,7 @@ impl Api {
         request_id: RequestId,
         body: Body,
     ) -> Result<RegistryOutcome, Failure> {
-        let CommandOutcome::Registry {
-            event_id,
-            revision,
-            changed,
-            purpose,
-        } = self.write(call, body).await?
-        else {
-            return Err(Failure::Panicked);
-        };
-        Ok(RegistryOutcome {
-            request_id,
-            event_id,
-            revision,
-            changed,
-            purpose,
-        })
+        RegistryOutcome::of(request_id, self.write(call, body).await?)
     }
 
     pub async fn list_purposes(
@@ -120,19 +126,20 @@ impl Api {
     /// Restores the full description if `purpose` contains a truncated one. `ListPurposes` can
     /// truncate descriptions, so a client that reads a purpose and writes it back would otherwise
     /// lose text.
-    pub fn restore_description(&self, purpose: Purpose) -> Purpose {
-        let registry = self.authority().registry();
-        let stored = registry
-            .get(&purpose.name)
-            .map(|existing| &existing.description);
-        let prefix = purpose.description.strip_suffix(TRUNCATION_MARKER);
-        match stored.zip(prefix) {
-            Some((original, prefix)) if original.starts_with(prefix) => Purpose {
-                description: original.clone(),
-                ..purpose
-            },
-            _ => purpose,
+    pub async fn restore_description(
+        &self,
+        call: &Call,
+        mut purpose: Purpose,
+    ) -> Result<Purpose, Failure> {
+        if let Some(prefix) = purpose.description.strip_suffix(TRUNCATION_MARKER) {
+            self.authority().catch_up(call.deadline.step()).await?;
+            let registry = self.authority().registry();
+            let stored = registry.get(&purpose.name);
+            if let Some(stored) = stored.filter(|stored| stored.description.starts_with(prefix)) {
+                purpose.description.clone_from(&stored.description);
+            }
         }
+        Ok(purpose)
     }
 
     /// Adds or updates a purpose. In a dry run, makes no changes and instead returns the number of
@@ -143,7 +150,7 @@ impl Api {
         request: PutPurposeRequest,
     ) -> Result<PutPurposeResponse, Failure> {
         let purpose = convert::purpose(request.purpose.ok_or(Input::PurposeRequired)?)?;
-        let purpose = self.restore_description(purpose);
+        let purpose = self.restore_description(&call, purpose).await?;
         let request_id = self.request_id(&request.request_id)?;
         if request.dry_run {
             let need = admission::purpose(&purpose.name);

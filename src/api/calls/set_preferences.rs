@@ -1,30 +1,22 @@
-//! Preference writes: opt-outs, opt-ins, combined updates and browser signals.
+//! Preference writes: opt-outs, opt-ins and combined updates.
 
-use refrain_authority::{AckLevel, SubmitOutcome};
-use refrain_domain::{
-    Body, CommandOutcome, Namespace, PurposeName, Rejection, ReportSignal, ServiceName,
-    SetPreference,
-};
+use std::mem;
+
+use refrain_admission::Permission;
+use refrain_authority::AckLevel;
+use refrain_domain::{CommandOutcome, Namespace, Rejection, ServiceName, SetPreference};
 use refrain_proto::v1::{
-    Evidence, ReportSignalRequest, ReportSignalResponse, SetOptInRequest, SetOptInResponse,
-    SetOptOutRequest, SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
+    Evidence, Identifier, SetOptInRequest, SetOptInResponse, SetOptOutRequest, SetOptOutResponse,
+    SetPreferencesRequest, SetPreferencesResponse,
 };
+use tokio::time::Instant;
 
 use crate::{
     Api, Call,
-    convert::{self, responses},
+    convert::{self, Converter, RawIdentifiers, RawSubject, responses},
     limits,
     status::{Failure, Input, OptOutsTaken},
 };
-
-/// Returns a copy of the signal command with the schema version cleared. This lets the cluster
-/// accept the signal even if the calling service was built for a newer schema version.
-fn without_schema_version(report: &ReportSignal) -> Body {
-    Body::ReportSignal(ReportSignal {
-        schema_version: 0,
-        ..report.clone()
-    })
-}
 
 impl Api {
     pub async fn set_opt_out(
@@ -94,21 +86,37 @@ impl Api {
     pub async fn set_preferences(
         &self,
         call: Call,
-        request: SetPreferencesRequest,
+        mut request: SetPreferencesRequest,
     ) -> Result<SetPreferencesResponse, Failure> {
-        let opt_outs = (!request.opt_out.is_empty()).then(|| request.clone());
-        match (self.try_set_preferences(&call, request).await, opt_outs) {
-            (Err(failure), Some(request)) => {
-                Err(Box::pin(self.salvage_opt_outs(&call, request, failure)).await)
+        let identifiers = RawIdentifiers(mem::take(&mut request.identifiers));
+        let subject = RawSubject {
+            namespace: &convert::namespace(&request.namespace)?,
+            identifiers: &identifiers,
+            permission: if request.opt_out.is_empty() {
+                Permission::OptIn
+            } else {
+                Permission::OptOut
+            },
+        };
+        let deadline = call.deadline.step();
+        let written = self.with_converter(&call, subject, deadline, |converter| {
+            self.try_set_preferences(&call, &request, &identifiers, converter, deadline)
+        });
+        match written.await {
+            Err(failure) if !request.opt_out.is_empty() => {
+                Err(Box::pin(self.salvage_opt_outs(&call, &request, subject, failure)).await)
             }
-            (response, _) => response,
+            response => response,
         }
     }
 
     async fn try_set_preferences(
         &self,
         call: &Call,
-        request: SetPreferencesRequest,
+        request: &SetPreferencesRequest,
+        identifiers: &[Identifier],
+        converter: Converter<'_>,
+        deadline: Instant,
     ) -> Result<SetPreferencesResponse, Failure> {
         if request.confirm && !request.list.is_empty() {
             return Err(Rejection::ConsentInvalid {
@@ -127,26 +135,30 @@ impl Api {
             return Err(Input::ChannelInvalid.into());
         }
         if request.confirm {
-            return Box::pin(self.request_confirmation(call, request)).await;
+            let requested =
+                self.request_confirmation(call, request, identifiers, &converter, deadline);
+            return Box::pin(requested).await;
         }
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
-        let deadline = call.deadline.step();
         let reference = (!request.reference.trim().is_empty()).then(|| Evidence {
-            statement: request.reference,
+            statement: request.reference.clone(),
             ..Evidence::default()
         });
-        let evidence = match request.evidence.or(reference) {
+        let evidence = match request.evidence.clone().or(reference) {
             Some(evidence) => Some(Box::pin(self.encrypt_evidence(evidence, deadline)).await?),
             None => None,
         };
         let list = convert::optional_list(&request.list)?;
+        let (namespace, tokens) = (
+            &converter.settings.namespace,
+            converter.preference_tokens(identifiers)?,
+        );
         let children = if request.opt_out.is_empty() && list.is_none() {
-            self.child_tokens_for_linking(&request.namespace, &request.identifiers)
+            converter.child_tokens_for_linking(identifiers).await
         } else {
-            self.child_tokens(&request.namespace, &request.identifiers)
+            converter.child_tokens(identifiers).await
         };
-        let subject = self.subject_for_preferences(&request.namespace, request.identifiers)?;
         let service = ServiceName::parse(&request.service)?;
         let purposes = convert::purposes(&[&request.opt_out[..], &request.opt_in].concat())?;
         let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());
@@ -162,8 +174,8 @@ impl Api {
         };
         let set = SetPreference {
             request_id,
-            namespace: subject.namespace.clone(),
-            tokens: subject.tokens,
+            namespace: namespace.clone(),
+            tokens,
             opt_out: opt_out.to_vec(),
             opt_in: opt_in.to_vec(),
             signal,
@@ -175,7 +187,7 @@ impl Api {
             service: service.clone(),
             region: convert::region(&request.region)?,
             valid_for_days: request.valid_for_days,
-            consent_text: request.consent_text,
+            consent_text: request.consent_text.clone(),
             children,
             list,
             opaque_key,
@@ -186,6 +198,7 @@ impl Api {
                 call,
                 deadline,
                 set,
+                &converter,
                 AckLevel::requested(request.return_at_commit),
             )
             .await;
@@ -193,7 +206,7 @@ impl Api {
         let response = self.preferences_response(
             call,
             convert::response_request_id(&request.request_id, request_id),
-            &subject.namespace,
+            namespace,
             written?,
             request.receipt,
         );
@@ -238,84 +251,6 @@ impl Api {
             confirmation_path: String::new(),
             committed: true,
             effective: true,
-        })
-    }
-
-    /// Records a browser privacy signal, such as Global Privacy Control.
-    pub async fn report_signal(
-        &self,
-        call: Call,
-        request: ReportSignalRequest,
-    ) -> Result<ReportSignalResponse, Failure> {
-        let (report, request_id) = self.signal_command(&call, request)?;
-        let written = self.write(&call, without_schema_version(&report));
-        self.signal_response(&report, request_id, written.await)
-    }
-
-    /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
-    /// immediately, queues it on this node's disk and returns `None`.
-    pub async fn report_or_spool_signal(
-        &self,
-        call: Call,
-        request: ReportSignalRequest,
-    ) -> Result<Option<ReportSignalResponse>, Failure> {
-        let (report, request_id) = self.signal_command(&call, request)?;
-        let (body, deadline) = (without_schema_version(&report), call.deadline.step());
-        let submitted = self
-            .authority()
-            .write_or_spool(&call.caller, body, deadline);
-        let written = match submitted.await {
-            Ok(SubmitOutcome::Spooled) => return Ok(None),
-            Ok(SubmitOutcome::Applied(outcome)) => Ok(outcome),
-            Err(error) => Err(error.into()),
-        };
-        self.signal_response(&report, request_id, written).map(Some)
-    }
-
-    /// Returns the command for a signal, and the request ID for the response.
-    fn signal_command(
-        &self,
-        call: &Call,
-        request: ReportSignalRequest,
-    ) -> Result<(ReportSignal, String), Failure> {
-        let children = self.child_tokens(&request.namespace, &request.identifiers);
-        let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
-        let (id, opaque_key) = self.idempotency_key(call, &request.request_id, false)?;
-        let report = ReportSignal {
-            service: ServiceName::parse(&request.service)?,
-            request_id: self.request_id(id)?,
-            namespace: subject.namespace,
-            tokens: subject.tokens,
-            signal: convert::signal(request.signal)?,
-            schema_version: request.schema_version,
-            children,
-            opaque_key,
-        };
-        let request_id = convert::response_request_id(&request.request_id, report.request_id);
-        Ok((report, request_id))
-    }
-
-    fn signal_response(
-        &self,
-        report: &ReportSignal,
-        request_id: String,
-        written: Result<CommandOutcome, Failure>,
-    ) -> Result<ReportSignalResponse, Failure> {
-        let signaled: &[PurposeName] = match &written {
-            Ok(CommandOutcome::Signal { purposes, .. }) => purposes,
-            _ => &[],
-        };
-        self.record_write_usage(&report.service, report.schema_version, signaled, &written);
-        let CommandOutcome::Signal { recorded, purposes } = written? else {
-            return Err(Failure::Panicked);
-        };
-        Ok(ReportSignalResponse {
-            event_id: recorded.event_id.to_string(),
-            revision: recorded.revision,
-            changed: recorded.changed,
-            received_at: Some(responses::timestamp(recorded.received_at)),
-            request_id,
-            purposes: purposes.iter().map(PurposeName::to_string).collect(),
         })
     }
 }

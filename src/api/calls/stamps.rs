@@ -45,10 +45,7 @@ impl Api {
         let service = ServiceName::parse(&request.service)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let namespace = convert::namespace(&request.namespace)?;
-        let expected = match request.identifiers {
-            none if none.is_empty() => Vec::new(),
-            identifiers => self.tokens(&namespace, identifiers)?,
-        };
+        let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
         let tokens = tokens(&claimed)?;
         let params = Arc::new(CheckParams {
@@ -66,10 +63,14 @@ impl Api {
         let check = Check { params, tokens };
         // The stamp's claims have not been verified yet. Do not return the result of the check, or
         // any error from it, until the signature has been verified.
-        let read = self.read(&call, check.need(), |state, at| {
-            Ok((StampKeys::of(state, at)?, check.decide(state, at)))
+        let read = self.read(&call, check.params.need(), |state, at| {
+            let expected = match &*identifiers {
+                [] => Vec::new(),
+                named => self.tokens_at(state, &check.params.namespace, named)?,
+            };
+            Ok((StampKeys::of(state, at)?, expected, check.decide(state, at)))
         });
-        let (keys, verdict) = read.await?;
+        let (keys, expected, verdict) = read.await?;
         let claims = key_set(&keys).verify(&request.stamp, seconds(keys.at))?;
         if claims.namespace != check.params.namespace.as_str() {
             return Err(Input::StampNamespaceDiffers.into());

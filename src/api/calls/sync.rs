@@ -9,7 +9,9 @@ use refrain_domain::{
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, Pacer, RawIdentifiers},
+    limits,
     status::{Failure, Input},
 };
 
@@ -19,27 +21,24 @@ impl Api {
         call: Call,
         request: v1::CheckAudienceRequest,
     ) -> Result<v1::CheckAudienceResponse, Failure> {
-        if request.identifiers.len() > limits::MAX_BATCH_ITEMS {
+        let identifiers = RawIdentifiers(request.identifiers);
+        if identifiers.len() > limits::MAX_BATCH_ITEMS {
             return Err(Input::BatchTooLarge.into());
         }
-        call.charge_items(request.identifiers.len())?;
+        call.charge_items(identifiers.len())?;
         let namespace = convert::namespace(&request.namespace)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let service = ServiceName::parse(&request.service)?;
         let region = convert::region(&request.region)?;
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::One(&purpose));
 
-        // Tokens depend on the namespace's settings. Results are stored, so they must not be
-        // computed from the settings of a lagging node. A later change is seen by the caller's
-        // watch.
-        self.read(&call, need, |_, _| Ok(())).await?;
-        let parent = self.authority().parent(&namespace);
-        let subjects: Vec<_> = (request.identifiers.chunks(1))
-            .map(|identifier| self.tokenize(&namespace, parent.as_ref(), identifier))
-            .collect();
-        convert::zeroize_identifiers(request.identifiers);
+        // The identifiers are converted and checked on a clone, so that the call can yield.
+        let read = self.read(&call, need, |state, at| Ok((state.clone(), at)));
+        let (state, at) = read.await?;
+        let converter = self.converter(state.token_settings(&namespace));
+        let parent = converter.settings.parent.as_ref();
         let placeholder = [SubjectToken {
-            above: parent.as_ref().map(|(index, _)| {
+            above: parent.map(|(index, _)| {
                 let mut above = [0; 18];
                 above[..2].copy_from_slice(&index.to_be_bytes());
                 above
@@ -52,9 +51,8 @@ impl Api {
 
         // Overrides never apply to a check without a service.
         let no_service = ServiceName::none();
-        let read = self.read(&call, need, |state, at| {
-            check_not_ahead(state, request.schema_version, 0)?;
-            let plan = state.plan_check(&DecisionQuery {
+        let plan = check_not_ahead(&state, request.schema_version, 0).and_then(|()| {
+            state.plan_check(&DecisionQuery {
                 namespace: &namespace,
                 tokens: &placeholder,
                 purpose: &purpose,
@@ -63,18 +61,22 @@ impl Api {
                 min_revision: 0,
                 at,
                 region,
-            })?;
-            let results = subjects.iter().map(|tokens| decide(&plan, tokens));
-            Ok(v1::CheckAudienceResponse {
-                results: results.collect(),
-                revision: state.revision(),
-                cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
-                parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
             })
         });
-        let read = read.await;
-        self.record_usage(&service, request.schema_version, &read);
-        read
+        let plan = plan.map_err(Failure::from);
+        self.record_usage(&service, request.schema_version, &plan);
+        let (plan, mut pacer) = (plan?, Pacer::default());
+        let mut results = Vec::with_capacity(identifiers.len());
+        for identifier in identifiers.chunks(1) {
+            results.push(decide(&plan, &converter.tokens(identifier)));
+            pacer.spend(identifier).await;
+        }
+        Ok(v1::CheckAudienceResponse {
+            results,
+            revision: state.revision(),
+            cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
+            parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
+        })
     }
 
     pub async fn append_opt_outs(
@@ -89,14 +91,12 @@ impl Api {
         }
         let namespace = convert::namespace(&request.namespace)?;
         let list = convert::optional_list(&request.list)?.ok_or(Rejection::ListInvalid)?;
-        let children = self.authority().children(&namespace);
-        let (mut rows, mut rejected) = (Vec::new(), Vec::new());
+        let converter =
+            self.authorized_converter(&call, Permission::Import, &namespace, call.deadline.step());
+        let converter = converter.await?;
+        let (mut rows, mut rejected, mut pacer) = (Vec::new(), Vec::new(), Pacer::default());
         for (number, row) in (0..).zip(request.rows) {
-            // Each row needs one HMAC for every combination of identifier and child namespace.
-            if !children.is_empty() {
-                tokio::task::yield_now().await;
-            }
-            let row = self.import_row(&namespace, &children, row);
+            let row = super::import::convert_row(&converter, row, &mut pacer).await;
             rows.push(row.unwrap_or_else(|rejection| {
                 rejected.push((number, rejection));
                 ImportRow::Refused
@@ -110,10 +110,10 @@ impl Api {
                 rows,
                 keep_times: request.keep_times,
             });
-            let write = (self.authority()).write(&call.caller, body, call.deadline.step());
-            let outcome = write.await.map_err(|error| match first_row {
-                0 => error.into(),
-                _ => Failure::Partial(Box::new(error.into()), "send all rows again"),
+            let write = self.write_converted(&call, &converter, body, call.deadline.step());
+            let outcome = write.await.map_err(|failure| match first_row {
+                0 => failure,
+                _ => Failure::Partial(Box::new(failure), "send all rows again"),
             })?;
             let CommandOutcome::Import {
                 changed,

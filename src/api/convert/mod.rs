@@ -3,21 +3,20 @@
 //! Raw identifiers are replaced by subject tokens here, before they reach any other layer.
 
 pub mod responses;
+mod subjects;
 
 use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, IdentifierRef, IdentifierType, ListName, Millis, Namespace,
-    NamespaceSettings, OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId,
-    SEALING_RANDOM_BYTES, SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token,
-    TokenRole, Tokenizer, TokensByNamespace, check_purposes, check_tokens, dedup_tokens,
-    require_known_key,
+    EventId, Evidence, IdentifierType, ListName, Millis, Namespace, NamespaceSettings, OpaqueKey,
+    Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES, SchemaFloor,
+    SealedEvidence, ServiceName, Signal, SubjectToken, Token, check_purposes, require_known_key,
 };
-use refrain_proto::v1::{self, identifier::Form};
+use refrain_proto::v1;
 use tokio::time::Instant;
 use uuid::Uuid;
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroizing;
 
 use super::{
     Api, Call,
@@ -25,13 +24,9 @@ use super::{
 };
 use crate::limits;
 
-/// A subject within a namespace.
-pub struct Subject {
-    pub namespace: Namespace,
-    /// The distinct subject tokens derived from the subject's identifiers. A subject has between 1
-    /// and 16 identifiers.
-    pub tokens: Vec<SubjectToken>,
-}
+pub use self::subjects::{
+    Converter, Pacer, RawIdentifiers, RawSubject, tokenizing_work, writable_tokens,
+};
 
 /// Parses a namespace name. An empty name means `default`.
 pub fn namespace(name: &str) -> Result<Namespace, Rejection> {
@@ -240,47 +235,6 @@ pub fn filters(
     ))
 }
 
-/// Returns the subject tokens under which a change is stored. Each identifier contributes its
-/// primary token and a token for each of its alternate hashes. Tokens derived from the trailing
-/// digits of a phone number are excluded.
-///
-/// Set `roles_supported` to `false` if some members run an older version that does not support
-/// `TokenRole`. The result is then limited to 16 tokens, and each token is treated as a separate
-/// identifier.
-fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<SubjectToken> {
-    if roles_supported {
-        return { tokens }
-            .into_iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix)
-            .collect();
-    }
-    let named = SubjectToken::identifiers(&tokens).count();
-    let mut remaining = limits::MAX_IDENTIFIERS.saturating_sub(named);
-    let writable_tokens = tokens.into_iter().filter(|subject| match subject.role {
-        TokenRole::Primary => true,
-        TokenRole::Alternate => {
-            let fits = remaining > 0;
-            remaining -= usize::from(fits);
-            fits
-        }
-        TokenRole::PhoneSuffix => false,
-    });
-    let named = writable_tokens.map(|subject| SubjectToken {
-        role: TokenRole::Primary,
-        ..subject
-    });
-    named.collect()
-}
-
-/// Overwrites the raw values of identifiers before their memory is freed.
-pub fn zeroize_identifiers(identifiers: Vec<v1::Identifier>) {
-    for identifier in identifiers {
-        if let Some(Form::Value(mut raw)) = identifier.form {
-            raw.zeroize();
-        }
-    }
-}
-
 impl Api {
     /// Parses a request ID, or generates one if `text` is empty.
     pub fn request_id(&self, text: &str) -> Result<RequestId, Rejection> {
@@ -335,143 +289,6 @@ impl Api {
         let mut random = [0; 10];
         self.parts().entropy.fill(&mut random);
         RequestId::new(at, random)
-    }
-
-    pub fn subject(
-        &self,
-        name: &str,
-        identifiers: Vec<v1::Identifier>,
-    ) -> Result<Subject, Rejection> {
-        let namespace = namespace(name)?;
-        let tokens = self.tokens(&namespace, identifiers)?;
-        Ok(Subject { namespace, tokens })
-    }
-
-    /// Converts 1 to 16 identifiers to distinct subject tokens, and zeroizes the raw values. For
-    /// each identifier, the result contains its primary token, followed by any alternate tokens
-    /// under which its records may be stored.
-    pub fn tokens(
-        &self,
-        namespace: &Namespace,
-        identifiers: Vec<v1::Identifier>,
-    ) -> Result<Vec<SubjectToken>, Rejection> {
-        let parent = self.authority().parent(namespace);
-        let tokens = self.tokenize(namespace, parent.as_ref(), &identifiers);
-        zeroize_identifiers(identifiers);
-        tokens
-    }
-
-    /// Returns the subset of `tokens` that a write should be stored under. The subset depends on
-    /// the current feature level.
-    pub fn writable_tokens(&self, tokens: Vec<SubjectToken>) -> Vec<SubjectToken> {
-        writable_tokens(tokens, self.authority().supports_separate_lists())
-    }
-
-    /// Parses the subject of a write, keeping only the tokens under which the change is stored.
-    pub fn subject_for_write(
-        &self,
-        name: &str,
-        identifiers: Vec<v1::Identifier>,
-    ) -> Result<Subject, Rejection> {
-        let subject = self.subject(name, identifiers)?;
-        Ok(Subject {
-            tokens: self.writable_tokens(subject.tokens),
-            ..subject
-        })
-    }
-
-    /// Parses the subject of a preference change.
-    ///
-    /// The result also includes tokens derived from the trailing digits of each phone number,
-    /// because imported opt-outs can be stored under those tokens. The state machine needs the
-    /// tokens to detect changes made since the caller's last read.
-    pub fn subject_for_preferences(
-        &self,
-        name: &str,
-        identifiers: Vec<v1::Identifier>,
-    ) -> Result<Subject, Rejection> {
-        let subject = self.subject(name, identifiers)?;
-        let suffixes = subject
-            .tokens
-            .iter()
-            .filter(|entry| entry.role == TokenRole::PhoneSuffix);
-        let suffixes = suffixes.filter(|_| self.authority().supports_separate_lists());
-        let suffixes: Vec<SubjectToken> = suffixes.cloned().collect();
-        Ok(Subject {
-            tokens: [self.writable_tokens(subject.tokens), suffixes].concat(),
-            ..subject
-        })
-    }
-
-    /// Returns the subject's tokens for each child namespace, so that an opt-out is also recorded
-    /// in those namespaces. Skips identifiers that the caller passed as subject tokens, because a
-    /// token cannot be converted to another namespace. Opt-outs for the skipped identifiers still
-    /// take effect, because a check in a child namespace also consults the parent namespace.
-    pub fn child_tokens(&self, name: &str, identifiers: &[v1::Identifier]) -> TokensByNamespace {
-        let children = namespace(name).map(|parent| self.authority().children(&parent));
-        self.tokens_in_namespaces(children.unwrap_or_default(), identifiers)
-    }
-
-    /// Like [`Self::child_tokens`], but for a request whose only effect is to link identifiers.
-    /// Returns no tokens if the request has just one identifier or if the cluster's feature level
-    /// is below 9.
-    pub fn child_tokens_for_linking(
-        &self,
-        name: &str,
-        identifiers: &[v1::Identifier],
-    ) -> TokensByNamespace {
-        if identifiers.len() > 1 && self.authority().has_durable_proof() {
-            self.child_tokens(name, identifiers)
-        } else {
-            Vec::new()
-        }
-    }
-
-    /// Like [`Self::child_tokens`], but takes the child namespaces as an argument.
-    pub fn tokens_in_namespaces(
-        &self,
-        namespaces: Vec<Namespace>,
-        identifiers: &[v1::Identifier],
-    ) -> TokensByNamespace {
-        let by_value =
-            |identifier: &&v1::Identifier| !matches!(identifier.form, Some(Form::Token(_)));
-        let per_child = namespaces.into_iter().map(|child| {
-            // Bound the work here. A request with more than `MAX_IDENTIFIERS` identifiers is
-            // rejected anyway.
-            let named = identifiers.iter().take(limits::MAX_IDENTIFIERS);
-            let named = named.filter(by_value).map(std::slice::from_ref);
-            let tokens =
-                named.filter_map(|identifier| self.tokenize(&child, None, identifier).ok());
-            let tokens = dedup_tokens(tokens.flatten().collect());
-            (child, self.writable_tokens(tokens))
-        });
-        per_child
-            .filter(|(_, tokens)| check_tokens(tokens).is_ok())
-            .collect()
-    }
-
-    pub(crate) fn tokenize<'i, I>(
-        &self,
-        namespace: &Namespace,
-        parent: Option<&(u16, Namespace)>,
-        identifiers: &'i [I],
-    ) -> Result<Vec<SubjectToken>, Rejection>
-    where
-        &'i I: Into<IdentifierRef<'i>>,
-    {
-        let has_phone = identifiers
-            .iter()
-            .any(|identifier| identifier.into().r#type == "phone");
-        let country = has_phone
-            .then(|| self.authority().phone_country(namespace))
-            .flatten();
-        Tokenizer {
-            key: &self.parts().token_key,
-            namespace,
-            parent,
-            country,
-        }
-        .tokens(identifiers)
     }
 
     /// Validates and encrypts the evidence of an opt-in. The plaintext is not passed beyond this

@@ -172,6 +172,9 @@ impl StatusRow {
 
 fn rejection_row(rejection: &Rejection) -> StatusRow {
     let reason = rejection.reason();
+    if reason == "SETTINGS_CHANGED" {
+        return StatusRow::new(Code::Unavailable, reason, RETRY);
+    }
     // `STATE_INCONSISTENT` is the only rejection that indicates a bug. Match on the reason code,
     // because the enum variant is lost when another node relays the rejection.
     if reason == "STATE_INCONSISTENT" {

@@ -62,7 +62,7 @@ pub enum Role {
 }
 
 /// Operator-facing descriptions of the features that each feature level enables.
-const LEVEL_FEATURES: [(u32, &str); 8] = [
+const LEVEL_FEATURES: [(u32, &str); 9] = [
     (
         2,
         "a retried or delayed opt-in no longer overrides a more recent opt-out",
@@ -95,6 +95,11 @@ const LEVEL_FEATURES: [(u32, &str); 8] = [
     (
         12,
         "an opt-out that staff enter can have a channel and a ticket reference",
+    ),
+    (
+        13,
+        "writes are verified against the current namespace settings without an extra round trip; \
+         an empty list frees its slot; a rejected import row never takes effect",
     ),
 ];
 

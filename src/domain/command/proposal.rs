@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::{
+    Message as _,
     encoding::{WireType, encode_key},
     length_delimiter_len,
 };
@@ -9,7 +10,7 @@ use refrain_proto::persisted;
 
 use super::{Body, Command, Proposal};
 use crate::{
-    encoding::{self, DecodeError, wire::Writer},
+    encoding::{self, DecodeError, Stored as _, wire::Writer},
     ids::{EventId, Millis},
     limits,
     names::Principal,
@@ -32,6 +33,7 @@ impl Proposal {
             event_id,
             principal: self.principal,
             body: self.body,
+            settings_digest: None,
         }
     }
 
@@ -67,12 +69,27 @@ pub struct EncodedProposal {
 
 impl From<Proposal> for EncodedProposal {
     fn from(proposal: Proposal) -> Self {
-        let encoded = proposal.encode();
-        Self { proposal, encoded }
+        Self::new(proposal, None)
     }
 }
 
 impl EncodedProposal {
+    /// Encodes a proposal together with its [`Command::settings_digest`].
+    pub fn new(proposal: Proposal, settings_digest: Option<u64>) -> Self {
+        let stored = persisted::Proposal {
+            settings_digest,
+            ..proposal.store()
+        };
+        let encoded = stored.encode_to_vec().into();
+        Self { proposal, encoded }
+    }
+
+    /// Decodes the result of [`Self::bytes`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let stored = persisted::Proposal::decode(bytes)?;
+        Ok(Self::new(Proposal::load(&stored)?, stored.settings_digest))
+    }
+
     pub fn body(&self) -> &Body {
         &self.proposal.body
     }
@@ -82,15 +99,16 @@ impl EncodedProposal {
         validate_proposal(self.body(), &self.encoded)
     }
 
-    /// Returns the result of [`Proposal::encode`].
+    /// Returns the encoding that is forwarded to the leader.
     pub fn bytes(&self) -> Bytes {
         self.encoded.clone()
     }
 
-    /// Returns the result of [`Proposal::into_command`] followed by [`Command::encode`].
+    /// Returns the encoded [`Command`].
     pub fn command(&self, received_at: Millis, event_id: EventId) -> Bytes {
         let principal = self.proposal.principal.as_str();
-        // The principal is the proposal's first field. The one-byte key of its body follows.
+        // The principal is the proposal's first field. The one-byte key of its body follows. The
+        // digest comes last, and has the same field number in both messages.
         let body = 1 + length_delimiter_len(principal.len()) + principal.len() + 1;
         let mut command = Vec::with_capacity(self.encoded.len() + 32);
         let mut fields = Writer(&mut command);

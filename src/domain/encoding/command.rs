@@ -10,7 +10,9 @@ use crate::{
 
 messages! {
     Proposal = persisted::Proposal { principal, body }
-    Command = persisted::Command { event_id, principal, body; received_at = received_at_ms }
+    Command = persisted::Command {
+        event_id, principal, body, settings_digest; received_at = received_at_ms
+    }
 }
 one_of! {
     Body = Kind {

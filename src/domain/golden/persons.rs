@@ -132,6 +132,30 @@ fn opt_out_with_channel_matches_golden() {
 }
 
 #[test]
+fn settings_digest_matches_golden() {
+    let mut driven = StateHarness::at_level(13);
+    let named = |text| Namespace::parse(text).unwrap();
+    let settings = TokenSettings {
+        parent: Some((3, named("group"))),
+        country: Region::parse("GB").ok(),
+        children: vec![(named("a"), None), (named("b"), Region::parse("DE").ok())],
+        ..driven.state.token_settings(&named("default"))
+    };
+    let opt_out = driven.preference(Change::OptOut, &[1], &["sale"]);
+    let command = Command {
+        settings_digest: Some(settings.digest()),
+        ..driven.command(Body::SetPreference(opt_out))
+    };
+    let encoded = command.encode();
+    assert_round_trip(
+        "command-settings-digest",
+        &command,
+        &encoded,
+        Command::decode,
+    );
+}
+
+#[test]
 fn partially_accepted_request_reply_matches_golden() {
     let mut driven = StateHarness::at_level(3);
     let reply = driven.opt_out(&[1], &["sale", "nosuch"]);

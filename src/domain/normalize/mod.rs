@@ -16,7 +16,10 @@ use super::region::Region;
 use super::rejection::Rejection;
 use crate::limits;
 
-pub use phone::{is_valid_phone, load_numbering_plans, national_suffix, region_for_calling_code};
+pub use phone::{
+    has_country_code, is_valid_phone, load_numbering_plans, national_suffix,
+    region_for_calling_code,
+};
 
 /// The canonical form of an identifier, plus the other forms under which it may have been hashed.
 #[derive(Debug, PartialEq, Eq)]

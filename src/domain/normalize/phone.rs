@@ -107,6 +107,16 @@ pub fn is_valid_phone(number: &str) -> bool {
     parse_valid(number, None).is_some()
 }
 
+/// Returns whether `raw` starts with `+` and an assigned country code, and is accepted without a
+/// default country.
+pub fn has_country_code(raw: &str) -> bool {
+    let text = raw.trim();
+    raw.len() <= limits::MAX_IDENTIFIER_BYTES
+        && text.starts_with('+')
+        && PHONE_NUMBER_UTIL.parse(text, None).is_ok()
+        && normalize(text, None).is_ok()
+}
+
 /// Loads the numbering plans, which otherwise happens when the first phone number is parsed.
 pub fn load_numbering_plans() {
     LazyLock::force(&PHONE_NUMBER_UTIL);

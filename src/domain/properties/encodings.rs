@@ -12,7 +12,7 @@ use super::rule_values::*;
 use super::values::*;
 use crate::{encoding::Stored as _, event::ListRef, *};
 
-fn bodies() -> impl Strategy<Value = Body> {
+pub(super) fn bodies() -> impl Strategy<Value = Body> {
     let imports = (
         request_ids(),
         namespaces(),
@@ -261,13 +261,15 @@ proptest! {
         body in bodies(),
         principal in principals(),
         at in times(),
-        event_id in event_ids()
+        event_id in event_ids(),
+        settings_digest: Option<u64>,
     ) {
         let proposal = Proposal { principal, body };
         let decoded = Proposal::decode(&proposal.encode()).unwrap();
         prop_assert_eq!(&decoded, &proposal);
-        let encoded = EncodedProposal::from(proposal.clone());
-        let command = proposal.into_command(at, event_id);
+        let encoded = EncodedProposal::new(proposal.clone(), settings_digest);
+        let encoded = EncodedProposal::decode(&encoded.bytes()).unwrap();
+        let command = Command { settings_digest, ..proposal.into_command(at, event_id) };
         prop_assert_eq!(encoded.command(at, event_id), command.encode());
         let decoded = Command::decode(&command.encode()).unwrap();
         prop_assert_eq!(&decoded, &command);

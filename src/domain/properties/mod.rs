@@ -9,6 +9,7 @@ mod gates;
 mod model;
 mod never_lost;
 mod player;
+mod rejections;
 mod renamed;
 mod restored;
 mod row_plans;

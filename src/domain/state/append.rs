@@ -21,6 +21,7 @@ impl Apply<'_> {
             import_id: None,
             number: 0,
         };
+        let capacity = (self.state).check_list_capacity(namespace, &append.list, &append.rows);
         let (mut changed, mut unchanged, mut refusals, mut plan) = (0, 0, Vec::new(), None);
         for (number, row) in (0..).zip(&append.rows) {
             let ImportRow::OptOut {
@@ -36,6 +37,7 @@ impl Apply<'_> {
                 .validate()
                 .and_then(|()| self.state.preferable(purposes));
             let result = purposes.and_then(|purposes| {
+                capacity.clone()?;
                 let row = ListRow {
                     event_id: self.command.event_id.derive(number),
                     namespace,

@@ -54,6 +54,12 @@ impl Apply<'_> {
         if self.state.cluster.is_none() && !matches!(command.body, Body::Create(_)) {
             return Err(Rejection::ClusterNotInitialised);
         }
+        if let Some(digest) = command.settings_digest
+            && let Some(namespace) = command.body.subject_namespace()
+            && self.state.token_settings(namespace).digest() != digest
+        {
+            return Err(Rejection::SettingsChanged);
+        }
         let Some((id, digest)) = digest::of(command) else {
             return self.dispatch();
         };

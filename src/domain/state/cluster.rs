@@ -62,10 +62,7 @@ impl State {
                 return Err(Rejection::DuplicatePurpose);
             }
         }
-        let mut namespaces = Namespaces::default();
-        for name in &create.namespaces {
-            namespaces.add(name.clone())?;
-        }
+        let namespaces = Namespaces::initial(&create.namespaces)?;
         let founder = create.founder.iter().cloned();
         self.members
             .extend(founder.map(|member| (member.node_id, member)));

@@ -6,7 +6,7 @@ use super::State;
 use super::apply::Apply;
 use super::idempotency::{Entry, IdempotencyTable};
 use super::preferences::{ListRow, RowPlan, SubjectChange};
-use super::registry::NamespaceId;
+use super::registry::{ListInfo, NamespaceId};
 use crate::{
     command::{ImportChunk, ImportRow, Signal, TokensByNamespace},
     encoding::{DecodeError, Stored},
@@ -17,6 +17,9 @@ use crate::{
     outcome::{CommandOutcome, Recorded, Reply},
     rejection::Rejection,
 };
+
+/// The sequence number of an import that was undone and whose list has lost its slot.
+const UNDONE: u32 = u32::MAX;
 
 /// Import progress, keyed by import ID.
 pub type Imports = IdempotencyTable<Import>;
@@ -59,7 +62,7 @@ impl State {
                 .namespaces
                 .list(namespace_id, name)
                 .and_then(|partition| self.namespaces.list_info(partition));
-            listed.is_some_and(|list| list.undone.contains(number))
+            *number == UNDONE || listed.is_some_and(|list| list.undone.contains(number))
         };
         let imports = self
             .imports
@@ -75,13 +78,12 @@ impl State {
         Ok(imports.collect())
     }
 
-    /// Returns an import's target list and its sequence number within that list.
+    /// Returns an import's target list and its sequence number within that list, unless the import
+    /// was undone and the list has lost its slot.
     pub fn import_of_list(&self, namespace: &Namespace, id: RequestId) -> Option<(ListName, u32)> {
         let import = self.imports.get(id);
-        import
-            .filter(|import| import.namespace == *namespace)?
-            .list
-            .clone()
+        let import = import.filter(|import| import.namespace == *namespace)?;
+        import.list.clone().filter(|(_, number)| *number != UNDONE)
     }
 }
 
@@ -110,6 +112,12 @@ impl Apply<'_> {
                 first_row: chunk.first_row,
                 next_row: expected,
             });
+        }
+        if let Some((name, number)) = &list {
+            if *number == UNDONE {
+                return Err(Rejection::ImportUnknown);
+            }
+            (self.state).check_list_capacity(&chunk.namespace, name, &chunk.rows)?;
         }
         // Storage for the list is allocated lazily, when the first valid row is processed.
         let mut resolved: Option<(NamespaceId, ListRef)> = None;
@@ -290,6 +298,20 @@ impl Imports {
                 *number = 0;
             }
             self.insert(id, import);
+        }
+    }
+
+    /// Records which imports into `list` were undone, before the list loses its slot.
+    pub fn keep_undone(&mut self, namespace: &Namespace, list: &ListInfo) {
+        let undone = self.iter().filter(|(_, import)| {
+            let target = import.list.as_ref().filter(|(name, _)| *name == list.name);
+            import.namespace == *namespace
+                && target.is_some_and(|(_, number)| list.undone.contains(number))
+        });
+        let undone: Vec<_> = undone.map(|(id, import)| (id, import.clone())).collect();
+        for (id, import) in undone {
+            let list = Some((list.name.clone(), UNDONE));
+            self.insert(id, Import { list, ..import });
         }
     }
 

@@ -30,7 +30,7 @@ mod rewind;
 mod shared_map;
 mod snapshot;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod usage;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -73,7 +73,8 @@ impl State {
             .chain(self.node_key_sections())
             .chain(self.anomaly_settings_section())
             .chain(self.member_sections())
-            .chain(self.list_sections());
+            .chain(self.list_sections())
+            .chain(self.namespaces.history_sections());
         let usage = (self.usage.sections())
             .chain(self.anomalies.sections())
             .chain(self.monitor.sections(&self.registry))
@@ -130,6 +131,7 @@ impl State {
         chunks
             .iter()
             .try_for_each(|chunk| state.restore(chunk, &mut cursor))?;
+        state.restore_slots(&mut cursor)?;
         Ok(state)
     }
 
@@ -226,11 +228,15 @@ impl State {
         if (before == 0) != (position == 1) || position < before || (once && position == before) {
             return Err(DecodeError::Damaged("the chunks are out of order"));
         }
+        if position > 3 {
+            self.restore_slots(cursor)?;
+        }
         match section {
             Section::Header(header) => self.restore_header(&header),
             Section::Purposes(section) => self.restore_purposes(&section),
             Section::Namespaces(section) => {
-                Arc::make_mut(&mut self.namespaces).restore(&section.namespaces)
+                cursor.slots.extend(section.namespaces);
+                Ok(())
             }
             Section::Rules(section) => {
                 self.restore_floors(&section.floors)?;
@@ -239,6 +245,9 @@ impl State {
                 self.restore_anomaly_settings(section.anomaly_settings)?;
                 self.restore_members(&section.members)?;
                 self.restore_lists(&section.lists)?;
+                for row in &section.slot_histories {
+                    Arc::make_mut(&mut self.namespaces).restore_history(row)?;
+                }
                 self.restore_changes(section.pending, section.overrides)
             }
             Section::Records(rows) => self.restore_records(&rows, &mut cursor.record),
@@ -260,6 +269,14 @@ impl State {
                  snapshot",
             )),
         }
+    }
+
+    /// Restores the namespace table after its last section.
+    fn restore_slots(&mut self, cursor: &mut RestoreCursor) -> Result<(), DecodeError> {
+        if cursor.slots.is_empty() {
+            return Ok(());
+        }
+        Arc::make_mut(&mut self.namespaces).restore(&std::mem::take(&mut cursor.slots))
     }
 
     fn restore_header(&mut self, header: &StateHeader) -> Result<(), DecodeError> {
@@ -304,6 +321,8 @@ struct RestoreCursor {
     /// The 1-based position of the last decoded section, or 0 before the first.
     section: u8,
     record: Option<RecordPosition>,
+    /// The names of the slots that have been read but not restored yet.
+    slots: Vec<String>,
 }
 
 /// The position of the final section.
@@ -382,6 +401,7 @@ impl State {
         for chunk in &chunks {
             state.restore(chunk, &mut cursor).ok()?;
         }
+        state.restore_slots(&mut cursor).ok()?;
         chunks.push(encode(Section::End(state.end())));
         Some(chunks)
     }

@@ -27,10 +27,12 @@ pub async fn visit(
 ) -> Result<Response, Failure> {
     ctx.namespace.clone_from(&link.subject.namespace);
     ctx.for_site = link.for_site;
+    let namespace = convert::namespace(&link.subject.namespace)?;
+    // The link contains only tokens, whose conversion does not depend on any setting.
+    let converter = ctx.web.local_converter(&namespace);
     let holder = LinkHolder {
-        subject: ctx
-            .web
-            .subject(&link.subject.namespace, link.subject.identifiers.clone())?,
+        tokens: converter.tokens(&link.subject.identifiers)?,
+        namespace,
         call: Call::new(
             Caller::link(page_link_permissions(link.for_site))?,
             ctx.deadline,
@@ -39,8 +41,7 @@ pub async fn visit(
         link,
     };
     if mailer::is_link_request(ctx) {
-        return mailer::request_link(ctx, &ctx.web.writable_tokens(holder.subject.tokens), text)
-            .await;
+        return mailer::request_link(ctx, &holder.writable_tokens(), text).await;
     }
     if !ctx.is_post() {
         if ctx.for_site && ctx.query.has("follow") {
@@ -57,6 +58,12 @@ pub async fn visit(
 }
 
 impl LinkHolder {
+    /// Returns the tokens under which a change is stored. The link has tokens with roles only if
+    /// the cluster supports them.
+    fn writable_tokens(&self) -> Vec<SubjectToken> {
+        convert::writable_tokens(self.tokens.clone(), true)
+    }
+
     async fn switches(&self, ctx: &PageContext) -> Result<Option<Switches>, Failure> {
         let web = &ctx.web;
         // Generate the form's request ID now, so that its timestamp is the page's render time. If
@@ -67,7 +74,7 @@ impl LinkHolder {
         // check. Read the preferences for each identifier separately, so that the page shows every
         // purpose that is allowed for at least one identifier.
         let mut per_identifier = Vec::new();
-        for tokens in SubjectToken::identifiers(&self.subject.tokens).collect::<Vec<_>>() {
+        for tokens in SubjectToken::identifiers(&self.tokens).collect::<Vec<_>>() {
             per_identifier.push(self.preferences(web, tokens).await?);
         }
         let per_identifier: Option<Vec<_>> = per_identifier.into_iter().collect();
@@ -90,10 +97,10 @@ impl LinkHolder {
     /// Records an opt-out. Expired links are accepted, and the opt-out is spooled if it cannot be
     /// committed now.
     async fn turn_off(&self, ctx: &PageContext, purpose: &str) -> Result<Response, Failure> {
-        let (web, namespace) = (&ctx.web, &self.subject.namespace);
+        let (web, namespace) = (&ctx.web, &self.namespace);
         let link = UnsubscribeLink {
             namespace: namespace.clone(),
-            tokens: web.writable_tokens(self.subject.tokens.clone()),
+            tokens: self.writable_tokens(),
             purposes: convert::purposes(&ctx.form.all("off"))?,
         };
         let (purposes, outcome) = web

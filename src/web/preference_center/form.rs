@@ -14,7 +14,7 @@ use axum::{
 };
 use maud::html;
 use refrain_api::{
-    convert,
+    convert::{self, RawIdentifiers},
     signed::link::UnsubscribeLink,
     status::{Failure, Input},
 };
@@ -70,14 +70,24 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
     let deadline = ctx.deadline.step();
     if ctx.is_post() {
         ctx.read_form(body).await?;
-        let address = vec![Identifier {
+        let address = RawIdentifiers(vec![Identifier {
             r#type: "email".to_owned(),
             form: Some(Form::Value(ctx.form.get("email").to_owned())),
-        }];
-        let children = ctx.web.child_tokens(&ctx.namespace, &address);
-        if let Ok(subject) = ctx.web.subject_for_write(&ctx.namespace, address) {
+        }]);
+        if ctx
+            .web
+            .local_converter(&link.namespace)
+            .tokens(&address)
+            .is_ok()
+        {
             ctx.web.shared.public.forms.count()?;
-            link.tokens = subject.tokens;
+            // Without a quorum, the opt-out is spooled with the local settings. An address has the
+            // same token under any settings, and a child that is missed consults its parent.
+            let until = ctx.web.authority().deadline_before_spooling(deadline);
+            let converter = ctx.web.current_converter(&link.namespace, until).await;
+            let converter = converter.unwrap_or_else(|_| ctx.web.local_converter(&link.namespace));
+            link.tokens = converter.write_tokens(&address)?;
+            let children = converter.child_tokens(&address).await;
             let (purposes, outcome) = ctx
                 .web
                 .unsubscribe(link, children, Signal::User, deadline)

@@ -1,20 +1,16 @@
 //! Read access to a person's preferences through a short-lived link.
 
 use refrain_admission::{Permission, Requirement};
-use refrain_api::{
-    Call,
-    convert::{Subject, responses},
-    signed::link::PageLink,
-    status::Failure,
-};
-use refrain_domain::{DecisionQuery, PurposeName, ServiceName, SubjectToken};
+use refrain_api::{Call, convert::responses, signed::link::PageLink, status::Failure};
+use refrain_domain::{DecisionQuery, Namespace, PurposeName, ServiceName, SubjectToken};
 use refrain_proto::v1::GetPreferencesResponse;
 
 use crate::WebState;
 
 /// A visitor with a short-lived preferences link, and the subject that the link was issued for.
 pub struct LinkHolder {
-    pub subject: Subject,
+    pub namespace: Namespace,
+    pub tokens: Vec<SubjectToken>,
     pub link: PageLink,
     pub call: Call,
 }
@@ -28,7 +24,7 @@ impl LinkHolder {
         web: &WebState,
         tokens: &[SubjectToken],
     ) -> Result<Option<GetPreferencesResponse>, Failure> {
-        let namespace = &self.subject.namespace;
+        let namespace = &self.namespace;
         let need = Requirement::over(Permission::Check, Some(namespace));
         let result = web.read_with_deadline(
             &self.call,

@@ -38,10 +38,10 @@ pub fn follow(web: WebState, holder: LinkHolder) -> Response {
     let permit = Arc::clone(&web.shared.public.followers).try_acquire_owned();
     let events = async_stream::stream! {
         let last_change =
-            || web.authority().last_change(&holder.subject.namespace, &holder.subject.tokens);
+            || web.authority().last_change(&holder.namespace, &holder.tokens);
         loop {
             let seen = last_change();
-            let preferences = holder.preferences(&web, &holder.subject.tokens).await;
+            let preferences = holder.preferences(&web, &holder.tokens).await;
             let keep_open = permit.is_ok() && matches!(preferences, Ok(Some(_)));
             // Fail closed: if the read fails, no purpose is allowed.
             let decisions = preferences.iter().flatten().flat_map(|response| &response.decisions);

@@ -24,6 +24,7 @@ mod silent_leader;
 mod single_node;
 mod stale_acknowledgment;
 mod stale_membership;
+mod stale_settings;
 mod unsynced_entry;
 mod unsynced_vote;
 mod watch_ordering;

@@ -4,9 +4,7 @@
 use std::time::{Duration, SystemTime};
 
 use refrain::clock::Clock as _;
-use refrain::node::admission::{Grant, Permission, Permissions, PrincipalEntry, TokenHash};
 use refrain::node::config::Config;
-use refrain::node::domain::Principal;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     ApproveOverrideRequest, CheckRequest, CheckResponse, Decision, Event, EventKind,
@@ -19,14 +17,12 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::harness::{SimControl, TIMEOUT, run_scenario_with_config};
-use super::principals::{find_leader, form, with_token};
+use super::principals::{ADA, BOB, add_principals, find_leader, form, with_token};
 use crate::calls::identifiers;
 use crate::clock::SimulatedClock;
 use crate::operator::wait_until;
 use crate::world::channel;
 
-const ADA: &str = "ada";
-const BOB: &str = "bob";
 const SERVICE: &str = "newsletter";
 const PURPOSE: &str = "analytics";
 const OVERRIDE_DURATION: Duration = Duration::from_secs(20);
@@ -34,15 +30,7 @@ const OVERRIDE_DURATION: Duration = Duration::from_secs(20);
 /// Configures two principals with all permissions, and a short usage reporting interval.
 fn configure(config: &mut Config) {
     config.usage_report = Duration::from_secs(1);
-    for name in [ADA, BOB] {
-        let all = Grant::unlimited(Permissions::of(&Permission::ALL));
-        let (name, token) = (
-            Principal::parse(name).unwrap(),
-            TokenHash::of(name.as_bytes()),
-        );
-        let entry = PrincipalEntry::new(name, vec![token], vec![all]);
-        config.principals.add(entry).unwrap();
-    }
+    add_principals(config);
 }
 
 async fn check(node: usize) -> Result<CheckResponse, Status> {

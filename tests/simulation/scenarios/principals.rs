@@ -1,5 +1,8 @@
 //! Operator helpers for scenarios that require authentication.
 
+use refrain::node::admission::{Grant, Permission, Permissions, PrincipalEntry, TokenHash};
+use refrain::node::config::Config;
+use refrain::node::domain::Principal;
 use refrain::proto::v1::{
     AddRequest, InitRequest, StatusRequest, cluster_service_client::ClusterServiceClient,
 };
@@ -8,6 +11,19 @@ use tonic::Request;
 use super::harness::TIMEOUT;
 use crate::operator::{leader_host, wait_until};
 use crate::world::{PEER_PORT, channel, name};
+
+pub const ADA: &str = "ada";
+pub const BOB: &str = "bob";
+
+/// Configures two principals with all permissions. Their names are also their access tokens.
+pub fn add_principals(config: &mut Config) {
+    for name in [ADA, BOB] {
+        let all = Grant::unlimited(Permissions::of(&Permission::ALL));
+        let tokens = vec![TokenHash::of(name.as_bytes())];
+        let entry = PrincipalEntry::new(Principal::parse(name).unwrap(), tokens, vec![all]);
+        config.principals.add(entry).unwrap();
+    }
+}
 
 /// Wraps `message` in a request with a bearer token.
 pub fn with_token<T>(token: &str, message: T) -> Request<T> {

@@ -1,8 +1,6 @@
 //! `Check` and `BatchCheck`: decide whether a subject's data may be used for a purpose.
-//!
-//! Consecutive checks in a batch usually differ only in their identifiers. Such a run shares one
-//! [`CheckParams`], and is parsed, authorized, planned and counted once.
 
+mod batch;
 mod request;
 mod respond;
 
@@ -10,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
+use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    CheckPlan, DecisionQuery, IdentifierRef, Millis, Namespace, PurposeName, Region, Rejection,
-    Revision, ServiceName, State, SubjectToken, Verdict, wire::Writer,
+    DecisionQuery, Millis, Namespace, PurposeName, Region, Rejection, Revision, ServiceName, State,
+    SubjectToken, Verdict, wire::Writer,
 };
 use refrain_proto::{
     RawCodec,
@@ -24,16 +22,20 @@ use refrain_proto::{
     },
 };
 use refrain_telemetry::traces;
-use tokio::time::Instant;
 use tonic::Status;
 
 use self::request::{BatchRef, CheckFields, Wiped};
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, RawIdentifiers},
+    limits,
     status::{Failure, Input},
 };
 
-pub use self::respond::without_prefix;
+pub use self::{
+    batch::{Decided, RawChecks},
+    respond::without_prefix,
+};
 
 /// The expected size of an encoded result, in bytes.
 const RESULT_BYTES: usize = 128;
@@ -61,12 +63,28 @@ pub struct Check {
 
 static NO_SERVICE: ServiceName = ServiceName::none();
 
-impl Check {
-    pub fn need(&self) -> Requirement<'_> {
-        let purpose = AccessScope::One(&self.params.purpose);
-        Requirement::within(Permission::Check, &self.params.namespace, purpose)
+impl CheckParams {
+    fn parse(call: &Call, fields: &CheckFields<'_>) -> Result<Self, Rejection> {
+        let service = ServiceName::parse(fields.service)?;
+        Ok(Self {
+            namespace: convert::namespace(fields.namespace)?,
+            purpose: PurposeName::parse(fields.purpose)?,
+            speaks_for_service: call.caller.can_act_as(&service),
+            service,
+            schema_version: fields.schema_version,
+            min_revision: fields.min_revision,
+            want_stamp: fields.want_stamp,
+            region: convert::region(fields.region)?,
+        })
     }
 
+    pub fn need(&self) -> Requirement<'_> {
+        let purpose = AccessScope::One(&self.purpose);
+        Requirement::within(Permission::Check, &self.namespace, purpose)
+    }
+}
+
+impl Check {
     /// Evaluates this check with [`State::decide`].
     pub fn decide(&self, state: &State, at: Millis) -> Result<Verdict, Rejection> {
         state.decide(&self.query(at))
@@ -97,17 +115,20 @@ impl Check {
 
 impl Api {
     pub async fn check(&self, call: Call, request: CheckRequest) -> Result<CheckResponse, Failure> {
-        let check = self.parse_check(&call, &(&request).into(), &request.identifiers);
-        convert::zeroize_identifiers(request.identifiers);
-        let check = check?;
+        let params = CheckParams::parse(&call, &(&request).into());
+        let identifiers = RawIdentifiers(request.identifiers);
+        let params = Arc::new(params?);
         let deadline = call.deadline.step();
-        let verdict = self
-            .read_with_deadline(&call, deadline, check.need(), |state, at| {
-                let params = &check.params;
-                check_not_ahead(state, params.schema_version, params.min_revision)?;
-                check.decide(state, at)
-            })
-            .await;
+        let read = self.read_with_deadline(&call, deadline, params.need(), |state, at| {
+            let check = Check {
+                params: Arc::clone(&params),
+                tokens: self.tokens_at(state, &params.namespace, &identifiers)?,
+            };
+            let reached = check_not_ahead(state, params.schema_version, params.min_revision);
+            let verdict = reached.and_then(|()| check.decide(state, at));
+            Ok((check, verdict.map_err(Failure::from)))
+        });
+        let (check, verdict) = read.await?;
         let signer = if check.params.want_stamp && verdict.is_ok() {
             self.authority().signer(deadline).await
         } else {
@@ -125,8 +146,10 @@ impl Api {
         call: Call,
         request: BatchCheckRequest,
     ) -> Result<BatchCheckResponse, Failure> {
-        let mut results = Vec::with_capacity(admit_batch(&call, request.items.len())?);
-        let checks = self.parse_authorized_checks(&call, request.items);
+        let requests = RawChecks(request.items);
+        let mut results = Vec::with_capacity(admit_batch(&call, requests.0.len())?);
+        let deadline = call.deadline.step();
+        let decided = self.decide_requests(&call, requests, deadline).await?;
         let emit = |result: Result<&CheckResponse, ItemError>| {
             let result = Some(match result {
                 Ok(response) => batch_check_item::Result::Ok(response.clone()),
@@ -134,14 +157,14 @@ impl Api {
             });
             results.push(BatchCheckItem { result });
         };
-        let revision = self.evaluate_batch(&call, checks, emit).await?;
+        let revision = decided.revision;
+        self.emit_results(decided, deadline, emit).await;
         Ok(BatchCheckResponse { results, revision })
     }
 
     /// Like [`Self::batch_check`], but takes and returns encoded messages without copying their
     /// fields.
     pub async fn batch_check_encoded(&self, call: Call, request: Bytes) -> Result<Vec<u8>, Status> {
-        // The request contains raw identifiers, so it is wiped before the call waits for a quorum.
         let request = Wiped(request.into());
         let Some(batch) = BatchRef::decode(&request.0) else {
             // The generated decoder produces the error for an invalid request.
@@ -149,136 +172,18 @@ impl Api {
             drop(request);
             return Ok(Box::pin(response).await?.encode_to_vec());
         };
-        let mut encoded =
-            Vec::with_capacity(admit_batch(&call, batch.items().len())? * RESULT_BYTES);
-        let checks = self.parse_runs(&call, batch.items());
+        let mut encoded = Vec::with_capacity(admit_batch(&call, batch.len())? * RESULT_BYTES);
+        let deadline = call.deadline.step();
+        let decided = self.decide_batch(&call, &batch, deadline).await?;
         drop(batch);
         drop(request);
         let emit = |result: Result<&CheckResponse, ItemError>| {
             respond::write_item(&mut Writer(&mut encoded), result);
         };
-        let revision = self.evaluate_batch(&call, checks, emit).await?;
+        let revision = decided.revision;
+        self.emit_results(decided, deadline, emit).await;
         Writer(&mut encoded).number(2, revision);
         Ok(encoded)
-    }
-
-    async fn evaluate_batch(
-        &self,
-        call: &Call,
-        checks: Vec<Result<Check, Failure>>,
-        emit: impl FnMut(Result<&CheckResponse, ItemError>),
-    ) -> Result<Revision, Failure> {
-        let deadline = call.deadline.step();
-        let (verdicts, revision) = self.decide_all(call, &checks, deadline).await?;
-        self.emit_results(&checks, verdicts, deadline, emit).await;
-        Ok(revision)
-    }
-
-    fn parse_check<'i, I>(
-        &self,
-        call: &Call,
-        fields: &CheckFields<'_>,
-        identifiers: &'i [I],
-    ) -> Result<Check, Failure>
-    where
-        &'i I: Into<IdentifierRef<'i>>,
-    {
-        let service = ServiceName::parse(fields.service)?;
-        let namespace = convert::namespace(fields.namespace)?;
-        let parent = self.authority().parent(&namespace);
-        let tokens = self.tokenize(&namespace, parent.as_ref(), identifiers)?;
-        let params = Arc::new(CheckParams {
-            namespace,
-            purpose: PurposeName::parse(fields.purpose)?,
-            speaks_for_service: call.caller.can_act_as(&service),
-            service,
-            schema_version: fields.schema_version,
-            min_revision: fields.min_revision,
-            want_stamp: fields.want_stamp,
-            region: convert::region(fields.region)?,
-        });
-        Ok(Check { params, tokens })
-    }
-
-    /// Parses and authorizes one check of a stream.
-    pub fn parse_authorized_check(
-        &self,
-        call: &Call,
-        request: CheckRequest,
-    ) -> Result<Check, Failure> {
-        let check = self.parse_check(call, &(&request).into(), &request.identifiers);
-        convert::zeroize_identifiers(request.identifiers);
-        let check = check?;
-        (self.authority()).authorize(&call.caller, &check.need().into())?;
-        Ok(check)
-    }
-
-    /// Parses and authorizes the checks of a batch. An error fails only its own check.
-    pub fn parse_authorized_checks(
-        &self,
-        call: &Call,
-        requests: Vec<CheckRequest>,
-    ) -> Vec<Result<Check, Failure>> {
-        let items = requests.iter();
-        let checks = self.parse_runs(call, items.map(|item| (item.into(), &item.identifiers[..])));
-        for request in requests {
-            convert::zeroize_identifiers(request.identifiers);
-        }
-        checks
-    }
-
-    fn parse_runs<'a, I: 'a>(
-        &self,
-        call: &Call,
-        items: impl Iterator<Item = (CheckFields<'a>, &'a [I])>,
-    ) -> Vec<Result<Check, Failure>>
-    where
-        &'a I: Into<IdentifierRef<'a>>,
-    {
-        // The fields, parameters and parent namespace of the last valid and authorized check.
-        let mut run: Option<(CheckFields<'a>, Arc<CheckParams>, _)> = None;
-        let parse = |(fields, identifiers)| {
-            if let Some((_, params, parent)) = run.as_ref().filter(|run| run.0 == fields) {
-                let tokens =
-                    self.tokenize(&params.namespace, Option::as_ref(parent), identifiers)?;
-                let params = Arc::clone(params);
-                return Ok(Check { params, tokens });
-            }
-            let check = self.parse_check(call, &fields, identifiers)?;
-            let authority = self.authority();
-            authority.authorize(&call.caller, &check.need().into())?;
-            let parent = authority.parent(&check.params.namespace);
-            run = Some((fields, Arc::clone(&check.params), parent));
-            Ok(check)
-        };
-        items.map(parse).collect()
-    }
-
-    /// Evaluates all valid checks at a single revision. Returns the verdicts and that revision.
-    /// Errors in `checks` are passed through unchanged.
-    pub async fn decide_all(
-        &self,
-        call: &Call,
-        checks: &[Result<Check, Failure>],
-        deadline: Instant,
-    ) -> Result<(Vec<Result<Verdict, Failure>>, Revision), Failure> {
-        let mut runs: Vec<&Check> = checks.iter().flatten().collect();
-        runs.dedup_by(|check, previous| check.is_in_run_of(previous));
-        let needs = Requirements::from(Requirement::anywhere(Permission::Check))
-            .and(runs.into_iter().map(Check::need));
-        self.read_with_deadline(call, deadline, needs, |state, at| {
-            let mut run: Option<(&Check, CheckPlan<'_>)> = None;
-            let verdicts = checks.iter().map(|check| {
-                let check = check.as_ref().map_err(Failure::clone)?;
-                let (_, plan) = match &run {
-                    Some(run) if check.is_in_run_of(run.0) => run,
-                    _ => run.insert((check, state.plan_check(&check.query(at))?)),
-                };
-                Ok(plan.decide(&check.tokens)?)
-            });
-            Ok((verdicts.collect(), state.revision()))
-        })
-        .await
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use refrain_domain::{FormRef, IdentifierRef, Revision, wire::read_fields};
 use refrain_proto::v1::CheckRequest;
 
-use crate::limits;
+use crate::{convert::tokenizing_work, limits};
 
 /// Estimated size of an encoded check in bytes, used to preallocate.
 const ITEM_BYTES: usize = 40;
@@ -82,14 +82,29 @@ impl Drop for Wiped {
     }
 }
 
+/// The fields of a check, and the range of its identifiers in the batch.
+pub type Item<'a> = (CheckFields<'a>, Range<usize>);
+
 /// A decoded `BatchCheckRequest`.
 pub struct BatchRef<'a> {
-    /// The fields of each check, and the range of `identifiers` that belongs to it.
-    items: Vec<(CheckFields<'a>, Range<usize>)>,
+    items: Vec<Item<'a>>,
     identifiers: Vec<IdentifierRef<'a>>,
 }
 
 impl<'a> BatchRef<'a> {
+    pub fn of(requests: &'a [CheckRequest]) -> Self {
+        let mut identifiers = Vec::with_capacity(requests.len());
+        let items = requests.iter().map(|request| {
+            // One identifier over the limit is enough for the check to be rejected.
+            let named = request.identifiers.iter().take(limits::MAX_IDENTIFIERS + 1);
+            let first = identifiers.len();
+            identifiers.extend(named.map(IdentifierRef::from));
+            (request.into(), first..identifiers.len())
+        });
+        let items = items.collect();
+        Self { items, identifiers }
+    }
+
     /// Returns `None` if the request is malformed, has unknown fields or exceeds a limit.
     pub fn decode(request: &'a [u8]) -> Option<Self> {
         let expected = (request.len() / ITEM_BYTES).min(limits::MAX_BATCH_ITEMS);
@@ -126,9 +141,32 @@ impl<'a> BatchRef<'a> {
         Some(())
     }
 
-    pub fn items(&self) -> impl ExactSizeIterator<Item = (CheckFields<'_>, &[IdentifierRef<'_>])> {
-        let items = self.items.iter();
-        items.map(|(fields, range)| (*fields, &self.identifiers[range.clone()]))
+    pub fn len(&self) -> usize {
+        self.items.len()
+    }
+
+    pub fn identifiers(&self, item: &Item<'a>) -> &[IdentifierRef<'a>] {
+        &self.identifiers[item.1.clone()]
+    }
+
+    /// Groups consecutive items that differ only in their identifiers.
+    pub fn runs(&self, items: Range<usize>) -> impl Iterator<Item = &[Item<'a>]> {
+        self.items[items].chunk_by(|one, next| one.0 == next.0)
+    }
+
+    /// Returns the end of the items from `start` whose tokenizing work reaches `budget`.
+    pub fn end_of_work(&self, start: usize, budget: usize) -> usize {
+        let mut work = 0;
+        let within = self.items[start..].iter().take_while(|item| {
+            let is_within = work < budget;
+            work += self
+                .identifiers(item)
+                .iter()
+                .map(tokenizing_work)
+                .sum::<usize>();
+            is_within
+        });
+        start + within.count()
     }
 }
 
@@ -196,11 +234,11 @@ mod tests {
                 return Ok(());
             };
             let expected = BatchCheckRequest::decode(&encoded[..]).unwrap().items;
-            prop_assert_eq!(batch.items().len(), expected.len());
-            for ((fields, identifiers), expected) in batch.items().zip(&expected) {
-                prop_assert_eq!(fields, expected.into());
+            prop_assert_eq!(batch.len(), expected.len());
+            for (item, expected) in batch.items.iter().zip(&expected) {
+                prop_assert_eq!(item.0, expected.into());
                 let expected = expected.identifiers.iter().map(IdentifierRef::from);
-                prop_assert!(identifiers.iter().copied().eq(expected));
+                prop_assert!(batch.identifiers(item).iter().copied().eq(expected));
             }
         }
     }

@@ -10,7 +10,7 @@ use refrain_domain::{
 use refrain_proto::v1::{CheckResponse, ItemError};
 use tokio::time::Instant;
 
-use super::Check;
+use super::{Check, Decided};
 use crate::{Api, convert::responses, status::Failure};
 
 /// Number of stamps to sign before yielding to other tasks.
@@ -143,11 +143,13 @@ impl Api {
     /// Calls `emit` with the response or error for each check, in order.
     pub async fn emit_results(
         &self,
-        checks: &[Result<Check, Failure>],
-        verdicts: Vec<Result<Verdict, Failure>>,
+        decided: Decided,
         deadline: Instant,
         mut emit: impl FnMut(Result<&CheckResponse, ItemError>),
     ) {
+        let Decided {
+            checks, verdicts, ..
+        } = decided;
         let needs_signer = (checks.iter().flatten()).any(|check| check.params.want_stamp);
         let signer = if needs_signer && verdicts.iter().any(Result::is_ok) {
             self.authority().signer(deadline).await

@@ -7,11 +7,13 @@ use refrain_domain::{
     Body, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName, SetPreference,
     Signal,
 };
-use refrain_proto::v1::{Evidence, SetPreferencesRequest, SetPreferencesResponse};
+use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
 
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, Converter},
+    limits,
     status::{Failure, Input},
 };
 
@@ -21,7 +23,10 @@ impl Api {
     pub async fn request_confirmation(
         &self,
         call: &Call,
-        request: SetPreferencesRequest,
+        request: &SetPreferencesRequest,
+        identifiers: &[Identifier],
+        converter: &Converter<'_>,
+        deadline: Instant,
     ) -> Result<SetPreferencesResponse, Failure> {
         if !request.opt_out.is_empty() {
             return Err(Rejection::ConsentInvalid {
@@ -29,13 +34,16 @@ impl Api {
             }
             .into());
         }
-        if request.identifiers.len() > limits::MAX_LINK_IDENTIFIERS
+        if identifiers.len() > limits::MAX_LINK_IDENTIFIERS
             || request.opt_in.len() > limits::MAX_LINK_PURPOSES
         {
             return Err(Input::LinkTooLarge.into());
         }
-        let evidence = request.evidence.ok_or(Rejection::EvidenceRequired)?;
-        let subject = self.subject_for_preferences(&request.namespace, request.identifiers)?;
+        let evidence = request
+            .evidence
+            .clone()
+            .ok_or(Rejection::EvidenceRequired)?;
+        let tokens = converter.preference_tokens(identifiers)?;
         let purposes = convert::purposes(&request.opt_in)?;
         let (id, opaque_key) = self.idempotency_key(call, &request.request_id, true)?;
         let request_id = self.request_id(id)?;
@@ -43,11 +51,10 @@ impl Api {
         // idempotency key has no timestamp, so use `expressed_at` in that case.
         let expressed_at = request.expressed_at.filter(|_| opaque_key.is_some());
         let expressed_at = expressed_at.as_ref().map(convert::time).transpose()?;
-        let deadline = call.deadline.step();
         let unconfirmed = SetPreference {
             request_id,
-            namespace: subject.namespace,
-            tokens: subject.tokens,
+            namespace: converter.settings.namespace.clone(),
+            tokens,
             opt_out: purposes.clone(),
             opt_in: Vec::new(),
             signal: Signal::Unconfirmed,
@@ -59,7 +66,7 @@ impl Api {
             service: ServiceName::parse(&request.service)?,
             region: convert::region(&request.region)?,
             valid_for_days: request.valid_for_days,
-            consent_text: request.consent_text,
+            consent_text: request.consent_text.clone(),
             children: Vec::new(),
             list: None,
             channel: None,
@@ -93,7 +100,7 @@ impl Api {
         let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);
         let (namespace, service) = (unconfirmed.namespace.clone(), unconfirmed.service.clone());
         let written = self
-            .write_preference(call, deadline, unconfirmed, AckLevel::Effective)
+            .write_preference(call, deadline, unconfirmed, converter, AckLevel::Effective)
             .await;
         self.record_write_usage(&service, request.schema_version, &purposes, &written);
         let request_id = convert::response_request_id(&request.request_id, request_id);
@@ -169,6 +176,8 @@ impl Api {
             ),
             ..browser
         };
+        // The schema version below must be the current one.
+        self.authority().catch_up(deadline).await?;
         let request_id = self.request_id("")?;
         let set = Body::SetPreference(SetPreference {
             request_id,

@@ -7,8 +7,8 @@ mod confirm;
 use refrain_admission::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
-    Body, Millis, Purpose, PurposeName, Rejection, SetPreference, Signal, SubjectToken,
-    TokensByNamespace,
+    Body, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal, State,
+    SubjectToken, TokensByNamespace,
 };
 use refrain_proto::v1::{
     CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
@@ -17,7 +17,9 @@ use refrain_proto::v1::{
 use tokio::time::Instant;
 
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, RawIdentifiers},
+    limits,
     signed::link::{PageLink, UnsubscribeLink},
     status::{Failure, Input},
 };
@@ -32,6 +34,41 @@ struct LinkPurposes {
     /// A purpose in the link that is not in the registry, if any.
     unknown: Option<PurposeName>,
     schema_version: u32,
+}
+
+impl LinkPurposes {
+    fn resolve(
+        state: &State,
+        namespace: &Namespace,
+        names: &[PurposeName],
+    ) -> Result<Self, Rejection> {
+        super::check_namespace(state, namespace)?;
+        let registry = state.registry();
+        let mut link_purposes = Self {
+            purposes: Vec::new(),
+            essential: Vec::new(),
+            unknown: None,
+            schema_version: registry.schema_version(),
+        };
+        for name in names {
+            let (name, description) = match registry.get(name) {
+                Some(Purpose {
+                    essential: true, ..
+                }) => {
+                    link_purposes.essential.push(name.clone());
+                    continue;
+                }
+                Some(purpose) => (&purpose.name, purpose.description.clone()),
+                None if name.is_root() => (name, String::new()),
+                None => {
+                    link_purposes.unknown = Some(name.clone());
+                    continue;
+                }
+            };
+            link_purposes.purposes.push((name.clone(), description));
+        }
+        Ok(link_purposes)
+    }
 }
 
 /// Returns the permissions that the holder of a preference center link has. They apply only to the
@@ -56,18 +93,30 @@ impl Api {
         {
             return Err(Input::LinkTooLarge.into());
         }
-        let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
+        let purposes = convert::purposes(&request.purposes)?;
+        // Validate the link now, because it cannot be corrected once it has been sent.
+        let needs = Requirements::for_each(Permission::OptOut, &namespace, &purposes);
+        let read = self.read(&call, needs, |state, _| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            Ok((
+                convert::writable_tokens(tokens, state.has_list_partitions()),
+                state.has_durable_proof(),
+                LinkPurposes::resolve(state, &namespace, &purposes)?,
+            ))
+        });
+        let (tokens, with_parent, resolved) = read.await?;
         let link = UnsubscribeLink {
-            namespace: subject.namespace,
-            tokens: subject.tokens,
-            purposes: convert::purposes(&request.purposes)?,
+            namespace,
+            tokens,
+            purposes,
         };
         // Include the subject's tokens for the parent namespace, so that unsubscribing also links
         // the subject's identifiers in that namespace. Omit these tokens in two cases: when some
         // members run a version that cannot parse them, and when the link would be too long for an
         // email header.
         let key = &self.parts().link_key;
-        let with_parent = self.authority().has_durable_proof();
         let signed = with_parent
             .then(|| key.sign_unsubscribe(&link))
             .flatten()
@@ -83,9 +132,6 @@ impl Api {
                 })
             });
         let signed = signed.ok_or(Input::LinkTooLarge)?;
-        // Validate the link now, because it cannot be corrected once it has been sent.
-        let resolved = self.link_purposes(&call.caller, &link, call.deadline.step());
-        let resolved = resolved.await?;
         if let Some(unknown) = resolved.unknown {
             let purpose = unknown.to_string();
             return Err(Rejection::PurposeUnknown { purpose }.into());
@@ -171,9 +217,12 @@ impl Api {
         link: &UnsubscribeLink,
         deadline: Instant,
     ) -> Result<LinkPurposes, Failure> {
-        let resolved = self
-            .link_purposes(&Caller::link(&[Permission::OptOut])?, link, deadline)
-            .await?;
+        let caller = Caller::link(&[Permission::OptOut])?;
+        let need = Requirement::anywhere(Permission::OptOut);
+        let resolved = self.authority().read(&caller, need, deadline, |state, _| {
+            LinkPurposes::resolve(state, &link.namespace, &link.purposes)
+        });
+        let resolved = resolved.await?;
         if !resolved.purposes.is_empty() {
             return Ok(resolved);
         }
@@ -219,47 +268,9 @@ impl Api {
         let outcome = if verified {
             authority.write_or_spool(&caller, set, deadline).await?
         } else {
-            authority.spool(&caller, set).await?;
+            authority.spool(&caller, set, false).await?;
             SubmitOutcome::Spooled
         };
         Ok((resolved.purposes, outcome))
-    }
-
-    async fn link_purposes(
-        &self,
-        caller: &Caller,
-        link: &UnsubscribeLink,
-        deadline: Instant,
-    ) -> Result<LinkPurposes, Failure> {
-        let needs = Requirements::for_each(Permission::OptOut, &link.namespace, &link.purposes);
-        let link_purposes = self.authority().read(caller, needs, deadline, |state, _| {
-            super::check_namespace(state, &link.namespace)?;
-            let registry = state.registry();
-            let mut link_purposes = LinkPurposes {
-                purposes: Vec::new(),
-                essential: Vec::new(),
-                unknown: None,
-                schema_version: registry.schema_version(),
-            };
-            for name in &link.purposes {
-                let (name, description) = match registry.get(name) {
-                    Some(Purpose {
-                        essential: true, ..
-                    }) => {
-                        link_purposes.essential.push(name.clone());
-                        continue;
-                    }
-                    Some(purpose) => (&purpose.name, purpose.description.clone()),
-                    None if name.is_root() => (name, String::new()),
-                    None => {
-                        link_purposes.unknown = Some(name.clone());
-                        continue;
-                    }
-                };
-                link_purposes.purposes.push((name.clone(), description));
-            }
-            Ok(link_purposes)
-        });
-        Ok(link_purposes.await?)
     }
 }

@@ -8,7 +8,7 @@ use refrain_proto::v1::{ListProcessingRequest, ListProcessingResponse, ReportedP
 use crate::{
     Api, Call,
     calls::{check_namespace, preferences::resolve_tokens},
-    convert::{Subject, responses},
+    convert::{self, RawIdentifiers, responses},
     limits,
     status::Failure,
 };
@@ -30,11 +30,12 @@ impl Api {
         request: ListProcessingRequest,
         limit: usize,
     ) -> Result<ListProcessingResponse, Failure> {
-        let Subject { namespace, tokens } =
-            self.subject(&request.namespace, request.identifiers)?;
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
         let deadline = call.deadline.step();
         let need = Requirement::over(Permission::Audit, Some(&namespace));
         let found = self.read_with_deadline(&call, deadline, need, |state, _| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             check_namespace(state, &namespace)?;
             let (person_tokens, _) = resolve_tokens(state, &namespace, &tokens, true)?;
             let violations = state

@@ -12,7 +12,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_admission::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_domain::{
-    Namespace, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
+    ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use tokio::time::Instant as Deadline;
@@ -25,7 +25,9 @@ use self::{
     summary::{aggregate_violations, build_response},
 };
 use crate::{
-    Api, Call, convert, limits,
+    Api, Call,
+    convert::{self, Converter, RawIdentifiers},
+    limits,
     status::{Failure, Input, Transport},
 };
 
@@ -101,18 +103,19 @@ impl Api {
         // reference a stamp that was signed before its key was retired.
         let keys = self.read_with_deadline(call, deadline, needs(), |state, _| {
             let cluster_id = state.cluster_id().ok_or(Rejection::ClusterNotInitialised)?;
-            Ok((cluster_id, state.stamp_keys().to_vec()))
+            let converter = self.converter(state.token_settings(&namespace));
+            Ok((cluster_id, state.stamp_keys().to_vec(), converter))
         });
-        let (cluster_id, keys) = keys.await?;
+        let (cluster_id, keys, converter) = keys.await?;
         let started_at = Instant::now();
         let registry = self.authority().registry();
         let verifier = ProofVerifier::new(&self.parts().decision_key, &cluster_id, &keys, registry);
         let (mut reports, mut rejected) = (Vec::new(), Vec::new());
         for (index, report) in batch.reports.into_iter().enumerate() {
             let schema_version = batch.schema_version;
-            match self.parse_report(
+            match Self::parse_report(
                 call,
-                &namespace,
+                &converter,
                 &service,
                 schema_version,
                 report,
@@ -148,15 +151,15 @@ impl Api {
 
     /// Parses a report and verifies the decision ID or stamp that it references.
     fn parse_report(
-        &self,
         call: &Call,
-        namespace: &Namespace,
+        converter: &Converter<'_>,
         service: &ServiceName,
         schema_version: u32,
         report: Processing,
         verifier: &ProofVerifier<'_>,
     ) -> Result<ProcessingReport, Failure> {
-        let tokens = self.tokens(namespace, report.identifiers)?;
+        let namespace = &converter.settings.namespace;
+        let tokens = converter.tokens(&RawIdentifiers(report.identifiers))?;
         let purpose = PurposeName::parse(&report.purpose)?;
         let at = report.processed_at.as_ref().ok_or(Input::TimeInvalid)?;
         let at = convert::time(at)?;

@@ -60,7 +60,7 @@ impl ChangeLog {
         use EventKind::{
             Anomaly, Linked, OptIn, OptOut, Preferences, Released, Repeated, Violation,
         };
-        let slot_count = state.namespaces.slot_count();
+        let assignments = state.namespaces.assignments();
         state.records.touched = state.has_gates().then(Vec::new);
         let applied = state.apply(command);
         let mut touched = state.records.touched.take().unwrap_or_default();
@@ -69,7 +69,7 @@ impl ChangeLog {
             return applied;
         }
         let mut kinds = applied.events.iter().map(|(event, _)| event.kind);
-        if slot_count != state.namespaces.slot_count()
+        if assignments != state.namespaces.assignments()
             || !kinds.all(|kind| {
                 matches!(
                     kind,

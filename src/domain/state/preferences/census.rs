@@ -1,20 +1,23 @@
 //! Counts the people who are currently opted out of, or opted in to, each purpose.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
 
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::decide::{DecisionQuery, Reason};
 use super::record::Key;
 use crate::{
-    ids::Millis,
+    ids::{Millis, Revision},
     names::{IdentifierType, Namespace, PurposeName, ServiceName},
     registry::PurposeId,
     rejection::Rejection,
     token::SubjectToken,
 };
 
-/// The number of people with a preference in one namespace. Linked identifiers count as one person.
+/// The number of people with a preference in one namespace. Identifiers count as one person if they
+/// are linked, or if their latest change is the same event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeopleCounts {
     /// The number of people for whom an opt-out denies at least one purpose.
@@ -26,6 +29,28 @@ pub struct PeopleCounts {
 
 /// The purpose and kind of each of a person's records.
 type Shape = Vec<(PurposeId, u8)>;
+
+/// A set of revisions that uses one bit for each.
+#[derive(Default)]
+struct RevisionSet(HashMap<Revision, u64>);
+
+impl RevisionSet {
+    /// Adds a revision and returns whether it is new.
+    fn insert(&mut self, revision: Revision) -> bool {
+        let (word, bit) = (
+            self.0.entry(revision / 64).or_default(),
+            1 << (revision % 64),
+        );
+        let is_new = *word & bit == 0;
+        *word |= bit;
+        is_new
+    }
+
+    fn contains(&self, revision: Revision) -> bool {
+        let word = self.0.get(&(revision / 64));
+        word.is_some_and(|word| word & (1 << (revision % 64)) != 0)
+    }
+}
 
 impl PeopleCounts {
     fn add(&mut self, reasons: &[(&PurposeName, Reason)], people: u64) {
@@ -54,19 +79,14 @@ impl State {
         // Without an opt-in, the order of a person's records is irrelevant. Such people are grouped
         // by their records, and only one of each group is evaluated.
         let mut groups = HashMap::<(NamespaceId, Shape), (Vec<SubjectToken>, u64)>::new();
-        let (mut keys, mut group) = (Vec::new(), (NamespaceId(0), Shape::new()));
-        for key in self.records.keys() {
-            let owner = self.namespaces.owner(key.namespace());
-            self.record_keys(owner, &subject(&key), &mut keys);
-            if keys.iter().min() != Some(&key) {
-                continue;
-            }
+        let mut group = (NamespaceId(0), Shape::new());
+        self.for_each_person(&subject, |owner, keys| {
             let records = || keys.iter().flat_map(|key| self.records.get(key).iter());
             let tokens = || keys.iter().map(subject).collect::<Vec<_>>();
             if records().any(super::Record::opts_in) {
                 let reasons = self.reasons(owner, &tokens(), at);
                 counts.entry(owner).or_default().add(&reasons, 1);
-                continue;
+                return;
             }
             group.0 = owner;
             group.1.clear();
@@ -77,7 +97,7 @@ impl State {
                 Some((_, people)) => *people += 1,
                 None => drop(groups.insert(group.clone(), (tokens(), 1))),
             }
-        }
+        });
         for ((owner, _), (tokens, people)) in groups {
             let reasons = self.reasons(owner, &tokens, at);
             counts.entry(owner).or_default().add(&reasons, people);
@@ -87,6 +107,54 @@ impl State {
             Some((name.clone(), counts))
         });
         Ok(named.collect())
+    }
+
+    /// Calls `visit` with the namespace and the record keys of each person.
+    ///
+    /// One identifier can have several tokens, which are not linked if its type is not. Records do
+    /// not store a token's role, so such tokens are recognized by the event that wrote them.
+    fn for_each_person(
+        &self,
+        subject: &impl Fn(&Key) -> SubjectToken,
+        mut visit: impl FnMut(NamespaceId, &[Key]),
+    ) {
+        let (mut seen, mut shared) = (RevisionSet::default(), RevisionSet::default());
+        self.for_each_linked_group(subject, |_, _, latest| {
+            if !seen.insert(latest) {
+                shared.insert(latest);
+            }
+        });
+        let mut merged = Vec::new();
+        self.for_each_linked_group(subject, |owner, keys, latest| {
+            if shared.contains(latest) {
+                merged.extend(keys.iter().map(|key| (latest, owner, *key)));
+            } else {
+                visit(owner, keys);
+            }
+        });
+        merged.sort_unstable();
+        for person in merged.chunk_by(|one, other| one.0 == other.0) {
+            let keys: Vec<Key> = person.iter().map(|(.., key)| *key).collect();
+            visit(person[0].1, &keys);
+        }
+    }
+
+    /// Calls `visit` with the namespace, the record keys and the latest revision of each group of
+    /// linked tokens.
+    fn for_each_linked_group(
+        &self,
+        subject: &impl Fn(&Key) -> SubjectToken,
+        mut visit: impl FnMut(NamespaceId, &[Key], Revision),
+    ) {
+        let mut keys = Vec::new();
+        for key in self.records.keys() {
+            let owner = self.namespaces.owner(key.namespace());
+            self.record_keys(owner, &subject(&key), &mut keys);
+            if keys.iter().min() == Some(&key) {
+                let latest = keys.iter().map(|key| self.records.get(key).last_revision());
+                visit(owner, &keys, latest.max().unwrap_or_default());
+            }
+        }
     }
 
     /// Replaces `keys` with every key under which the person has records, in the namespace and in

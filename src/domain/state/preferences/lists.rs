@@ -211,7 +211,7 @@ impl Apply<'_> {
         let partition = namespaces.list(parent, &list.name);
         // If the parent namespace has reached its limit on lists, store the identifier link in that
         // namespace itself instead of in a list. Undoing the import does not remove such a link.
-        let has_partition = partition.is_some() || namespaces.can_add_list(parent);
+        let has_partition = partition.is_some() || self.state.slot_for_list(parent).is_ok();
         if self
             .state
             .would_link(partition.unwrap_or(parent), &parent_tokens)
@@ -297,9 +297,17 @@ impl Apply<'_> {
         }
         let mut event_id = self.command.event_id;
         let mut first = None;
-        let child = set
+        // A child may have been removed since the request was created. Below feature level 13, that
+        // rejects the request after it has changed the parent's list.
+        let (state, parent) = (&*self.state, self.state.namespaces.id(&set.namespace)?);
+        let is_child = |name| !state.reuses_slots() || state.child(parent, name).is_some();
+        let children: Vec<_> = set
             .children
             .iter()
+            .filter(|(name, _)| is_child(name))
+            .collect();
+        let child = children
+            .into_iter()
             .map(|(child, tokens)| (child, list.qualified(&set.namespace), &tokens[..]));
         let here = (&set.namespace, list.clone(), set.recorded_tokens());
         for (namespace, name, tokens) in std::iter::once(here).chain(child) {

@@ -262,9 +262,12 @@ impl State {
 
     /// Like `last_revision`, but takes the partition of a namespace or of one of its lists.
     pub fn last_revision_at(&self, id: NamespaceId, token: &Token) -> Revision {
-        let partitions = self.records_by_partition(id, *token);
-        let last = partitions.map(|(_, records)| records.last_revision());
-        last.max().unwrap_or(0)
+        let owner = self.namespaces.owner(id);
+        let revisions = self.records.of_token(*token).flat_map(|(slot, records)| {
+            let revisions = records.all().map(Record::revision);
+            revisions.filter(move |revision| self.namespaces.owner_at(slot, *revision) == owner)
+        });
+        revisions.max().unwrap_or(0)
     }
 
     /// Returns the number of changes that were redundant and therefore created no new event.

@@ -91,8 +91,11 @@ impl State {
         if let Some(slot) = self.namespaces.list(namespace_id, &list.name) {
             return Ok(slot);
         }
-        let info = ListInfo::new(namespace_id, list.name.clone(), event.revision);
-        Arc::make_mut(&mut self.namespaces).add_list(info)
+        self.add_list(ListInfo::new(
+            namespace_id,
+            list.name.clone(),
+            event.revision,
+        ))
     }
 
     pub fn fold_undone(&mut self, event: &Event) -> Result<(), Rejection> {

@@ -71,3 +71,32 @@ fn census_matches_one_check_per_person() {
         [(Namespace::default_namespace(), expected)]
     );
 }
+
+#[test]
+fn unlinked_identifier_with_alternate_tokens_counts_once() {
+    let (key, namespace) = (TokenKey::new([7; 32]), Namespace::default_namespace());
+    let tokenizer = Tokenizer {
+        key: &key,
+        namespace: &namespace,
+        parent: None,
+        country: None,
+    };
+    let mut harness = StateHarness::new();
+    for (id, purpose) in [
+        ("6D92078A-8246-4BA4-AE5B-76104861E7DC", "sale"),
+        ("6d92078a-8246-4ba4-ae5b-76104861e7dc", "marketing"),
+        ("00000000-8246-4ba4-ae5b-76104861e7dc", "sale"),
+    ] {
+        let device = IdentifierRef {
+            r#type: "device",
+            form: Some(FormRef::Value(id)),
+        };
+        let mut set = harness.preference(Change::OptOut, &[], &[purpose]);
+        set.tokens = tokenizer.tokens(&[device]).unwrap();
+        assert_eq!(set.tokens.len(), 3);
+        harness.send(Body::SetPreference(set)).unwrap();
+    }
+    let counted = &harness.state.count_people(Millis(harness.now)).unwrap()[&namespace];
+    assert_eq!(counted.opted_out, 2);
+    assert_eq!(counted.purposes[&name("marketing")], [1, 0]);
+}

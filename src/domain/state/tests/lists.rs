@@ -8,18 +8,18 @@ use crate::{fixtures::*, *};
 /// A list row: subject numbers, purpose, and optional opt-out time in seconds after `START`.
 type Row<'a> = (&'a [u8], &'a str, Option<u64>);
 
-fn list(text: &str) -> ListName {
+pub(super) fn list(text: &str) -> ListName {
     ListName::parse(text).unwrap()
 }
 
 /// Imports `rows` into the named list. Returns the import ID and the number of changed rows.
-fn import(harness: &mut StateHarness, name: &str, rows: &[Row<'_>]) -> (RequestId, u64) {
+pub(super) fn import(harness: &mut StateHarness, name: &str, rows: &[Row<'_>]) -> (RequestId, u64) {
     let import_id = harness.next_request_id();
     let changed = send_chunk(harness, name, import_id, 0, rows).unwrap();
     (import_id, changed)
 }
 
-fn send_chunk(
+pub(super) fn send_chunk(
     harness: &mut StateHarness,
     name: &str,
     import_id: RequestId,
@@ -52,7 +52,7 @@ fn send_chunk(
 
 /// Undoes an import. Proposes and approves the undo, then simulates the leader's cleanup for every
 /// subject that appears in an event of the imported list.
-fn undo(harness: &mut StateHarness, import_id: RequestId) {
+pub(super) fn undo(harness: &mut StateHarness, import_id: RequestId) {
     let change = ProposedChange::UndoImport(UndoImport {
         namespace: Namespace::default_namespace(),
         import_id,

@@ -5,7 +5,11 @@ use std::io;
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    calls::check::{Decided, RawChecks},
+    middleware::access::CallPolicy,
+    status::Failure,
+};
 use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
@@ -135,10 +139,10 @@ async fn check_batch(
         return Err(Unavailable::Deadline.into());
     }
     call.throttle_items(requests.len()).await?;
-    let checks = web.parse_authorized_checks(call, requests);
-    let (verdicts, _) = web
-        .decide_all(call, &checks, call.deadline().long_call_step())
-        .await?;
+    let decided = web.decide_requests(call, RawChecks(requests), call.deadline().long_call_step());
+    let Decided {
+        checks, verdicts, ..
+    } = decided.await?;
     let results = checks.into_iter().zip(verdicts).map(|(check, verdict)| {
         match check.and_then(|converted| web.check_result(&converted, verdict, None)) {
             Ok(response) => Ok(Ok((response.decision() == Decision::Allow, response))),

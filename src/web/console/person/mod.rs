@@ -14,7 +14,11 @@ use maud::{Markup, html};
 
 pub use self::lookup::PersonQuery;
 use refrain_admission::{Permission::Check, Requirement};
-use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    convert::{self, responses},
+    middleware::access::CallPolicy,
+    status::Failure,
+};
 use refrain_domain::{SubjectToken, escaped};
 use refrain_formats::labels;
 use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, Reason};
@@ -172,18 +176,15 @@ async fn lookup_result(
 /// because the decisions shown on the page ignore overrides.
 async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, Failure> {
     let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
-    let subject = web.subject(&person.namespace, person.identifiers())?;
-    let need = Requirement::over(Check, Some(&subject.namespace));
+    let namespace = convert::namespace(&person.namespace)?;
+    let need = Requirement::over(Check, Some(&namespace));
     let details = web.read(&call, need, |state, at| {
-        let belongs_to_person = |candidate: &SubjectToken| {
-            subject
-                .tokens
-                .iter()
-                .any(|own| own.token == candidate.token)
-        };
+        let tokens = web.tokens_at(state, &namespace, &person.identifiers())?;
+        let belongs_to_person =
+            |candidate: &SubjectToken| tokens.iter().any(|own| own.token == candidate.token);
         let active = state.overrides().filter(|entry| {
             entry.is_active(state.evaluation_time(at))
-                && entry.terms.namespace == subject.namespace
+                && entry.terms.namespace == namespace
                 && entry.terms.subject.as_ref().is_none_or(belongs_to_person)
         });
         Ok(active.map(|entry| entry.terms.clone()).collect::<Vec<_>>())

@@ -38,6 +38,8 @@ pub struct Records {
     linked: Arc<BTreeMap<NamespaceId, u64>>,
     /// The number of identifiers with a recorded region in each namespace.
     region_counts: Arc<BTreeMap<NamespaceId, u64>>,
+    /// The number of active records and links in each partition, indexed by slot.
+    occupancy: Arc<Vec<u64>>,
     /// If `Some`, collects the key of every subject that is modified.
     pub touched: Option<Vec<Key>>,
 }
@@ -99,6 +101,7 @@ impl Records {
             counts: Arc::default(),
             linked: Arc::default(),
             region_counts: Arc::default(),
+            occupancy: Arc::default(),
             touched: None,
         }
     }
@@ -163,12 +166,29 @@ impl Records {
         if let Some(before) = &before {
             counts[count_index(before)] -= 1;
         }
+        let was_active = before.as_ref().is_some_and(Record::is_active);
+        self.update_occupancy(key.namespace(), was_active, record.is_active());
         if let Some(sum) = &mut self.sum {
             sum.add(hash(&key, &record));
             if let Some(before) = &before {
                 sum.sub(hash(&key, before));
             }
         }
+    }
+
+    fn update_occupancy(&mut self, partition: NamespaceId, was_used: bool, is_used: bool) {
+        let (occupancy, index) = (Arc::make_mut(&mut self.occupancy), usize::from(partition.0));
+        if index >= occupancy.len() {
+            occupancy.resize(index + 1, 0);
+        }
+        occupancy[index] += u64::from(is_used);
+        occupancy[index] -= u64::from(was_used);
+    }
+
+    /// Returns whether a partition has any active record or link.
+    pub fn is_occupied(&self, partition: NamespaceId) -> bool {
+        let count = self.occupancy.get(usize::from(partition.0));
+        count.is_some_and(|count| *count > 0)
     }
 
     /// Records that the subject repeated their opt-out of a purpose at time `at`. Returns `false`
@@ -277,6 +297,7 @@ impl Records {
         let linked = linked.entry(key.namespace()).or_default();
         *linked += u64::from(link.is_some());
         *linked -= u64::from(before.is_some());
+        self.update_occupancy(key.namespace(), before.is_some(), link.is_some());
         if let Some(sum) = &mut self.sum {
             if let Some(link) = &link {
                 sum.add(link.hash(&key));

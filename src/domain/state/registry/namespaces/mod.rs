@@ -1,6 +1,7 @@
 //! The namespace table, which has one slot for each namespace and for each imported list.
 
 mod settings;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::super::hash::{RowTag, Sum};
 use super::super::snapshot::batches;
 use crate::{
     change::{NamespaceSettings, Parent},
-    command::AddNamespace,
+    command::{AddNamespace, SETTINGS_DIGEST_LEVEL},
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
     ids::{EventId, Revision},
@@ -25,6 +26,7 @@ use crate::{
     region::Region,
     registry::PurposeId,
     rejection::Rejection,
+    tokenizer::TokenSettings,
 };
 
 pub use settings::SettingsEffect;
@@ -33,8 +35,8 @@ pub use settings::SettingsEffect;
 /// share a device.
 pub const LINKED_TYPES: [&str; 3] = ["email", "phone", "account"];
 
-/// The index of a slot in the namespace table. Slots are numbered from 0 in creation order, so IDs
-/// are the same on every node.
+/// The index of a slot in the namespace table. Slots are assigned deterministically, so IDs are the
+/// same on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NamespaceId(pub u16);
 
@@ -88,8 +90,10 @@ impl ListInfo {
 /// The registered namespaces.
 #[derive(Debug, Clone, Default)]
 pub struct Namespaces {
-    /// Slots in creation order, indexed by `NamespaceId`.
+    /// Slots, indexed by `NamespaceId`.
     rows: Vec<NamespaceRow>,
+    /// Counts the changes of a slot's occupant since the table was loaded.
+    assignments: u64,
     by_name: HashMap<Namespace, NamespaceId>,
     /// Child namespaces, keyed by parent.
     children: BTreeMap<NamespaceId, Vec<NamespaceId>>,
@@ -114,9 +118,10 @@ struct NamespaceRow {
     phone_country: Option<Region>,
     /// Slots of this namespace's lists.
     lists: BTreeMap<ListName, NamespaceId>,
-    /// Set if this row represents an imported list instead of a namespace. All other fields are
+    /// Set if this row represents an imported list instead of a namespace. The fields above are
     /// then empty.
     list: Option<Box<ListInfo>>,
+    history: Option<Box<slots::SlotHistory>>,
 }
 
 impl NamespaceRow {
@@ -175,38 +180,12 @@ impl Namespaces {
     }
 
     pub fn has_lists(&self, id: NamespaceId) -> bool {
-        self.list_count(id) > 0
-    }
-
-    fn list_count(&self, id: NamespaceId) -> usize {
-        self.row(id).map_or(0, |row| row.lists.len())
+        self.lists(id).next().is_some()
     }
 
     pub fn all_lists(&self) -> impl Iterator<Item = (NamespaceId, &ListInfo)> {
-        let rows = (0..).map(NamespaceId).zip(&self.rows);
+        let rows = (0..=u16::MAX).map(NamespaceId).zip(&self.rows);
         rows.filter_map(|(id, row)| Some((id, row.list.as_deref()?)))
-    }
-
-    pub fn can_add_list(&self, owner: NamespaceId) -> bool {
-        u16::try_from(self.rows.len()).is_ok()
-            && self.list_count(owner) < limits::MAX_LISTS_PER_NAMESPACE
-    }
-
-    pub fn add_list(&mut self, list: ListInfo) -> Result<NamespaceId, Rejection> {
-        let full = Rejection::RegistryFull {
-            what: "lists per namespace",
-            limit: limits::MAX_LISTS_PER_NAMESPACE,
-        };
-        let id = u16::try_from(self.rows.len()).map(NamespaceId);
-        let id = id.ok().filter(|_| self.can_add_list(list.owner));
-        let id = id.ok_or(full)?;
-        let owner = &mut self.rows[usize::from(list.owner.0)];
-        owner.lists.insert(list.name.clone(), id);
-        self.rows.push(NamespaceRow {
-            list: Some(Box::new(list)),
-            ..NamespaceRow::default()
-        });
-        Ok(id)
     }
 
     /// Returns the name of a row as used in snapshots and the state hash: `namespace`,
@@ -219,26 +198,6 @@ impl Namespaces {
             }
             None => row.name.store(),
         }
-    }
-
-    /// Adds a namespace. The table is unchanged on error.
-    pub fn add(&mut self, name: Namespace) -> Result<(), Rejection> {
-        if self.by_name.contains_key(&name) {
-            return inconsistent("namespace already exists");
-        }
-        let full = Rejection::RegistryFull {
-            what: "namespaces",
-            limit: limits::MAX_NAMESPACES,
-        };
-        let id = u16::try_from(self.rows.len()).ok();
-        let id = id.filter(|_| self.by_name.len() < limits::MAX_NAMESPACES);
-        self.by_name
-            .insert(name.clone(), NamespaceId(id.ok_or(full)?));
-        self.rows.push(NamespaceRow {
-            name: Some(name),
-            ..NamespaceRow::default()
-        });
-        Ok(())
     }
 
     /// Removes an unused namespace. The IDs of the namespace and its lists are never reused.
@@ -378,11 +337,11 @@ impl Namespaces {
     }
 
     pub fn hash(&self, sum: &mut Sum) {
-        for (id, row) in (0_u16..).zip(&self.rows) {
+        for (id, row) in (0..=u16::MAX).zip(&self.rows) {
             let name = self.stored_name(row);
             sum.add_row(RowTag::Namespace, &[&id.to_be_bytes(), name.as_bytes()]);
         }
-        for (id, row) in (0_u16..).zip(&self.rows) {
+        for (id, row) in (0..=u16::MAX).zip(&self.rows) {
             if let Some(gpc) = &row.gpc {
                 let purposes = gpc.iter().flat_map(|purpose| purpose.0.to_be_bytes());
                 let purposes: Vec<u8> = purposes.collect();
@@ -401,29 +360,33 @@ impl Namespaces {
         batches(names, String::len).map(|namespaces| NamespaceSection { namespaces })
     }
 
+    /// Restores all slots at once, because a list in a reused slot can precede its namespace.
     pub fn restore(&mut self, names: &[String]) -> Result<(), DecodeError> {
-        for name in names {
+        if names.len() > limits::MAX_SLOTS {
+            return Err(DecodeError::Damaged("there are too many slots"));
+        }
+        self.rows.resize_with(names.len(), NamespaceRow::default);
+        let slots = || (0..=u16::MAX).map(NamespaceId).zip(names);
+        // An empty name marks the slot of a removed namespace.
+        for (slot, name) in slots().filter(|(_, name)| !name.is_empty() && !name.contains('/')) {
+            let name = Namespace::load(name)?;
+            self.check_new_namespace(&name).map_err(|_| {
+                DecodeError::Damaged("a namespace is duplicated, or there are too many namespaces")
+            })?;
+            self.put_namespace(slot, name);
+        }
+        let invalid = DecodeError::Damaged("invalid list");
+        for (slot, name) in slots() {
             if let Some((owner, name)) = name.split_once('/') {
-                let invalid = |_| DecodeError::Damaged("invalid list");
                 let owner = self
                     .id(&Stored::load(&owner.to_owned())?)
-                    .map_err(invalid)?;
-                let list = ListInfo::new(owner, Stored::load(&name.to_owned())?, 0);
-                self.add_list(list).map_err(invalid)?;
-                continue;
+                    .or(Err(invalid))?;
+                let name = Stored::load(&name.to_owned())?;
+                if self.is_at_list_limit(owner) || self.list(owner, &name).is_some() {
+                    return Err(invalid);
+                }
+                self.put_list(slot, ListInfo::new(owner, name, 0));
             }
-            let Some(name) = Stored::load(name)? else {
-                // An empty name marks the slot of a removed namespace.
-                self.rows.push(NamespaceRow::default());
-                continue;
-            };
-            let added = self.add(name);
-            added.map_err(|_| {
-                DecodeError::Damaged(
-                    "a namespace is duplicated, or there are too \
-                    many namespaces",
-                )
-            })?;
         }
         Ok(())
     }
@@ -450,6 +413,27 @@ impl State {
         Some((parent.0, self.namespaces.name(parent)?.clone()))
     }
 
+    /// Returns the settings that determine the tokens of a write. An unknown namespace has the
+    /// default settings.
+    pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
+        let namespaces = &self.namespaces;
+        let id = namespaces.by_name.get(namespace).copied();
+        let children = id.into_iter().flat_map(|id| namespaces.children(id));
+        let children = children.map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
+        let mut children: Vec<_> = children.collect();
+        children.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        let parent = id.and_then(|id| namespaces.parent_with_name(id));
+        TokenSettings {
+            namespace: namespace.clone(),
+            parent: parent.map(|(id, name)| (id.0, name)),
+            country: id.and_then(|id| namespaces.phone_country(id)),
+            children,
+            has_roles: self.has_list_partitions(),
+            links_children: self.has_durable_proof(),
+            is_verified: self.feature_level() >= SETTINGS_DIGEST_LEVEL,
+        }
+    }
+
     /// Returns the child namespaces of `namespace`.
     pub fn children(&self, namespace: &Namespace) -> Vec<Namespace> {
         let id = self.namespaces.id(namespace).ok();
@@ -461,7 +445,7 @@ impl State {
         let Some(name) = name else {
             return inconsistent("namespace event has no name");
         };
-        Arc::make_mut(&mut self.namespaces).add(name.clone())
+        self.add_namespace(name.clone())
     }
 
     pub fn fold_removed(&mut self, name: Option<&Namespace>) -> Result<(), Rejection> {

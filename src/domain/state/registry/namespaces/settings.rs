@@ -207,7 +207,7 @@ impl State {
     }
 
     pub fn settings_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
-        let rows = (0..).map(NamespaceId).zip(&self.namespaces.rows);
+        let rows = (0..=u16::MAX).map(NamespaceId).zip(&self.namespaces.rows);
         let configured = rows.filter(|(_, row)| row.is_configured());
         let rows = configured.filter_map(|(id, row)| {
             let gpc = self.names(row.gpc.as_deref().unwrap_or_default());

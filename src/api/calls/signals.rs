@@ -1,0 +1,136 @@
+//! Browser privacy signals, such as Global Privacy Control.
+
+use std::mem;
+
+use refrain_admission::Permission;
+use refrain_domain::{
+    Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
+};
+use refrain_proto::v1::{ReportSignalRequest, ReportSignalResponse};
+use tokio::time::Instant;
+
+use crate::{
+    Api, Call,
+    convert::{self, Converter, RawIdentifiers, RawSubject, responses},
+    status::Failure,
+};
+
+/// A signal whose identifiers have not been converted yet.
+struct PendingSignal {
+    request: ReportSignalRequest,
+    request_id: RequestId,
+    namespace: Namespace,
+    service: ServiceName,
+    identifiers: RawIdentifiers,
+}
+
+impl Api {
+    pub async fn report_signal(
+        &self,
+        call: Call,
+        request: ReportSignalRequest,
+    ) -> Result<ReportSignalResponse, Failure> {
+        let signal = self.parse_signal(&call, request)?;
+        self.write_signal(&call, &signal, call.deadline.step())
+            .await
+    }
+
+    /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
+    /// immediately, queues it on this node's disk and returns `None`.
+    ///
+    /// A phone number without a country code is never queued. This node cannot confirm the
+    /// namespace's phone country, so it might record the signal for the wrong number.
+    pub async fn report_or_spool_signal(
+        &self,
+        call: Call,
+        request: ReportSignalRequest,
+    ) -> Result<Option<ReportSignalResponse>, Failure> {
+        let (signal, deadline) = (self.parse_signal(&call, request)?, call.deadline.step());
+        if signal.identifiers.depend_on_country() {
+            return self.write_signal(&call, &signal, deadline).await.map(Some);
+        }
+        let until = self.authority().deadline_before_spooling(deadline);
+        let maybe_applied = match self.write_signal(&call, &signal, until).await {
+            Err(Failure::Unavailable(_)) => false,
+            Err(Failure::Unknown(_)) => true,
+            response => return response.map(Some),
+        };
+        let converter = self.local_converter(&signal.namespace);
+        let body = self.signal_command(&call, &signal, &converter).await?;
+        (self.authority())
+            .spool(&call.caller, body, maybe_applied)
+            .await?;
+        Ok(None)
+    }
+
+    fn parse_signal(
+        &self,
+        call: &Call,
+        mut request: ReportSignalRequest,
+    ) -> Result<PendingSignal, Failure> {
+        let identifiers = RawIdentifiers(mem::take(&mut request.identifiers));
+        let (id, _) = self.idempotency_key(call, &request.request_id, false)?;
+        Ok(PendingSignal {
+            namespace: convert::namespace(&request.namespace)?,
+            service: ServiceName::parse(&request.service)?,
+            request_id: self.request_id(id)?,
+            identifiers,
+            request,
+        })
+    }
+
+    async fn signal_command(
+        &self,
+        call: &Call,
+        signal: &PendingSignal,
+        converter: &Converter<'_>,
+    ) -> Result<Body, Failure> {
+        Ok(Body::ReportSignal(ReportSignal {
+            request_id: signal.request_id,
+            namespace: signal.namespace.clone(),
+            tokens: converter.write_tokens(&signal.identifiers)?,
+            signal: convert::signal(signal.request.signal)?,
+            // A signal is accepted even from a service that was built for a newer schema version.
+            schema_version: 0,
+            service: signal.service.clone(),
+            opaque_key: self
+                .idempotency_key(call, &signal.request.request_id, false)?
+                .1,
+            children: converter.child_tokens(&signal.identifiers).await,
+        }))
+    }
+
+    async fn write_signal(
+        &self,
+        call: &Call,
+        signal: &PendingSignal,
+        deadline: Instant,
+    ) -> Result<ReportSignalResponse, Failure> {
+        let subject = RawSubject {
+            namespace: &signal.namespace,
+            identifiers: &signal.identifiers,
+            permission: Permission::OptOut,
+        };
+        let written = self.with_converter(call, subject, deadline, |converter| async move {
+            let body = self.signal_command(call, signal, &converter).await?;
+            self.write_converted(call, &converter, body, deadline).await
+        });
+        let (written, request) = (written.await, &signal.request);
+        let signaled: &[PurposeName] = match &written {
+            Ok(CommandOutcome::Signal { purposes, .. }) => purposes,
+            _ => &[],
+        };
+        self.record_write_usage(&signal.service, request.schema_version, signaled, &written);
+        let CommandOutcome::Signal { recorded, purposes } = written? else {
+            return Err(Failure::Panicked);
+        };
+        Ok(ReportSignalResponse {
+            event_id: recorded.event_id.to_string(),
+            revision: recorded.revision,
+            changed: recorded.changed,
+            received_at: Some(responses::timestamp(recorded.received_at)),
+            request_id: convert::response_request_id(&request.request_id, signal.request_id),
+            purposes: purposes.iter().map(PurposeName::to_string).collect(),
+        })
+    }
+}

@@ -1,0 +1,331 @@
+//! Conversion of identifiers to subject tokens.
+//!
+//! Tokens depend on the namespace's settings, and a node's copy of those can be stale. A read
+//! therefore derives its tokens from the state that answers it ([`Api::tokens_at`]). A write uses
+//! the local settings, which the state machine verifies ([`Api::with_converter`]).
+
+use std::{ops::Deref, slice};
+
+use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_authority::{AckLevel, Unavailable};
+use refrain_domain::{
+    Body, CommandOutcome, FormRef, IdentifierRef, Namespace, Rejection, State, SubjectToken,
+    TokenKey, TokenRole, TokenSettings, Tokenizer, TokensByNamespace, check_tokens, dedup_tokens,
+};
+use refrain_proto::v1::{Identifier, identifier::Form};
+use tokio::time::Instant;
+use zeroize::Zeroize as _;
+
+use crate::{Api, Call, limits, status::Failure};
+
+/// The identifiers of a request. Their raw values are overwritten when they are dropped.
+pub struct RawIdentifiers(pub Vec<Identifier>);
+
+impl RawIdentifiers {
+    /// Returns whether the namespace's phone country can change any of the tokens.
+    pub fn depend_on_country(&self) -> bool {
+        let mut identifiers = self.iter().take(limits::MAX_IDENTIFIERS);
+        identifiers.any(|identifier| IdentifierRef::from(identifier).depends_on_country())
+    }
+}
+
+impl Deref for RawIdentifiers {
+    type Target = [Identifier];
+
+    fn deref(&self) -> &[Identifier] {
+        &self.0
+    }
+}
+
+impl Drop for RawIdentifiers {
+    fn drop(&mut self) {
+        for identifier in &mut self.0 {
+            if let Some(Form::Value(raw)) = &mut identifier.form {
+                raw.zeroize();
+            }
+        }
+    }
+}
+
+/// Estimates the cost of deriving an identifier's tokens. A plain email address costs 1.
+pub fn tokenizing_work<'a>(identifier: impl Into<IdentifierRef<'a>>) -> usize {
+    let identifier = identifier.into();
+    match identifier.form {
+        Some(FormRef::Value(_)) if identifier.r#type == "phone" => 32,
+        Some(FormRef::Value(raw)) if !raw.is_ascii() => 16,
+        Some(FormRef::Value(raw)) => 1 + raw.len() / 64,
+        _ => 1,
+    }
+}
+
+/// Makes a long series of conversions yield to other tasks.
+#[derive(Default)]
+pub struct Pacer(usize);
+
+impl Pacer {
+    /// Counts the work of converting `identifiers`, and yields once enough has accumulated.
+    pub async fn spend(&mut self, identifiers: &[Identifier]) {
+        self.0 += identifiers.iter().map(tokenizing_work).sum::<usize>();
+        if self.0 >= limits::TOKENIZING_WORK_PER_YIELD {
+            self.0 = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Returns the subject tokens under which a change is stored. Each identifier contributes its
+/// primary token and a token for each of its alternate hashes. Tokens derived from the trailing
+/// digits of a phone number are excluded.
+///
+/// Set `roles_supported` to `false` if some members run an older version that does not support
+/// `TokenRole`. The result is then limited to 16 tokens, and each token is treated as a separate
+/// identifier.
+pub fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<SubjectToken> {
+    if roles_supported {
+        return { tokens }
+            .into_iter()
+            .filter(|subject| subject.role != TokenRole::PhoneSuffix)
+            .collect();
+    }
+    let named = SubjectToken::identifiers(&tokens).count();
+    let mut remaining = limits::MAX_IDENTIFIERS.saturating_sub(named);
+    let writable_tokens = tokens.into_iter().filter(|subject| match subject.role {
+        TokenRole::Primary => true,
+        TokenRole::Alternate => {
+            let fits = remaining > 0;
+            remaining -= usize::from(fits);
+            fits
+        }
+        TokenRole::PhoneSuffix => false,
+    });
+    let named = writable_tokens.map(|subject| SubjectToken {
+        role: TokenRole::Primary,
+        ..subject
+    });
+    named.collect()
+}
+
+/// Derives the tokens of a write from one version of a namespace's settings.
+pub struct Converter<'a> {
+    key: &'a TokenKey,
+    pub settings: TokenSettings,
+}
+
+impl Converter<'_> {
+    /// Returns the digest for the state machine to verify, if the feature level supports that.
+    pub fn digest(&self) -> Option<u64> {
+        self.settings.is_verified.then(|| self.settings.digest())
+    }
+
+    /// Converts 1 to 16 identifiers to distinct subject tokens. Each identifier's primary token is
+    /// followed by the other tokens under which its records may be stored.
+    pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
+        let tokenizer = Tokenizer {
+            key: self.key,
+            namespace: &self.settings.namespace,
+            parent: self.settings.parent.as_ref(),
+            country: self.settings.country,
+        };
+        tokenizer.tokens(identifiers)
+    }
+
+    /// Returns the tokens under which a change is stored.
+    pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
+        Ok(writable_tokens(
+            self.tokens(identifiers)?,
+            self.settings.has_roles,
+        ))
+    }
+
+    /// Returns [`Self::write_tokens`], followed by the tokens for the trailing digits of each phone
+    /// number. Imported opt-outs can be stored under those, so the state machine needs them to
+    /// detect changes made since the caller's last read.
+    pub fn preference_tokens(
+        &self,
+        identifiers: &[Identifier],
+    ) -> Result<Vec<SubjectToken>, Rejection> {
+        let mut tokens = self.tokens(identifiers)?;
+        if !self.settings.has_roles {
+            return Ok(writable_tokens(tokens, false));
+        }
+        tokens.sort_by_key(|subject| subject.role == TokenRole::PhoneSuffix);
+        Ok(tokens)
+    }
+
+    /// Returns the subject's tokens for each child namespace, so that an opt-out is also recorded
+    /// in those namespaces. Skips identifiers that the caller passed as subject tokens, because a
+    /// token cannot be converted to another namespace. Opt-outs for the skipped identifiers still
+    /// take effect, because a check in a child namespace also consults the parent namespace.
+    pub async fn child_tokens(&self, identifiers: &[Identifier]) -> TokensByNamespace {
+        // A request with more than `MAX_IDENTIFIERS` identifiers is rejected anyway.
+        let identifiers = &identifiers[..identifiers.len().min(limits::MAX_IDENTIFIERS)];
+        let (mut by_child, mut pacer) = (Vec::new(), Pacer::default());
+        for (namespace, country) in &self.settings.children {
+            let tokenizer = Tokenizer {
+                key: self.key,
+                namespace,
+                parent: None,
+                country: *country,
+            };
+            let mut tokens = Vec::new();
+            for identifier in identifiers {
+                if !matches!(identifier.form, Some(Form::Token(_))) {
+                    tokens.extend(
+                        tokenizer
+                            .tokens(slice::from_ref(identifier))
+                            .unwrap_or_default(),
+                    );
+                }
+            }
+            let tokens = writable_tokens(dedup_tokens(tokens), self.settings.has_roles);
+            if check_tokens(&tokens).is_ok() {
+                by_child.push((namespace.clone(), tokens));
+            }
+            pacer.spend(identifiers).await;
+        }
+        by_child
+    }
+
+    /// Like [`Self::child_tokens`], but for a request whose only effect is to link identifiers.
+    /// Returns no tokens if the request has just one identifier or if the cluster's feature level
+    /// is below 9.
+    pub async fn child_tokens_for_linking(&self, identifiers: &[Identifier]) -> TokensByNamespace {
+        if identifiers.len() > 1 && self.settings.links_children {
+            self.child_tokens(identifiers).await
+        } else {
+            Vec::new()
+        }
+    }
+}
+
+/// The subject of a write, before its identifiers are converted.
+#[derive(Clone, Copy)]
+pub struct RawSubject<'a> {
+    pub namespace: &'a Namespace,
+    pub identifiers: &'a RawIdentifiers,
+    /// A permission that the write requires in the namespace.
+    pub permission: Permission,
+}
+
+impl Api {
+    /// Converts identifiers with the settings in `state`. Call it from the query of a read.
+    pub fn tokens_at(
+        &self,
+        state: &State,
+        namespace: &Namespace,
+        identifiers: &[Identifier],
+    ) -> Result<Vec<SubjectToken>, Rejection> {
+        let has_phone = identifiers
+            .iter()
+            .any(|identifier| identifier.r#type == "phone");
+        let parent = state.parent(namespace);
+        let tokenizer = Tokenizer {
+            key: &self.parts().token_key,
+            namespace,
+            parent: parent.as_ref(),
+            country: has_phone.then(|| state.phone_country(namespace)).flatten(),
+        };
+        tokenizer.tokens(identifiers)
+    }
+
+    pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
+        let key = &self.parts().token_key;
+        Converter { key, settings }
+    }
+
+    /// Returns a converter with this node's settings, which may be stale.
+    pub fn local_converter(&self, namespace: &Namespace) -> Converter<'_> {
+        self.converter(self.authority().token_settings(namespace))
+    }
+
+    /// Returns a converter whose settings reflect every write acknowledged before this call.
+    pub async fn current_converter(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Converter<'_>, Unavailable> {
+        Box::pin(self.authority().catch_up(deadline)).await?;
+        Ok(self.local_converter(namespace))
+    }
+
+    /// Like [`Self::current_converter`], but first requires `permission` in the namespace, because
+    /// a conversion error can reveal the namespace's settings.
+    pub async fn authorized_converter(
+        &self,
+        call: &Call,
+        permission: Permission,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Converter<'_>, Failure> {
+        let need = Requirement::within(permission, namespace, AccessScope::Any);
+        let read = self.read_with_deadline(call, deadline, need, |state, _| {
+            Ok(self.converter(state.token_settings(namespace)))
+        });
+        Box::pin(read).await
+    }
+
+    /// Returns a converter for a write that carries [`Converter::digest`]. If the state machine
+    /// does not verify digests, this catches up first.
+    pub async fn write_converter(
+        &self,
+        namespace: &Namespace,
+        deadline: Instant,
+    ) -> Result<Converter<'_>, Unavailable> {
+        let local = self.local_converter(namespace);
+        if local.settings.is_verified {
+            return Ok(local);
+        }
+        self.current_converter(namespace, deadline).await
+    }
+
+    /// Runs `write`, which converts the subject's identifiers and passes [`Converter::digest`] with
+    /// its command. If that is rejected because this node's settings were stale, catches up and
+    /// runs it again, until the deadline.
+    pub async fn with_converter<'a, T, F>(
+        &'a self,
+        call: &Call,
+        subject: RawSubject<'_>,
+        deadline: Instant,
+        mut write: impl FnMut(Converter<'a>) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let namespace = subject.namespace;
+        let mut converter = self.write_converter(namespace, deadline).await?;
+        loop {
+            let country = converter.settings.country;
+            let rejection = match write(converter).await {
+                Err(Failure::Rejected(rejection)) => rejection,
+                result => return result,
+            };
+            let is_outdated = match rejection.reason() {
+                "SETTINGS_CHANGED" => true,
+                "IDENTIFIER_INVALID" | "DUPLICATE_IDENTIFIER"
+                    if subject.identifiers.depend_on_country() =>
+                {
+                    false
+                }
+                _ => return Err(rejection.into()),
+            };
+            let current = self.authorized_converter(call, subject.permission, namespace, deadline);
+            converter = current.await?;
+            if !is_outdated && converter.settings.country == country {
+                return Err(rejection.into());
+            }
+        }
+    }
+
+    /// Commits a command whose tokens `converter` derived.
+    pub async fn write_converted(
+        &self,
+        call: &Call,
+        converter: &Converter<'_>,
+        body: Body,
+        deadline: Instant,
+    ) -> Result<CommandOutcome, Failure> {
+        let (until, digest) = (AckLevel::Effective, converter.digest());
+        let write = (self.authority()).write_until(until, &call.caller, body, digest, deadline);
+        Ok(write.await?)
+    }
+}

@@ -1,0 +1,278 @@
+//! Assigns the slots of the namespace table to namespaces and lists.
+//!
+//! A list without entries or links is *vacant*. From feature level 13, its slot is reused once the
+//! namespace or the table has no other room. A namespace's slot is never reused, because subject
+//! tokens contain it.
+//!
+//! The tombstones of a vacant list stay in its slot, because they point to the latest event of each
+//! person who was on the list. If the slot passes to another namespace, their revision identifies
+//! their owner.
+//!
+//! The choice of slot must depend only on data that events determine, because the state hash
+//! includes slot numbers.
+
+use std::collections::BTreeSet;
+use std::iter;
+use std::sync::Arc;
+
+use refrain_proto::persisted::{self, FormerOwner, RuleSection};
+
+use super::{ListInfo, NamespaceId, NamespaceRow, Namespaces};
+use crate::{
+    command::{ImportRow, SLOT_REUSE_LEVEL},
+    encoding::DecodeError,
+    ids::Revision,
+    limits,
+    names::{ListName, Namespace},
+    rejection::Rejection,
+    state::{State, fold::inconsistent, snapshot::rule_sections},
+};
+
+const LISTS_FULL: Rejection = Rejection::RegistryFull {
+    what: "lists per namespace",
+    limit: limits::MAX_LISTS_PER_NAMESPACE,
+};
+
+const CHILD_LISTS_FULL: Rejection = Rejection::RegistryFull {
+    what: "lists per child namespace, counting the lists of its parent,",
+    limit: limits::MAX_LISTS_PER_NAMESPACE,
+};
+
+const SLOTS_FULL: Rejection = Rejection::RegistryFull {
+    what: "slots for namespaces and lists per cluster",
+    limit: limits::MAX_SLOTS,
+};
+
+/// The data that remains of lists whose slots were reused.
+#[derive(Debug, Clone, Default)]
+pub struct SlotHistory {
+    /// For a namespace, the highest import number of its former lists. New lists continue from this
+    /// number, because a child namespace may still have entries with the old numbers.
+    last_import: u32,
+    /// The namespaces whose lists occupied this slot, oldest first. Each owns the tombstones that
+    /// precede its revision.
+    former_owners: Vec<(Revision, NamespaceId)>,
+}
+
+impl Namespaces {
+    /// Creates the table of a new cluster.
+    pub fn initial(names: &[Namespace]) -> Result<Self, Rejection> {
+        let mut namespaces = Self::default();
+        for (slot, name) in (0..=u16::MAX).map(NamespaceId).zip(names) {
+            namespaces.check_new_namespace(name)?;
+            namespaces.put_namespace(slot, name.clone());
+        }
+        Ok(namespaces)
+    }
+
+    /// Returns a counter that changes whenever a slot gets a new occupant.
+    pub fn assignments(&self) -> u64 {
+        self.assignments
+    }
+
+    /// Returns the namespace that owned a slot at `revision`.
+    pub fn owner_at(&self, slot: NamespaceId, revision: Revision) -> NamespaceId {
+        let history = self.row(slot).and_then(|row| row.history.as_deref());
+        let former = history.map_or(&[][..], |history| &history.former_owners);
+        let former = former.get(former.partition_point(|(until, _)| *until <= revision));
+        former.map_or_else(|| self.owner(slot), |(_, owner)| *owner)
+    }
+
+    pub(super) fn is_at_list_limit(&self, owner: NamespaceId) -> bool {
+        (self.row(owner)).is_some_and(|row| row.lists.len() >= limits::MAX_LISTS_PER_NAMESPACE)
+    }
+
+    pub(super) fn check_new_namespace(&self, name: &Namespace) -> Result<(), Rejection> {
+        if self.by_name.contains_key(name) {
+            return inconsistent("namespace already exists");
+        }
+        if self.by_name.len() >= limits::MAX_NAMESPACES {
+            return Err(Rejection::RegistryFull {
+                what: "namespaces",
+                limit: limits::MAX_NAMESPACES,
+            });
+        }
+        Ok(())
+    }
+
+    pub(super) fn put_namespace(&mut self, slot: NamespaceId, name: Namespace) {
+        self.by_name.insert(name.clone(), slot);
+        self.row_mut(slot).name = Some(name);
+        self.assignments += 1;
+    }
+
+    pub(super) fn put_list(&mut self, slot: NamespaceId, mut list: ListInfo) {
+        let owner = self.row_mut(list.owner);
+        owner.lists.insert(list.name.clone(), slot);
+        if let Some(history) = owner.history.as_ref().filter(|_| !list.name.is_qualified()) {
+            list.imports = history.last_import;
+        }
+        self.row_mut(slot).list = Some(Box::new(list));
+        self.assignments += 1;
+    }
+
+    /// Returns a slot's row, extending the table if the slot is new.
+    fn row_mut(&mut self, slot: NamespaceId) -> &mut NamespaceRow {
+        let index = usize::from(slot.0);
+        if index >= self.rows.len() {
+            self.rows.resize_with(index + 1, NamespaceRow::default);
+        }
+        &mut self.rows[index]
+    }
+
+    fn history_mut(&mut self, slot: NamespaceId) -> &mut SlotHistory {
+        self.row_mut(slot).history.get_or_insert_default()
+    }
+
+    fn unused_slot(&self) -> Option<NamespaceId> {
+        u16::try_from(self.rows.len()).ok().map(NamespaceId)
+    }
+
+    /// Fills the table with the slots of removed namespaces.
+    #[cfg(test)]
+    pub fn exhaust_slots(&mut self) {
+        self.row_mut(NamespaceId(u16::MAX));
+    }
+
+    pub fn history_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
+        let rows = (0..).zip(&self.rows).filter_map(|(slot, row)| {
+            let history = row.history.as_deref()?;
+            let former = history.former_owners.iter();
+            let former = former.map(|(until, owner)| FormerOwner {
+                owner: owner.0.into(),
+                until: *until,
+            });
+            Some(persisted::SlotHistory {
+                slot,
+                last_import: history.last_import,
+                former_owners: former.collect(),
+            })
+        });
+        rule_sections(rows, |section| &mut section.slot_histories)
+    }
+
+    pub fn restore_history(&mut self, row: &persisted::SlotHistory) -> Result<(), DecodeError> {
+        let slot = NamespaceId::stored(row.slot)?;
+        if self.row(slot).is_none() {
+            return Err(DecodeError::Damaged("a history refers to an unknown slot"));
+        }
+        let former = row.former_owners.iter();
+        let former = former.map(|former| Ok((former.until, NamespaceId::stored(former.owner)?)));
+        *self.history_mut(slot) = SlotHistory {
+            last_import: row.last_import.min(limits::MAX_IMPORTS_PER_LIST),
+            former_owners: former.collect::<Result<_, DecodeError>>()?,
+        };
+        Ok(())
+    }
+}
+
+impl State {
+    pub fn reuses_slots(&self) -> bool {
+        self.feature_level() >= SLOT_REUSE_LEVEL
+    }
+
+    /// Adds a namespace. The state is unchanged on error.
+    pub fn add_namespace(&mut self, name: Namespace) -> Result<(), Rejection> {
+        self.namespaces.check_new_namespace(&name)?;
+        let slot = self.namespaces.unused_slot();
+        let slot = slot.or_else(|| self.vacant_slots().next());
+        let slot = slot.ok_or(SLOTS_FULL)?;
+        self.evict_list(slot, slot);
+        Arc::make_mut(&mut self.namespaces).put_namespace(slot, name);
+        Ok(())
+    }
+
+    /// Adds a list and returns its slot. The state is unchanged on error.
+    pub fn add_list(&mut self, list: ListInfo) -> Result<NamespaceId, Rejection> {
+        let slot = self.slot_for_list(list.owner)?;
+        self.evict_list(slot, list.owner);
+        Arc::make_mut(&mut self.namespaces).put_list(slot, list);
+        Ok(slot)
+    }
+
+    /// Returns the slot that a new list of `owner` would get.
+    pub fn slot_for_list(&self, owner: NamespaceId) -> Result<NamespaceId, Rejection> {
+        let lists = self.namespaces.lists(owner);
+        let own_vacant = || lists.filter(|slot| self.is_vacant(*slot)).min();
+        if self.namespaces.is_at_list_limit(owner) {
+            return own_vacant().ok_or(LISTS_FULL);
+        }
+        let slot = self.namespaces.unused_slot().or_else(own_vacant);
+        slot.or_else(|| self.vacant_slots().next())
+            .ok_or(SLOTS_FULL)
+    }
+
+    /// Checks that there is a slot for `list` in the namespace, and in every child namespace for
+    /// which a row has tokens. Otherwise, a row could be rejected after it had changed some of
+    /// them.
+    pub fn check_list_capacity(
+        &self,
+        namespace: &Namespace,
+        list: &ListName,
+        rows: &[ImportRow],
+    ) -> Result<(), Rejection> {
+        if !self.reuses_slots() {
+            return Ok(());
+        }
+        let id = self.namespaces.id(namespace)?;
+        let children = rows.iter().flat_map(|row| match row {
+            ImportRow::OptOut { children, .. } => &children[..],
+            ImportRow::Refused => &[],
+        });
+        let children = children.filter_map(|(child, _)| self.child(id, child));
+        let children: BTreeSet<NamespaceId> = children.collect();
+        let qualified = list.qualified(namespace);
+        let children = children.into_iter().map(|child| (child, &qualified));
+        let mut needed = 0;
+        for (owner, name) in iter::once((id, list)).chain(children) {
+            // An existing list that is vacant could lose its slot to one of the others.
+            let existing = self.namespaces.list(owner, name);
+            needed += usize::from(existing.is_none_or(|slot| self.is_vacant(slot)));
+            if existing.is_none() && self.namespaces.is_at_list_limit(owner) {
+                let full = if owner == id {
+                    LISTS_FULL
+                } else {
+                    CHILD_LISTS_FULL
+                };
+                self.slot_for_list(owner).or(Err(full))?;
+            }
+        }
+        let missing = needed.saturating_sub(limits::MAX_SLOTS - self.namespaces.slot_count());
+        if self.vacant_slots().take(missing).count() < missing {
+            return Err(SLOTS_FULL);
+        }
+        Ok(())
+    }
+
+    fn is_vacant(&self, slot: NamespaceId) -> bool {
+        !self.records.is_occupied(slot)
+            && self.namespaces.list_info(slot).is_some()
+            && self.reuses_slots()
+    }
+
+    fn vacant_slots(&self) -> impl Iterator<Item = NamespaceId> + '_ {
+        let slots = (0..=u16::MAX).take(self.namespaces.slot_count());
+        slots.map(NamespaceId).filter(|slot| self.is_vacant(*slot))
+    }
+
+    /// Removes the list in `slot`, if there is one, so that `new_owner` can use the slot from the
+    /// next event on.
+    fn evict_list(&mut self, slot: NamespaceId, new_owner: NamespaceId) {
+        let namespaces = Arc::make_mut(&mut self.namespaces);
+        let Some(list) = namespaces.row_mut(slot).list.take() else {
+            return;
+        };
+        namespaces.row_mut(list.owner).lists.remove(&list.name);
+        if list.owner != new_owner {
+            let former_owners = &mut namespaces.history_mut(slot).former_owners;
+            former_owners.push((self.revision + 1, list.owner));
+        }
+        if list.imports > 0 && !list.name.is_qualified() {
+            let last_import = &mut namespaces.history_mut(list.owner).last_import;
+            *last_import = list.imports.max(*last_import);
+            if let Some(namespace) = namespaces.name(list.owner) {
+                self.imports.keep_undone(namespace, &list);
+            }
+        }
+    }
+}
