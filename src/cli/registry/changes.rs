@@ -9,8 +9,7 @@ use refrain_formats::labels::{self, describe_identifier};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
-    Bold, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339, sanitize_line,
-    with,
+    Bold, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
 };
 
 #[derive(Debug, Subcommand)]
@@ -114,9 +113,7 @@ async fn list(session: &Session) -> CommandResult {
             ("DESCRIPTION", &|pending| {
                 Plain.cell(labels::describe_pending(pending))
             }),
-            ("REASON", &|pending| {
-                Plain.cell(sanitize_line(&pending.reason))
-            }),
+            ("REASON", &|pending| Plain.cell(&pending.reason)),
             ("PROPOSED BY", &|pending| Plain.cell(&pending.proposed_by)),
             ("PROPOSED", &|pending| {
                 Plain.cell(rfc3339(pending.proposed_at.as_ref()))

@@ -10,7 +10,6 @@ use refrain_formats::labels::{describe_default, purpose_annotations};
 use super::changes::ProposeArgs;
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Dim, Failure, Paint, Plain, RequestArgs, Session, group_digits, json,
-    sanitize_line,
 };
 
 #[derive(Debug, Subcommand)]
@@ -157,7 +156,7 @@ fn list(registry: &ListPurposesResponse, session: &Session) -> CommandResult {
             ("SCHEMA", &|purpose| Plain.cell(purpose.schema_version)),
             ("FLOOR", &|purpose| Plain.cell(floor(purpose.schema_floor))),
             ("DESCRIPTION", &|purpose| {
-                Plain.cell(sanitize_line(&purpose.description) + &purpose_annotations(purpose))
+                Plain.cell(purpose.description.clone() + &purpose_annotations(purpose))
             }),
         ],
     );

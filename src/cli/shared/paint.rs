@@ -16,12 +16,13 @@ pub enum Tone {
 }
 
 impl Tone {
+    /// Creates a table cell. Line breaks are escaped, so that its text cannot imitate another row.
     #[allow(
         clippy::needless_pass_by_value,
         reason = "callers pass both strings and numbers by value"
     )]
     pub fn cell(self, text: impl ToString) -> Cell {
-        let cell = Cell::new(Paint(false).sanitized(&text.to_string()));
+        let cell = Cell::new(sanitize_line(&text.to_string()));
         match self {
             Self::Plain => cell,
             Self::Good => cell.fg(Color::Green),
@@ -185,6 +186,8 @@ mod tests {
             let table = painted.table(&["x", malicious], [("A", &|item| tone.cell(item))]);
             assert_eq!(painted.sanitized(&table), table);
         }
+        let table = painted.table(&["x\nforged"], [("A", &|item| Tone::Plain.cell(item))]);
+        assert_eq!(table.lines().count(), 2, "{table}");
         let lines = "one\n\ttwo\n";
         assert_eq!(Paint(false).sanitized(lines), lines);
     }
