@@ -20,3 +20,7 @@ pub const STATISTICS_PAUSE_FACTOR: u32 = 9;
 pub const STATISTICS_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Maximum number of events that a query counts itself.
 pub const MAX_STATISTICS_LAG: u64 = 200_000;
+/// Number of journal reads for tracing violations after which a batch of events ends early.
+pub const TRACE_READS_PER_BATCH: usize = 256;
+/// Maximum number of journal reads for tracing one violation to the requests that it violates.
+pub const MAX_TRACE_READS: usize = 256;

@@ -6,7 +6,7 @@ use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCoun
 
 use crate::labels::{self, rfc3339};
 
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 15] = [
     "section",
     "name",
     "opt_out_requests",
@@ -21,6 +21,7 @@ const COLUMNS: [&str; 14] = [
     "by",
     "approved_by",
     "details",
+    "violated_requests",
 ];
 
 /// Returns the first and the last day of the period.
@@ -63,8 +64,9 @@ fn counts_row(section: &str, name: &str, counts: Option<RequestCounts>) -> Vec<S
             labels::days(ms)
         }
     };
-    let cells: [(&str, &dyn ToString); 5] = [
+    let cells: [(&str, &dyn ToString); 6] = [
         ("opt_out_requests", &counts.opt_outs),
+        ("violated_requests", &counts.violated),
         ("opt_ins", &counts.opt_ins),
         ("list_rows", &counts.listed),
         ("median_days", &days(counts.median_delay_ms)),

@@ -100,6 +100,10 @@ fn counts_table(
             ("OPT-OUTS", &|(_, counts)| {
                 Plain.cell(group_digits(counts.opt_outs))
             }),
+            ("VIOLATED", &|(_, counts)| {
+                let tone = if counts.violated > 0 { Bad } else { Plain };
+                tone.cell(group_digits(counts.violated))
+            }),
             ("OPT-INS", &|(_, counts)| {
                 Plain.cell(group_digits(counts.opt_ins))
             }),

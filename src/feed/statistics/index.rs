@@ -10,7 +10,10 @@ use refrain_domain::{
     Principal, PurposeName, RequestId, Revision, ServiceName, Signal, ViolationKind,
 };
 
-use super::DAY_MS;
+use super::{
+    DAY_MS,
+    trace::{IdRanges, overlaps},
+};
 use crate::limits;
 
 /// The namespace and the purposes of an event.
@@ -38,12 +41,24 @@ pub struct RequestTally {
     pub delay_sum: u128,
 }
 
+/// An opt-out request that a service violated.
+pub struct ViolatedRequest {
+    /// The request's namespace, and the part of its purposes that was violated.
+    pub scope: Arc<Scope>,
+    pub signal: Signal,
+    pub channel: Option<Channel>,
+}
+
 /// The list, the import ID and the principal of imported rows.
 pub type ImportKey = (Option<ListName>, Option<RequestId>, Principal);
 
 #[derive(Default)]
 pub struct Day {
     pub requests: HashMap<RequestKey, RequestTally>,
+    /// The day's requests that were violated on any later day, by event ID.
+    pub violated: HashMap<EventId, ViolatedRequest>,
+    /// Whether a violated opt-out of this day could not be traced to its request.
+    pub has_untraced: bool,
     /// The number of rows and the time of the first one.
     pub imports: HashMap<(Arc<Scope>, ImportKey), (u64, Millis)>,
     /// The number of violations and the time of the last one.
@@ -54,7 +69,11 @@ pub struct Day {
 
 impl Day {
     fn len(&self) -> usize {
-        self.requests.len() + self.imports.len() + self.violations.len() + self.undone.len()
+        self.requests.len()
+            + self.violated.len()
+            + self.imports.len()
+            + self.violations.len()
+            + self.undone.len()
     }
 }
 
@@ -77,6 +96,7 @@ pub struct Index {
     /// The first day that has not been discarded.
     pub first_day: u64,
     pub overrides: BTreeMap<EventId, ApprovedOverride>,
+    pub id_ranges: IdRanges,
     scopes: HashSet<Arc<Scope>>,
     /// The number of entries in `days`, plus the number of purposes in `scopes`.
     entries: usize,
@@ -90,6 +110,7 @@ impl Default for Index {
             days: BTreeMap::new(),
             first_day: 0,
             overrides: BTreeMap::new(),
+            id_ranges: IdRanges::default(),
             scopes: HashSet::new(),
             entries: 0,
             max_entries: limits::MAX_STATISTICS_ENTRIES,
@@ -116,10 +137,18 @@ fn is_original(event: &Event) -> bool {
     is_request && !is_copy && event.principal != Principal::cluster()
 }
 
+/// Returns the time that determines the day on which a request counts.
+fn requested_at(event: &Event) -> Millis {
+    // The date in an imported row can be years before the import.
+    let stated = (event.expressed_at).filter(|_| event.signal != Signal::Import);
+    stated.map_or(event.received_at, |at| at.min(event.received_at))
+}
+
 impl Index {
     /// Counts the next event. `terms` are the terms of the override that the event starts, if any.
     pub fn add(&mut self, event: &Event, terms: Option<OverrideTerms>) {
         self.revision = event.revision;
+        self.id_ranges.add(event);
         if event.kind == EventKind::Restored {
             for active in self.overrides.values_mut() {
                 active.ends_at = active.ends_at.min(event.received_at);
@@ -167,12 +196,7 @@ impl Index {
     }
 
     fn add_request(&mut self, event: &Event, namespace: &Namespace) {
-        let received_at = event.received_at;
-        // The date in an imported row can be years before the import.
-        let requested_at = event
-            .expressed_at
-            .filter(|_| event.signal != Signal::Import);
-        let requested_at = requested_at.map_or(received_at, |at| at.min(received_at));
+        let (received_at, requested_at) = (event.received_at, requested_at(event));
         let changes = event.changes();
         for same in changes.chunk_by(|one, other| one.1 == other.1) {
             let purposes = same.iter().map(|(purpose, _)| (*purpose).clone());
@@ -204,6 +228,50 @@ impl Index {
                 tally.delay_sum += u128::from(delay);
             });
         }
+    }
+
+    /// Records that a service processed data for `purpose` despite the opt-out in `event`. Does
+    /// nothing unless the event was counted as a request.
+    pub fn mark_violated(&mut self, event: &Event, purpose: &PurposeName) {
+        let changes = event.changes().into_iter();
+        let requested = changes.filter(|(_, change)| *change == Change::OptOut);
+        let requested: Vec<_> = requested.map(|(name, _)| name).collect();
+        let is_request =
+            is_original(event) && event.signal != Signal::Import && !requested.is_empty();
+        let Some(namespace) = event.namespace.as_ref().filter(|_| is_request) else {
+            return;
+        };
+        let related = requested.iter().filter(|name| overlaps(name, purpose));
+        let narrower = related.map(|name| {
+            if purpose.is_within(name) {
+                purpose
+            } else {
+                *name
+            }
+        });
+        let mut purposes: Vec<_> = narrower.cloned().collect();
+        // The purpose was renamed, or is denied through `also_denied_by`.
+        if purposes.is_empty() {
+            purposes.extend(requested.into_iter().cloned());
+        }
+        let at = requested_at(event);
+        let day = self.days.get(&(at.0 / DAY_MS));
+        if let Some(known) = day.and_then(|day| day.violated.get(&event.id)) {
+            purposes.extend_from_slice(&known.scope.purposes);
+        }
+        purposes.sort_unstable();
+        purposes.dedup();
+        let request = ViolatedRequest {
+            scope: self.scope(namespace, purposes),
+            signal: event.signal,
+            channel: event.channel,
+        };
+        self.update(at, |day| drop(day.violated.insert(event.id, request)));
+    }
+
+    /// Records that the request behind a violated opt-out is unknown.
+    pub fn mark_untraced(&mut self, opt_out: EventId) {
+        self.update(opt_out.timestamp(), |day| day.has_untraced = true);
     }
 
     fn end_override(&mut self, event: &Event) {

@@ -8,11 +8,14 @@ mod index;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod trace;
 
 use std::sync::Arc;
 
 use refrain_base::clock::DAY_MS;
-use refrain_domain::{EventKind, Millis, Namespace, PurposeName, Registry, Revision, Signal};
+use refrain_domain::{
+    Detail, Event, EventKind, Millis, Namespace, PurposeName, Registry, Revision, Signal,
+};
 use refrain_proof::merkle::Hash;
 use refrain_proto::v1::GetStatisticsResponse;
 use refrain_storage::journal::Journal;
@@ -21,7 +24,7 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use self::index::Index;
+use self::{index::Index, trace::Trace};
 use super::{Feed, FeedError, events, export::select_event};
 use crate::limits;
 
@@ -89,7 +92,12 @@ impl Feed {
 
 /// Counts the next batch of events, up to revision `to`.
 fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(), FeedError> {
+    let mut reads = 0;
     for event in events(journal, index.revision + 1, to)? {
+        if reads >= limits::TRACE_READS_PER_BATCH {
+            break;
+        }
+        reads += trace_violations(journal, index, &event)?;
         let terms = if event.kind == EventKind::OverrideBegan {
             select_event(journal, event.clone(), None)?.and_then(|(_, terms)| terms)
         } else {
@@ -98,4 +106,38 @@ fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(),
         index.add(&event, terms);
     }
     Ok(())
+}
+
+/// Marks the requests that a violation event violates. Returns the number of journal reads.
+fn trace_violations(
+    journal: &Journal,
+    index: &mut Index,
+    event: &Event,
+) -> Result<usize, FeedError> {
+    let Detail::Violations(found) = &event.detail else {
+        return Ok(0);
+    };
+    let mut reads = 0;
+    for sample in &found.samples {
+        let Some(opt_out) = sample.opt_out else {
+            continue;
+        };
+        let mut trace = Trace {
+            journal,
+            ranges: &index.id_ranges,
+            until: event.revision,
+            reads: 0,
+        };
+        let requests = trace.requests(opt_out, sample.token.token, &found.purpose)?;
+        reads += trace.reads;
+        match requests {
+            Some(requests) => {
+                for request in &requests {
+                    index.mark_violated(request, &found.purpose);
+                }
+            }
+            None => index.mark_untraced(opt_out),
+        }
+    }
+    Ok(reads)
 }

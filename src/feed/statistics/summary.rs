@@ -151,7 +151,9 @@ impl Index {
             truncate(&mut response.overrides),
             truncate(&mut response.violations),
         ];
-        response.truncated = start > requested || were_cut.contains(&true);
+        response.truncated = start > requested
+            || days.iter().any(|(_, day)| day.has_untraced)
+            || were_cut.contains(&true);
         response
     }
 
@@ -216,7 +218,7 @@ impl Index {
 
 /// Returns a response with only the request counts.
 fn requests(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> v1::GetStatisticsResponse {
-    let signal = matcher.query.signal;
+    let only = matcher.query.signal;
     let (mut total, mut sale_or_sharing) = (Group::default(), Group::default());
     let mut purposes: Vec<_> = matcher.purposes.iter().map(|_| Group::default()).collect();
     let mut namespaces = BTreeMap::<_, Group>::new();
@@ -224,24 +226,31 @@ fn requests(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> v1::GetStatisti
     let mut daily = Vec::new();
     for (number, day) in days {
         let mut of_day = Group::default();
-        for (key, tally) in &day.requests {
-            let found = matcher.get(&key.scope);
-            let Some(found) = found.filter(|_| signal.is_none_or(|only| only == key.signal)) else {
+        let counted = day.requests.iter();
+        let counted =
+            counted.map(|(key, tally)| (&key.scope, key.signal, key.channel, Some((key, tally))));
+        let violated = day.violated.values();
+        let violated = violated.map(|entry| (&entry.scope, entry.signal, entry.channel, None));
+        for (scope, signal, channel, tally) in counted.chain(violated) {
+            let found = matcher.get(scope);
+            let Some(found) = found.filter(|_| only.is_none_or(|only| only == signal)) else {
                 continue;
             };
-            let source = (i32::from(key.signal), key.channel.map(i32::from));
+            let add = |group: &mut Group| match tally {
+                Some((key, tally)) => group.add(key, tally),
+                None => group.counts.violated += 1,
+            };
+            let source = (i32::from(signal), channel.map(i32::from));
             let groups = [
                 &mut total,
                 &mut of_day,
-                namespaces.entry(&key.scope.namespace).or_default(),
+                namespaces.entry(&scope.namespace).or_default(),
                 sources.entry(source).or_default(),
             ];
             let regulated = found.sale_or_sharing.then_some(&mut sale_or_sharing);
-            for group in groups.into_iter().chain(regulated) {
-                group.add(key, tally);
-            }
+            groups.into_iter().chain(regulated).for_each(add);
             for row in &found.rows {
-                purposes[*row].add(key, tally);
+                add(&mut purposes[*row]);
             }
         }
         if of_day.counts != v1::RequestCounts::default() {

@@ -1,0 +1,138 @@
+//! Traces a violation to the opt-out requests that it violates.
+//!
+//! A violation names only the newest opt-out in effect, by event ID. That event may be a copy for a
+//! linked identifier or a child namespace, and it may repeat earlier requests. The requests are
+//! read from the journal, because keeping each in memory would cost far more than the aggregates.
+
+use refrain_domain::{Change, Event, EventId, Millis, PurposeName, Revision, Token};
+use refrain_storage::journal::Journal;
+
+use crate::{FeedError, events, limits::MAX_TRACE_READS};
+
+/// The number of events per block, which matches the journal's bundles.
+const BLOCK_EVENTS: u64 = 256;
+
+/// The earliest and the latest timestamp in the event IDs of each block. The timestamps are not
+/// sorted, because they come from the leaders' clocks.
+#[derive(Default)]
+pub struct IdRanges(Vec<(Millis, Millis)>);
+
+impl IdRanges {
+    /// Adds the next event.
+    pub fn add(&mut self, event: &Event) {
+        let at = event.id.timestamp();
+        match self.0.last_mut() {
+            Some((first, last)) if event.revision % BLOCK_EVENTS != 1 => {
+                (*first, *last) = (at.min(*first), at.max(*last));
+            }
+            _ => self.0.push((at, at)),
+        }
+    }
+
+    /// Returns the first revision of each block that may contain the event.
+    fn candidates(&self, id: EventId) -> impl Iterator<Item = Revision> {
+        let at = id.timestamp();
+        let blocks = (0..).zip(&self.0);
+        let blocks = blocks.filter(move |(_, (first, last))| (*first..=*last).contains(&at));
+        blocks.map(|(block, _)| block * BLOCK_EVENTS + 1)
+    }
+}
+
+/// The search for one person's violated requests.
+pub struct Trace<'a> {
+    pub journal: &'a Journal,
+    pub ranges: &'a IdRanges,
+    /// The revision of the violation event.
+    pub until: Revision,
+    /// The number of journal reads so far.
+    pub reads: usize,
+}
+
+/// Returns whether one purpose is the same as the other or contains it.
+pub fn overlaps(one: &PurposeName, other: &PurposeName) -> bool {
+    one.is_within(other) || other.is_within(one)
+}
+
+impl Trace<'_> {
+    /// Returns the original event of `opt_out`, followed by those of the person's earlier opt-outs
+    /// of `purpose` since their last opt-in. Returns `None` if the former cannot be found.
+    pub fn requests(
+        &mut self,
+        opt_out: EventId,
+        token: Token,
+        purpose: &PurposeName,
+    ) -> Result<Option<Vec<Event>>, FeedError> {
+        let Some(newest) = self.find(opt_out)? else {
+            return Ok(None);
+        };
+        // The opt-out may be stored under another of the person's tokens.
+        let mut tokens = newest.tokens.iter().map(|entry| entry.subject.token);
+        let token = tokens.clone().find(|own| *own == token).or(tokens.next());
+        let previous = |event: &Event| {
+            let mut tokens = event.tokens.iter();
+            let entry = tokens.find(|entry| Some(entry.subject.token) == token);
+            entry.map_or(0, |entry| entry.previous)
+        };
+        let mut revision = previous(&newest);
+        let Some(original) = self.original(newest)? else {
+            return Ok(None);
+        };
+        let mut requests = vec![original];
+        while revision > 0
+            && let Some(event) = self.read(revision, revision)?.pop()
+        {
+            revision = previous(&event);
+            let changes = event.changes();
+            let has = |wanted| {
+                let mut changes = changes.iter();
+                changes.any(|(name, change)| *change == wanted && overlaps(name, purpose))
+            };
+            let (opts_out, opts_in) = (has(Change::OptOut), has(Change::OptIn));
+            if opts_out {
+                requests.extend(self.original(event)?);
+            }
+            if opts_in {
+                break;
+            }
+        }
+        Ok(Some(requests))
+    }
+
+    /// Follows a copied opt-out back to its source.
+    fn original(&mut self, mut event: Event) -> Result<Option<Event>, FeedError> {
+        while let Some(source) = event.follows {
+            match self.find(source)? {
+                Some(source) => event = source,
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(event))
+    }
+
+    fn find(&mut self, id: EventId) -> Result<Option<Event>, FeedError> {
+        let ranges = self.ranges;
+        for mut next in ranges.candidates(id) {
+            let last = self.until.min(next + BLOCK_EVENTS - 1);
+            while next <= last {
+                let events = self.read(next, last)?;
+                if events.is_empty() {
+                    return Ok(None);
+                }
+                next += events.len() as u64;
+                if let Some(event) = events.into_iter().find(|event| event.id == id) {
+                    return Ok(Some(event));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads events, or returns none once the limit on reads is reached.
+    fn read(&mut self, from: Revision, to: Revision) -> Result<Vec<Event>, FeedError> {
+        if self.reads >= MAX_TRACE_READS {
+            return Ok(Vec::new());
+        }
+        self.reads += 1;
+        events(self.journal, from, to)
+    }
+}
