@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use refrain_domain::{
-    Body, ChangeKind, ImportRow, Namespace, ProposedChange, PurposeName, Registry, Rejection,
-    SchemaFloor, Signal,
+    Body, ChangeKind, ImportRow, Namespace, NamespaceSettings, Parent, ProposedChange, PurposeName,
+    Registry, Rejection, SchemaFloor, Signal,
 };
 
 use super::{
@@ -96,7 +96,9 @@ fn requirements(body: &Body) -> Requirements<'_> {
         }
         Body::AddNamespace(add) => Requirement::within(Registry, &add.namespace, AccessScope::Any),
         Body::RemoveNamespace(remove) => configure(&remove.namespace),
-        Body::ConfigureNamespace(settings) => configure(&settings.namespace),
+        Body::ConfigureNamespace(new) => {
+            return with_parents(&new.namespace, new.parent.as_ref(), None);
+        }
         Body::SetSchemaFloor(set) => floor(&set.floor),
         // Evidence is stored per opt-in, and an opt-in can cover any purpose, so require a grant
         // for all purposes.
@@ -108,7 +110,7 @@ fn requirements(body: &Body) -> Requirements<'_> {
         }
         Body::ExportEvidenceKeys(_) => return key_export(),
         Body::ConfigureAnomalies(_) => Requirement::everywhere(Registry),
-        Body::Propose(propose) => return change(&propose.change),
+        Body::Propose(propose) => return change(&propose.change, None),
         // An approval contains only the proposal's ID. The scope of the proposed change is unknown
         // here, so require an unrestricted grant.
         Body::Approve(approve) => Requirement::everywhere(permission(approve.kind)),
@@ -142,21 +144,48 @@ pub fn key_export() -> Requirements<'static> {
 }
 
 /// Returns the permissions required to propose, view or withdraw a change that needs two-person
-/// approval.
-pub fn change(change: &ProposedChange) -> Requirements<'_> {
+/// approval. For a change of settings, see [`settings`] for `current_parent`.
+pub fn change<'a>(
+    change: &'a ProposedChange,
+    current_parent: Option<&'a Namespace>,
+) -> Requirements<'a> {
     let requirement = match change {
         ProposedChange::Override(terms) => {
             return Requirements::for_each(Permission::Override, &terms.namespace, &terms.purposes);
         }
         ProposedChange::Purpose(put) => purpose(&put.name),
         ProposedChange::SchemaFloor(proposed) => floor(proposed),
-        ProposedChange::Settings(settings) => configure(&settings.namespace),
+        ProposedChange::Settings(new) => return settings(new, current_parent),
         ProposedChange::Unlink(unlink) => configure(&unlink.namespace),
         // Undoing an import can remove opt-outs for any purpose, so require a grant for all
         // purposes.
         ProposedChange::UndoImport(undo) => configure(&undo.namespace),
     };
     requirement.into()
+}
+
+/// Returns the permissions required to apply new settings to a namespace whose parent is
+/// `current_parent`.
+///
+/// A child sees its parent's opt-outs and links identifiers there, and a parent relies on its
+/// opt-outs reaching the child. Changing the parent therefore requires permission to configure both
+/// the old and the new one.
+pub fn settings<'a>(
+    new: &'a NamespaceSettings,
+    current_parent: Option<&'a Namespace>,
+) -> Requirements<'a> {
+    with_parents(&new.namespace, new.parent.as_ref(), current_parent)
+}
+
+fn with_parents<'a>(
+    namespace: &'a Namespace,
+    new: Option<&'a Parent>,
+    current: Option<&'a Namespace>,
+) -> Requirements<'a> {
+    let new = new.map_or(current, |Parent(parent)| parent.as_ref());
+    let affected = [new, current].into_iter().flatten();
+    let affected = affected.filter(|_| new != current);
+    Requirements::from(configure(namespace)).and(affected.map(configure))
 }
 
 /// Returns the permission required to change the registry. All namespaces share the same purposes,
@@ -186,7 +215,7 @@ pub fn floor(floor: &SchemaFloor) -> Requirement<'_> {
 /// Returns the permission required to configure a namespace. The grant must cover all purposes,
 /// because new settings can affect purposes that they do not mention. For example, a change can
 /// drop a purpose from the Global Privacy Control list.
-fn configure(namespace: &Namespace) -> Requirement<'_> {
+pub fn configure(namespace: &Namespace) -> Requirement<'_> {
     Requirement::within(Permission::Registry, namespace, AccessScope::All)
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use refrain_domain::{Credential, Millis, Principal, Registry, Rejection, ServiceName};
+use refrain_domain::{Credential, Millis, Namespace, Principal, Registry, Rejection, ServiceName};
 
 use super::{
     entry::PrincipalEntry,
@@ -118,6 +118,26 @@ impl Caller {
         }
     }
 
+    /// Checks that the caller has one of `permissions` in `namespace`, for at least one purpose.
+    ///
+    /// Call this before interpreting a request with the namespace's settings. Otherwise, an error
+    /// about the input could reveal those settings, or that the namespace exists.
+    pub fn authorize_namespace(
+        &self,
+        permissions: &[Permission],
+        namespace: &Namespace,
+    ) -> Result<(), PermissionDenied> {
+        let need = |permission| Requirement::within(permission, namespace, AccessScope::Any);
+        let mut candidates = permissions.iter().copied();
+        if (candidates.clone()).any(|permission| self.is_granted(&need(permission), None)) {
+            return Ok(());
+        }
+        let missing = candidates.find(|permission| self.has_permission(*permission));
+        let missing = missing.or(permissions.first().copied());
+        let missing = need(missing.unwrap_or(Permission::Cluster));
+        Err(PermissionDenied::new(self.principal().clone(), &missing))
+    }
+
     fn is_granted(&self, requirement: &Requirement<'_>, registry: Option<&Registry>) -> bool {
         let mut grants = self.entry.grants.iter();
         grants.any(|grant| grant.covers(requirement, registry))
@@ -160,7 +180,7 @@ impl PermissionDenied {
 
 #[cfg(test)]
 mod tests {
-    use refrain_domain::{Namespace, PurposeName};
+    use refrain_domain::PurposeName;
 
     use super::*;
     use crate::Permissions;

@@ -12,6 +12,7 @@ mod entry;
 mod limits;
 mod oidc;
 mod permission;
+mod pool;
 mod principal_store;
 mod principals;
 mod rate_limit;
@@ -20,7 +21,9 @@ mod requirement;
 mod tests;
 
 pub use self::{
-    authorization::{AuthorizationError, authorize, change, floor, key_export, purpose},
+    authorization::{
+        AuthorizationError, authorize, change, configure, floor, key_export, purpose, settings,
+    },
     bearer::Bearer,
     caller::{Caller, PermissionDenied},
     entry::{PrincipalEntry, PrincipalEntryError, TokenHash},
@@ -29,6 +32,7 @@ pub use self::{
         OIDC_CALLBACK_PATH, OidcIdentity, is_endpoint_url, is_issuer_url, parse_max_age,
     },
     permission::{Permission, Permissions},
+    pool::{Pool, PoolSlot},
     principal_store::{NoPrincipalsLeft, PrincipalStore},
     principals::{AuthenticationError, PresentedCredentials, Principals},
     rate_limit::{Allowance, RateLimitExceeded, RateLimiter, StreamKind, StreamSlot},

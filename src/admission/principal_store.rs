@@ -188,6 +188,11 @@ impl PrincipalStore {
         Ok(())
     }
 
+    /// Returns `false` once [`Self::invalidated`] would complete for the caller.
+    pub fn is_valid(&self, caller: &Caller) -> bool {
+        self.current().is_current(caller) && caller.expires().is_none_or(|at| self.clock.now() < at)
+    }
+
     /// Returns a future that completes when the caller's credentials expire, or when its principal
     /// is changed or removed.
     pub fn invalidated(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {

@@ -2,7 +2,9 @@
 
 use refrain_admission::{Caller, Permission, PermissionDenied, Requirements};
 use refrain_base::limits;
-use refrain_domain::{Body, ChangeGates, Proposal, Rejection, ServiceName, State, Subscription};
+use refrain_domain::{
+    Body, ChangeGates, Proposal, Rejection, ServiceName, SharedTable, State, Subscription,
+};
 use refrain_proto::v1::{GatePosition, RegisterGateRequest, RenewLeaseRequest, RenewLeaseResponse};
 use tokio::time::Instant;
 
@@ -45,6 +47,8 @@ impl Authority {
             service,
             ..Default::default()
         });
+        let share = self.reserve_share(caller, SharedTable::Gates, &body, deadline);
+        let _share = share.await?;
         self.consensus
             .write(
                 Proposal {

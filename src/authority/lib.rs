@@ -5,6 +5,8 @@ mod administration;
 mod connectors;
 mod gates;
 mod keys;
+mod parents;
+mod shares;
 
 use std::sync::Arc;
 
@@ -16,8 +18,8 @@ use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
-    PurposeName, Region, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State,
-    SubjectToken, Token, Violations,
+    PurposeName, Region, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName,
+    SharedTable, State, SubjectToken, Token, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -84,11 +86,15 @@ pub enum SubmitOutcome {
 #[derive(Clone)]
 pub struct Authority {
     consensus: Consensus,
+    additions: shares::Additions,
 }
 
 impl Authority {
     pub fn new(consensus: Consensus) -> Self {
-        Self { consensus }
+        Self {
+            consensus,
+            additions: shares::Additions::default(),
+        }
     }
 
     /// Authorizes and commits a write. On success, the write is durable on a majority of the
@@ -125,6 +131,10 @@ impl Authority {
             Box::pin(self.consensus.read(deadline)).await?;
             self.consensus.with_state(reached)?;
         }
+        let _share = match SharedTable::of(&body) {
+            Some(table) => Box::pin(self.reserve_share(caller, table, &body, deadline)).await?,
+            None => None,
+        };
         if Instant::now() >= deadline {
             return Err(Unavailable::Deadline.into());
         }

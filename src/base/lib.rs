@@ -4,5 +4,6 @@ pub mod clock;
 mod ids;
 pub mod limits;
 pub mod purpose_tree;
+pub mod share;
 
 pub use ids::{NodeId, Revision};

@@ -279,6 +279,9 @@ pub const MAX_WORKBOOK_MEMORY_BYTES: u64 = 256 << 20;
 pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of uploads that a node's console processes concurrently. Error: `OVERLOADED`.
 pub const MAX_CONCURRENT_UPLOADS: usize = 2;
+/// Maximum number of audit log exports that a node's console sends concurrently. Error:
+/// `OVERLOADED`.
+pub const MAX_CONCURRENT_EXPORTS: usize = 256;
 /// Lifetime of a console session, in milliseconds; long enough for a working day.
 pub const SESSION_TTL_MS: u64 = 12 * 60 * 60 * 1_000;
 /// Time allowed for completing an SSO login at the identity provider, in milliseconds.
@@ -438,7 +441,9 @@ pub const MAX_GATE_SERVICES: usize = 64;
 
 // Connectors
 
-/// Maximum number of connectors whose reports a node holds.
-pub const MAX_CONNECTORS: usize = 128;
+/// Maximum number of connectors whose reports a node holds. Error: `TOO_MANY_CONNECTORS`.
+pub const MAX_CONNECTORS: usize = 1_024;
+/// Maximum number of connectors of one principal. Error: `TOO_MANY_CONNECTORS`.
+pub const MAX_CONNECTORS_PER_PRINCIPAL: usize = 128;
 /// Maximum length of the error in a connector's report, in bytes. Longer errors are truncated.
 pub const MAX_CONNECTOR_ERROR_BYTES: usize = 512;

@@ -64,12 +64,20 @@ impl fmt::Display for Parent {
 }
 
 impl NamespaceSettings {
-    pub(super) fn validate(&self) -> Result<(), Rejection> {
-        let has_other_settings = !self.linked_types.is_empty()
+    /// Returns whether an update names no setting.
+    pub fn is_empty(&self) -> bool {
+        self.gpc_purposes.is_empty() && !self.has_non_gpc_settings()
+    }
+
+    fn has_non_gpc_settings(&self) -> bool {
+        !self.linked_types.is_empty()
             || self.ask_again_after_days.is_some()
             || self.parent.is_some()
-            || self.phone_country.is_some();
-        if !(has_other_settings && self.gpc_purposes.is_empty()) {
+            || self.phone_country.is_some()
+    }
+
+    pub(super) fn validate(&self) -> Result<(), Rejection> {
+        if !(self.has_non_gpc_settings() && self.gpc_purposes.is_empty()) {
             check_signal_purposes(&self.gpc_purposes)?;
         }
         let why = if self.linked_types.len() > limits::MAX_LINKED_TYPES {
@@ -271,6 +279,14 @@ impl SchemaFloor {
 }
 
 impl ProposedChange {
+    /// Returns the parent that a change of settings names.
+    pub fn parent(&self) -> Option<&Parent> {
+        match self {
+            Self::Settings(settings) => settings.parent.as_ref(),
+            _ => None,
+        }
+    }
+
     pub fn kind(&self) -> ChangeKind {
         match self {
             Self::Override(_) => ChangeKind::Override,

@@ -23,9 +23,17 @@ pub fn escaped(text: &str) -> Cow<'_, str> {
 }
 
 /// Returns whether `c` is a control character, a line or paragraph separator, or a bidirectional
-/// embedding, override or isolate.
-fn needs_escaping(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+/// mark, embedding, override or isolate.
+pub fn needs_escaping(c: char) -> bool {
+    c.is_control()
+        || is_bidi_mark(c)
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Returns whether `c` is an invisible letter of one writing direction. Such marks are common in
+/// right-to-left text.
+pub fn is_bidi_mark(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}')
 }
 
 #[cfg(test)]
@@ -37,7 +45,7 @@ mod tests {
         for text in ["", "Ada", "Größe: 100 % 👩‍💻", "שלום"] {
             assert_eq!(escaped(text), text);
         }
-        let hostile = "a\u{1b}[2K\r\u{9b}0m\u{202e}fdp.exe\u{2067}\n";
+        let hostile = "a\u{1b}[2K\r\u{9b}0m\u{202e}fdp.exe\u{2067}\u{200f}\n";
         let output = escaped(hostile);
         assert!(!output.contains(needs_escaping), "{output}");
         let decoded: String = serde_json::from_str(&format!("\"{output}\"")).unwrap();

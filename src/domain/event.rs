@@ -4,7 +4,7 @@
 use refrain_proto::v1::Leaf;
 
 use super::anomaly::{Anomaly, AnomalySettings};
-use super::change::{Basis, NamespaceSettings, ProposedChange, SchemaFloor};
+use super::change::{Basis, NamespaceSettings, Parent, ProposedChange, SchemaFloor};
 use super::command::{Change, Channel, Create, Decision, ReplaceKey, Signal};
 use super::encoding::{self, DecodeError};
 use super::erasure::ErasedEvidence;
@@ -262,6 +262,15 @@ impl Event {
     /// Returns all purposes that the event affects.
     pub fn affected_purposes(&self) -> impl Iterator<Item = &PurposeName> {
         self.purposes.iter().chain(self.opted_in())
+    }
+
+    /// Returns the parent that the event sets or proposes for its namespace.
+    pub fn new_parent(&self) -> Option<&Parent> {
+        match &self.detail {
+            Detail::Configured(settings) => settings.parent.as_ref(),
+            Detail::Proposed(change) => change.parent(),
+            _ => None,
+        }
     }
 
     fn opted_in(&self) -> &[PurposeName] {

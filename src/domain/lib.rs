@@ -59,7 +59,7 @@ pub use command::{
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
 pub use erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
-pub use escape::escaped;
+pub use escape::{escaped, is_bidi_mark, needs_escaping};
 pub use event::{Detail, Event, EventKind, ListRef};
 pub use evidence::{
     DataKey, Evidence, SEALING_RANDOM_BYTES, SealedEvidence, Sealer, SealingKey,
@@ -85,7 +85,8 @@ pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
     ChangeLog, CheckPlan, DecisionQuery, JournalKey, PartialReplica, PeopleCounts, Preferences,
-    Reason, RestoreError, Rewind, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
+    Reason, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference, Verdict,
+    linkable_identifiers,
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use futures::Stream;
 use refrain_domain::{
-    Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, ProposedChange, Revision,
-    ServiceName, Token,
+    Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, Parent, ProposedChange,
+    Revision, ServiceName, Token,
 };
 use refrain_storage::journal::Journal;
 
@@ -14,8 +14,8 @@ use crate::limits;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExportFilter {
-    /// Include only events of this namespace. `None` includes all namespaces and cluster-wide
-    /// events.
+    /// Include only events of this namespace, and events that attach a child to it or detach one.
+    /// `None` includes all namespaces and cluster-wide events.
     pub namespace: Option<Namespace>,
     /// Include only events that refer to one of these subject tokens. If empty, events are not
     /// filtered by subject.
@@ -43,11 +43,36 @@ pub struct ExportBatch {
 impl ExportFilter {
     /// Returns `true` if an event matches the `since`, namespace and token filters. `service` and
     /// `until` are checked separately.
-    fn matches(&self, event: &Event) -> bool {
+    fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
         let named = |token: &Token| event.subjects().any(|subject| subject.token == *token);
-        event.received_at >= self.since
-            && (self.namespace.is_none() || event.namespace == self.namespace)
+        Ok(event.received_at >= self.since
             && (self.tokens.is_empty() || self.tokens.iter().any(named))
+            && (self.namespace.is_none()
+                || event.namespace == self.namespace
+                || self.concerns_child(journal, event)?))
+    }
+
+    /// Returns `true` if the filter's namespace is the old or the new parent in a change of
+    /// settings. Only the proposal records the old parent.
+    fn concerns_child(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
+        let names_parent = |event: &Event| {
+            let old = event.basis.as_ref();
+            let old = old.and_then(|basis| basis.stood.as_ref()?.parent());
+            let mut parents = [event.new_parent(), old].into_iter().flatten();
+            parents.any(|Parent(parent)| *parent == self.namespace)
+        };
+        let ends_proposal = matches!(
+            event.kind,
+            EventKind::NamespaceSettings | EventKind::ChangeWithdrawn
+        );
+        if names_parent(event) {
+            return Ok(true);
+        }
+        let Some(change) = event.change_id.filter(|_| ends_proposal) else {
+            return Ok(false);
+        };
+        let proposal = find_by_id(journal, change, event.revision)?;
+        Ok(proposal.as_ref().is_some_and(names_parent))
     }
 }
 
@@ -222,7 +247,7 @@ fn scan_batch(
                 });
             }
             next = event.revision + 1;
-            if filter.matches(&event) {
+            if filter.matches(journal, &event)? {
                 matched.extend(select_event(journal, event, filter.service.as_ref())?);
             }
         }

@@ -132,6 +132,7 @@ pub fn describe_event(event: &Event) -> String {
             .map(|node| format!("{} {}", membership_action(node.act()), node.node_id)),
         (event.schema_floor.as_ref()).map(|floor| format!("version {}", floor.version)),
         (event.purpose_rule.as_ref()).map(|rule| purpose_rule(rule).to_owned()),
+        new_parent(event),
         (event.override_terms.as_ref()).map(|terms| {
             let scope = if terms.subject.is_some() {
                 "one person"
@@ -149,6 +150,15 @@ pub fn describe_event(event: &Event) -> String {
         .chain(details.into_iter().flatten())
         .collect();
     parts.join("; ")
+}
+
+/// Describes the parent that an event sets or proposes for its namespace.
+pub fn new_parent(event: &Event) -> Option<String> {
+    match &*event.parent_namespace {
+        "" => None,
+        "-" => Some(format!("{} has no parent", event.namespace)),
+        parent => Some(format!("{} is a child of {parent}", event.namespace)),
+    }
 }
 
 /// Summarizes the rule of a purpose after a change.

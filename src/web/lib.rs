@@ -6,6 +6,7 @@ mod console;
 mod download;
 mod fields;
 mod preference_center;
+mod sanitize;
 mod state;
 
 use axum::Router;

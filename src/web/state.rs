@@ -2,6 +2,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
+use refrain_admission::Pool;
 use refrain_api::Api;
 use refrain_base::limits;
 use tokio::sync::Semaphore;
@@ -17,6 +18,8 @@ pub struct WebState {
 
 pub struct Shared {
     pub session: SessionKey,
+    /// Limits concurrent exports by principal. The middleware cannot identify console users.
+    pub exports: Pool,
     /// Limits concurrent SSO logins.
     pub sso_logins: Arc<Semaphore>,
     /// Limits the number of uploaded lists held in memory at once.
@@ -29,6 +32,7 @@ impl WebState {
     pub fn new(api: Api, peer_key: &[u8; 32]) -> Self {
         let shared = Arc::new(Shared {
             session: SessionKey::derive(peer_key),
+            exports: Pool::new(limits::MAX_CONCURRENT_EXPORTS),
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
             uploads: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_UPLOADS)),
             public: PublicLimits::new(),

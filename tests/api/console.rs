@@ -48,7 +48,7 @@ impl<'a> Browser<'a> {
         Self { node, cookie }
     }
 
-    async fn signed_in(node: &'a Node, token: &str) -> Self {
+    pub async fn signed_in(node: &'a Node, token: &str) -> Self {
         let mut browser = Self::new(node);
         let form = format!("token={token}&next=/console/person");
         let response = browser.post("/console/sign-in", &form).await;
@@ -72,7 +72,7 @@ impl<'a> Browser<'a> {
         browser
     }
 
-    async fn get(&self, path: &str) -> RawResponse {
+    pub async fn get(&self, path: &str) -> RawResponse {
         send_raw(self.node, "GET", path, &self.headers(), &[]).await
     }
 
@@ -83,7 +83,7 @@ impl<'a> Browser<'a> {
         send_raw(self.node, "POST", path, &headers, form.as_bytes()).await
     }
 
-    fn headers(&self) -> String {
+    pub fn headers(&self) -> String {
         let kind = "Content-Type: application/x-www-form-urlencoded\r\n";
         format!("Cookie: {}\r\n{kind}", self.cookie)
     }

@@ -115,3 +115,32 @@ async fn resubmitted_form_counts_once_unless_the_person_opted_in_again() {
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
     assert_eq!(requests().await, 2);
 }
+
+#[tokio::test]
+async fn control_and_bidirectional_characters_do_not_reach_pages_or_documents() {
+    const HOSTILE: [char; 5] = ['\u{1b}', '\u{9b}', '\u{202e}', '\u{2066}', '\u{200f}'];
+    let (node, text) = (Node::start().await, String::from_iter(HOSTILE));
+    let purpose =
+        json!({ "description": format!("a{text}z"), "default_deny": false, "essential": false });
+    (call(&node, "PUT", "/admin/v1/purposes/sale", &purpose).await).ok();
+    set(&node, "sale", "out").await;
+    let subject = json!({ "identifiers": [email(ADA)] });
+    let link = call(&node, "POST", "/v1/default/page-links", &subject).await;
+    let (browser, encoded) = (Browser::new(&node), "%1B%C2%9B%E2%80%AE%E2%81%A6%E2%80%8F");
+    let document = format!("{ADA_FORM}&company=a{encoded}z");
+    let audit = format!("/console/audit?principal=a{encoded}z");
+    for page in [
+        browser.get(link.ok()["path"].as_str().unwrap()).await,
+        browser.get("/console/purposes?name=sale").await,
+        browser.get(&audit).await,
+        (browser.post("/console/person", &format!("who=a{encoded}z"))).await,
+        (browser.post("/console/person/confirmation", &document)).await,
+    ] {
+        assert!(
+            page.body.contains("a\\u001b\\u009b\\u202e\\u2066"),
+            "{}",
+            page.body
+        );
+        assert!(!page.body.contains(HOSTILE), "{}", page.body);
+    }
+}

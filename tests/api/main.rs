@@ -6,6 +6,7 @@
 
 mod anomalies;
 mod audit;
+mod brands;
 mod cli;
 mod cluster;
 mod consent;
@@ -53,5 +54,6 @@ mod tokens;
 mod transport;
 mod two_person_approval;
 mod unsubscribe_link;
+mod violated_requests;
 mod walk;
 mod watch;

@@ -109,6 +109,7 @@ impl Api {
         let mut tokens = Vec::new();
         if !request.identifiers.is_empty() {
             let namespace = namespace.get_or_insert_with(Namespace::default_namespace);
+            (call.caller).authorize_namespace(&[Permission::Audit], namespace)?;
             tokens = self.tokens(namespace, request.identifiers)?;
         }
         let since = request.since.as_ref().map(convert::time).transpose()?;

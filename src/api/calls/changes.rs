@@ -26,7 +26,9 @@ impl Api {
         request: ProposeChangeRequest,
     ) -> Result<ProposeChangeResponse, Failure> {
         let change = request.change.and_then(|change| change.change);
-        let change = self.convert_change(change.ok_or(Input::ChangeRequired)?)?;
+        let change = self
+            .convert_change(&call, change.ok_or(Input::ChangeRequired)?)
+            .await?;
         let done = self
             .propose(&call, &request.request_id, change, request.reason)
             .await?;
@@ -39,13 +41,13 @@ impl Api {
 
     /// Returns whether a change needs two-person approval, or an error if the change is invalid.
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
-        let change = self.convert_change(change)?;
-        let needs = admission::change(&change);
+        let change = self.convert_change(&call, change).await?;
+        let needs = admission::change(&change, None);
         self.read(&call, needs, |state, _| state.widens(&change))
             .await
     }
 
-    fn convert_change(&self, change: Change) -> Result<ProposedChange, Failure> {
+    async fn convert_change(&self, call: &Call, change: Change) -> Result<ProposedChange, Failure> {
         Ok(match change {
             Change::Purpose(purpose) => {
                 ProposedChange::Purpose(self.restore_description(convert::purpose(purpose)?))
@@ -54,13 +56,16 @@ impl Api {
             Change::Settings(change) => {
                 let settings = change.settings.ok_or(Input::SettingsRequired)?;
                 let namespace = convert::namespace(&change.namespace)?;
-                ProposedChange::Settings(convert::settings(namespace, &settings)?)
+                ProposedChange::Settings(
+                    self.authorized_settings(call, namespace, &settings).await?,
+                )
             }
             Change::UndoImport(undo) => ProposedChange::UndoImport(UndoImport {
                 namespace: convert::namespace(&undo.namespace)?,
                 import_id: RequestId::parse(&undo.import_id)?,
             }),
             Change::Unlink(unlink) => {
+                call.authorize_namespace(&[Permission::Registry], &unlink.namespace)?;
                 let subject = self.subject_for_write(&unlink.namespace, unlink.identifiers)?;
                 ProposedChange::Unlink(Unlink {
                     namespace: subject.namespace,
@@ -217,7 +222,11 @@ impl Api {
 }
 
 fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
-    let needs = admission::change(change);
+    let parent = match change {
+        ProposedChange::Settings(settings) => state.parent(&settings.namespace),
+        _ => None,
+    };
+    let needs = admission::change(change, parent.as_ref().map(|(_, name)| name));
     call.caller
         .authorize(&needs, Some(state.registry()))
         .is_ok()

@@ -2,7 +2,7 @@
 //! caller has no permission to see.
 
 use futures::TryFutureExt as _;
-use refrain_admission::{Permission, Requirement};
+use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference, Signal};
 use refrain_feed::{FeedError, Head};
@@ -108,7 +108,7 @@ impl Api {
         let read = self.read_with_deadline(
             call,
             deadline,
-            Requirement::anywhere(permission),
+            Requirement::within(permission, namespace, AccessScope::Any),
             |state, _| Ok(state.last_revisions(namespace, tokens)),
         );
         let last = read.await?;

@@ -1,5 +1,6 @@
 //! Audited reads and permanent erasure of opt-in evidence.
 
+use refrain_admission::Permission;
 use refrain_domain::{Body, CommandOutcome, EraseEvidence, ReadEvidence, Rejection};
 use refrain_proto::v1::{
     self, EraseEvidenceRequest, EraseEvidenceResponse, ReadEvidenceRequest, ReadEvidenceResponse,
@@ -15,6 +16,7 @@ impl Api {
         call: Call,
         request: ReadEvidenceRequest,
     ) -> Result<ReadEvidenceResponse, Failure> {
+        call.authorize_namespace(&[Permission::Evidence], &request.namespace)?;
         let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
         let request_id = self.request_id(&request.request_id)?;
         let namespace = subject.namespace;
@@ -59,6 +61,7 @@ impl Api {
         call: Call,
         request: EraseEvidenceRequest,
     ) -> Result<EraseEvidenceResponse, Failure> {
+        call.authorize_namespace(&[Permission::Erase], &request.namespace)?;
         let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
         let request_id = self.request_id(&request.request_id)?;
         let erase = Body::EraseEvidence(EraseEvidence {

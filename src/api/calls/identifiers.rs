@@ -1,5 +1,6 @@
 //! Linking of identifiers that belong to the same person.
 
+use refrain_admission::Permission;
 use refrain_domain::{Body, LinkIdentifiers};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
@@ -13,6 +14,7 @@ impl Api {
         call: Call,
         request: LinkIdentifiersRequest,
     ) -> Result<LinkIdentifiersResponse, Failure> {
+        call.authorize_namespace(&[Permission::OptOut], &request.namespace)?;
         let children = self.child_tokens_for_linking(&request.namespace, &request.identifiers);
         let Subject { namespace, tokens } =
             self.subject_for_write(&request.namespace, request.identifiers)?;

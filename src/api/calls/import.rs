@@ -33,6 +33,7 @@ impl Api {
             Some(Part::Header(header)) => header,
             Some(Part::Rows(_)) | None => return Err(Input::ImportHeaderRequired.into()),
         };
+        call.authorize_namespace(&[Permission::Import], &header.namespace)?;
         let mut import = Import::begin(self, call, &header)?;
         let imported = import.run(&mut messages).await;
         let (namespace, mut report) = (import.namespace, import.report);
@@ -75,6 +76,7 @@ impl Api {
         header: &ImportHeader,
         rows: v1::ImportRows,
     ) -> Result<ImportOptOutsResponse, Failure> {
+        call.authorize_namespace(&[Permission::Import], &header.namespace)?;
         let mut import = Import::begin(self, call, header)?;
         import.add(rows).await?;
         import.flush().await?;

@@ -33,6 +33,7 @@ impl Api {
         call: Call,
         request: GetPreferencesRequest,
     ) -> Result<(GetPreferencesResponse, Vec<String>), Failure> {
+        call.authorize_namespace(&[Permission::Check], &request.namespace)?;
         let Subject { namespace, tokens } =
             self.subject(&request.namespace, request.identifiers)?;
         let service = ServiceName::parse(&request.service)?;
@@ -79,6 +80,7 @@ impl Api {
         call: Call,
         request: ListEventsRequest,
     ) -> Result<ListEventsResponse, Failure> {
+        call.authorize_namespace(&[Permission::Audit], &request.namespace)?;
         let limit = page_size(request.page_size)?;
         let service = ServiceName::parse(&request.service)?;
         let Subject { namespace, tokens } =
@@ -119,6 +121,7 @@ impl Api {
         call: Call,
         request: GetTokensRequest,
     ) -> Result<GetTokensResponse, Failure> {
+        call.authorize_namespace(&[Permission::Check], &request.namespace)?;
         let Subject { namespace, tokens } =
             self.subject(&request.namespace, request.identifiers)?;
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);

@@ -3,9 +3,9 @@
 use prost::Message as _;
 use refrain_admission::{self as admission, AccessScope, Permission, Requirement};
 use refrain_domain::{
-    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, Purpose,
-    PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose, RenamePurpose,
-    RequestId, Revision, SchemaFloor, SetSchemaFloor,
+    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
+    Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,
+    RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
 };
 use refrain_proto::v1::{
     self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
@@ -267,6 +267,19 @@ impl Api {
         Ok(self.write_registry(&call, request_id, remove).await?.into())
     }
 
+    /// Converts a settings update, and authorizes it in the namespace and its old and new parent.
+    pub(super) async fn authorized_settings(
+        &self,
+        call: &Call,
+        namespace: Namespace,
+        message: &v1::NamespaceSettings,
+    ) -> Result<NamespaceSettings, Failure> {
+        let settings = convert::settings(namespace, message)?;
+        let (authority, deadline) = (self.authority(), call.deadline.step());
+        let authorized = authority.authorize_settings(&call.caller, settings, deadline);
+        Ok(authorized.await?)
+    }
+
     pub async fn configure_namespace(
         &self,
         call: Call,
@@ -275,7 +288,9 @@ impl Api {
         let settings = request.settings.ok_or(Input::SettingsRequired)?;
         let request_id = self.request_id(&request.request_id)?;
         let namespace = convert::namespace(&request.namespace)?;
-        let settings = convert::settings(namespace, &settings)?;
+        let settings = self
+            .authorized_settings(&call, namespace, &settings)
+            .await?;
         let configure = Body::ConfigureNamespace(ConfigureNamespace {
             request_id,
             namespace: settings.namespace,
@@ -300,6 +315,11 @@ impl Api {
         settings: Option<v1::NamespaceSettings>,
     ) -> Result<ConfigureNamespaceResponse, Failure> {
         let first = self.request_id(&request_id)?;
+        // Do not create a namespace for a parent that the caller may not use.
+        if let Some(settings) = settings.as_ref().filter(|new| !new.parent.is_empty()) {
+            let namespace = Namespace::parse(&namespace)?;
+            self.authorized_settings(&call, namespace, settings).await?;
+        }
         let add = AddNamespaceRequest {
             request_id: first.to_string(),
             namespace: namespace.clone(),

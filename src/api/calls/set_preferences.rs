@@ -1,5 +1,6 @@
 //! Preference writes: opt-outs, opt-ins, combined updates and browser signals.
 
+use refrain_admission::Permission;
 use refrain_authority::{AckLevel, SubmitOutcome};
 use refrain_domain::{
     Body, CommandOutcome, Namespace, PurposeName, Rejection, ReportSignal, ServiceName,
@@ -110,6 +111,7 @@ impl Api {
         call: &Call,
         request: SetPreferencesRequest,
     ) -> Result<SetPreferencesResponse, Failure> {
+        call.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &request.namespace)?;
         if request.confirm && !request.list.is_empty() {
             return Err(Rejection::ConsentInvalid {
                 why: "`confirm` cannot be combined with `list`, because confirmation applies only \
@@ -278,6 +280,7 @@ impl Api {
         call: &Call,
         request: ReportSignalRequest,
     ) -> Result<(ReportSignal, String), Failure> {
+        call.authorize_namespace(&[Permission::OptOut], &request.namespace)?;
         let children = self.child_tokens(&request.namespace, &request.identifiers);
         let subject = self.subject_for_write(&request.namespace, request.identifiers)?;
         let (id, opaque_key) = self.idempotency_key(call, &request.request_id, false)?;

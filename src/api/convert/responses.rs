@@ -34,6 +34,7 @@ pub fn audit_event((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event 
         override_terms: terms,
         schema_floor: floor,
         purpose_rule: rule,
+        parent_namespace: (event.new_parent()).map_or_else(String::new, Parent::to_string),
         reason: (event.basis.as_ref()).map_or_else(String::new, |basis| basis.reason.clone()),
         ..self::event(event)
     }

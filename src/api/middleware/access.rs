@@ -162,6 +162,13 @@ pub fn known_call_name(path: &str) -> Option<&str> {
 #[derive(Clone)]
 struct Authenticated(Caller);
 
+/// Returns the caller of a request that has passed the access check, unless the path is public.
+pub(super) fn caller_of<T>(request: &http::Request<T>) -> Option<&Caller> {
+    let extensions = request.extensions();
+    let authenticated = || Some(&extensions.get::<Authenticated>()?.0);
+    extensions.get::<Caller>().or_else(authenticated)
+}
+
 /// The API call that a route maps to, and the permissions that allow it.
 #[derive(Debug, Clone, Copy)]
 pub struct CallPolicy {
@@ -287,10 +294,7 @@ impl AccessControl {
     /// Returns a future that resolves when the caller's credentials expire or its principal
     /// changes, so that a long-lived call can be ended.
     pub fn caller_invalidated<T>(&self, request: &http::Request<T>) -> BoxFuture<'static, ()> {
-        let extensions = request.extensions();
-        let caller = extensions.get::<Caller>();
-        let authenticated = || Some(&extensions.get::<Authenticated>()?.0);
-        match caller.or_else(authenticated) {
+        match caller_of(request) {
             Some(caller) => self.principals.invalidated(caller).boxed(),
             None => future::pending().boxed(),
         }

@@ -23,14 +23,11 @@ use futures::{
     FutureExt as _,
     future::{self, BoxFuture},
 };
-use refrain_admission::{AuthenticationError, StreamKind};
+use refrain_admission::{AuthenticationError, Pool, StreamKind};
 use refrain_authority::Unavailable;
 use refrain_config::Deadlines;
 use refrain_telemetry::metrics::Meters;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep_until, timeout_at},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::Instrument as _;
@@ -93,9 +90,9 @@ struct Shared {
     deadlines: Deadlines,
     meters: Meters,
     /// Concurrency limit for calls other than long-lived calls and lease renewals.
-    calls: Arc<Semaphore>,
-    long_lived: Arc<Semaphore>,
-    renewals: Arc<Semaphore>,
+    calls: Pool,
+    long_lived: Pool,
+    renewals: Pool,
     read_ahead: ReadAhead,
 }
 
@@ -111,9 +108,9 @@ impl Middleware {
             access,
             deadlines,
             meters,
-            calls: Arc::new(Semaphore::new(max_calls)),
-            long_lived: Arc::new(Semaphore::new(limits::MAX_LONG_LIVED_CALLS)),
-            renewals: Arc::new(Semaphore::new(2 * limits::MAX_GATES)),
+            calls: Pool::new(max_calls),
+            long_lived: Pool::new(limits::MAX_LONG_LIVED_CALLS),
+            renewals: Pool::new(2 * limits::MAX_GATES),
             read_ahead: ReadAhead::new(),
         }))
     }
@@ -226,7 +223,7 @@ where
         }
         let is_watch = path == WATCH || (path.starts_with("/v1/") && path.ends_with("/changes"));
         let long_lived = is_watch || LONG_LIVED.contains(&path);
-        let semaphore = if long_lived {
+        let pool = if long_lived {
             &shared.long_lived
         } else if path == RENEW_LEASE {
             &shared.renewals
@@ -246,7 +243,7 @@ where
             Ok(stream_permit) => stream_permit,
             Err(exceeded) => return shared.reject(&request, grpc, exceeded.into(), started),
         };
-        let Ok(permit) = Arc::clone(semaphore).try_acquire_owned() else {
+        let Some(permit) = pool.try_acquire(access::caller_of(&request)) else {
             return shared.reject(&request, grpc, Unavailable::Overloaded.into(), started);
         };
         // Log only the HTTP method for REST, because the path may contain subject tokens or raw

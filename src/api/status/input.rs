@@ -41,8 +41,9 @@ failures! {
             ("another principal has reported a connector with this name; choose another name, or \
               remove that connector");
         TooManyConnectors "TOO_MANY_CONNECTORS"
-            ("the cluster already tracks {} connectors; remove one that is out of use",
-             limits::MAX_CONNECTORS);
+            ("the limit of {} connectors per principal or {} per cluster has been reached; remove \
+              one that is out of use",
+             limits::MAX_CONNECTORS_PER_PRINCIPAL, limits::MAX_CONNECTORS);
         TooManyFilters "TOO_MANY_FILTERS"
             ("too many filters; specify at most {0} namespaces, {0} purposes and {0} subject \
                  tokens", limits::MAX_WATCH_FILTERS);

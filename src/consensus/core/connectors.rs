@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use refrain_base::limits::MAX_CONNECTORS;
+use refrain_base::limits::{MAX_CONNECTORS, MAX_CONNECTORS_PER_PRINCIPAL};
 use refrain_domain::Millis;
 use refrain_proto::peer::ConnectorReport;
 use refrain_proto::v1::{Connector, ConnectorStatus};
@@ -113,11 +113,20 @@ fn after(previous: &ConnectorReport, now: Millis) -> u64 {
     now.0.max(previous.version.saturating_add(1))
 }
 
-/// Inserts a report, evicting a tombstone if necessary. Returns `false` if the table is full.
+/// Inserts a report, evicting a tombstone if necessary. Returns `false` if the table is full or the
+/// principal has reached its quota.
+///
+/// The quota is a constant, so that all nodes accept the same reports in any order. It includes
+/// tombstones, so that a principal cannot evict those of the others.
 fn insert(reports: &mut Reports, report: ConnectorReport) -> bool {
-    if reports.len() >= MAX_CONNECTORS && !reports.contains_key(&report.name) {
-        let tombstones = reports.values().filter(|report| report.status.is_none());
-        let Some(oldest) = tombstones.min_by_key(|report| report.at_ms) else {
+    let is_own = |other: &&ConnectorReport| other.principal == report.principal;
+    let previous = reports.get(&report.name);
+    let at_quota = previous.filter(is_own).is_none()
+        && reports.values().filter(is_own).count() >= MAX_CONNECTORS_PER_PRINCIPAL;
+    if at_quota || (previous.is_none() && reports.len() >= MAX_CONNECTORS) {
+        let candidates = reports.values().filter(|other| !at_quota || is_own(other));
+        let tombstones = candidates.filter(|other| other.status.is_none());
+        let Some(oldest) = tombstones.min_by_key(|other| other.at_ms) else {
             return false;
         };
         let name = oldest.name.clone();
@@ -183,17 +192,38 @@ mod tests {
         table.report("other", status("a"), now).unwrap();
     }
 
+    fn fill_quota(table: &ConnectorTable, principal: &str, prefix: &str) {
+        for number in 0..MAX_CONNECTORS_PER_PRINCIPAL {
+            let name = format!("{prefix}{number}");
+            table.report(principal, status(&name), Millis(1)).unwrap();
+        }
+    }
+
     #[test]
     fn full_table_accepts_a_new_name_after_a_removal() {
         let (table, now) = (ConnectorTable::default(), Millis(1));
-        for number in 0..MAX_CONNECTORS {
-            let name = number.to_string();
-            table.report("sync", status(&name), now).unwrap();
+        for number in 0..MAX_CONNECTORS / MAX_CONNECTORS_PER_PRINCIPAL {
+            fill_quota(&table, &number.to_string(), &format!("{number}-"));
         }
         let full = table.report("sync", status("new"), now);
         assert_eq!(full, Err(ConnectorError::TableFull));
-        table.report("sync", status("0"), now).unwrap();
-        assert!(table.remove("0", None, now));
+        table.report("0", status("0-0"), now).unwrap();
+        assert!(table.remove("0-0", None, now));
         table.report("sync", status("new"), now).unwrap();
+    }
+
+    #[test]
+    fn quota_holds_across_nodes_and_leaves_room_for_other_principals() {
+        let ([one, other], now) = ([(); 2].map(|()| ConnectorTable::default()), Millis(1));
+        fill_quota(&one, "shop", "a");
+        fill_quota(&other, "shop", "b");
+        one.merge(&other.export(now));
+        assert_eq!(one.list(now).len(), MAX_CONNECTORS_PER_PRINCIPAL);
+        one.report("bank", status("mail"), now).unwrap();
+        assert!(one.remove("mail", None, now));
+        let over = one.report("shop", status("new"), now);
+        assert_eq!(over, Err(ConnectorError::TableFull));
+        assert!(one.remove("a0", None, now));
+        one.report("shop", status("new"), now).unwrap();
     }
 }

@@ -28,6 +28,7 @@ mod requests;
 mod restored;
 mod rewind;
 mod shared_map;
+mod shares;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ pub use preferences::{
     Verdict, linkable_identifiers,
 };
 pub use rewind::Rewind;
+pub use shares::SharedTable;
 pub use snapshot::RestoreError;
 
 /// The replicated state of a cluster. Cloning is cheap, because large tables are shared and use

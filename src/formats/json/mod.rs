@@ -87,6 +87,7 @@ pub fn is_omitted_when_empty(field: &FieldDescriptor) -> bool {
             | "Event.linked"
             | "Event.list"
             | "Event.namespace"
+            | "Event.parent_namespace"
             | "Event.proposed_by"
             | "Event.reason"
             | "Event.region"

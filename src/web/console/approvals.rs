@@ -5,7 +5,6 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_admission::Permission::{Audit, Override, Registry};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveOverrideRequest, ListPendingChangesRequest, OverrideState,
@@ -111,6 +110,7 @@ fn override_card(visitor: &Visitor, proposal: &v1::Override) -> Markup {
     card(
         visitor,
         ("override", id, proposed_by),
+        overrides::can_revoke(visitor, proposal),
         warning.as_ref(),
         &details,
     )
@@ -136,7 +136,7 @@ async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure>
                 @if pending.reason.is_empty() {
                     "No reason provided."
                 } @else {
-                    (escaped(&pending.reason))
+                    (pending.reason)
                 }
             }
             dt { "Proposed by" }
@@ -145,7 +145,8 @@ async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure>
         }
     };
     let proposal = ("change", &*pending.change_id, &*pending.proposed_by);
-    Ok(card(visitor, proposal, warning.as_ref(), &details))
+    // Only changes that the user may withdraw are listed.
+    Ok(card(visitor, proposal, true, warning.as_ref(), &details))
 }
 
 /// Renders a proposal with its buttons. `warning` is set if approving it would suspend everyone's
@@ -153,6 +154,7 @@ async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure>
 fn card(
     visitor: &Visitor,
     (kind, id, proposed_by): (&str, &str, &str),
+    can_withdraw: bool,
     warning: Option<&Markup>,
     details: &Markup,
 ) -> Markup {
@@ -188,7 +190,7 @@ fn card(
                             @if warning.is_some() { "Suspend opt-outs" } @else { "Approve" }
                         }
                     }
-                    @if visitor.has_permission(&[permission]) {
+                    @if can_withdraw {
                         button.quiet type="submit" name="what" value={ "withdraw-" (kind) }
                             formnovalidate {
                             @if is_proposer { "Withdraw" } @else { "Reject" }

@@ -14,11 +14,11 @@ use prost_types::Timestamp;
 use refrain_admission::Permission;
 use refrain_api::status::{Failure, Input};
 use refrain_base::clock;
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use sha2::{Digest as _, Sha256};
 
 use super::icons::Icon;
+use crate::sanitize;
 
 const STYLE: &str = include_str!("style.css");
 pub const SCRIPT: &str = include_str!("script.js");
@@ -92,7 +92,7 @@ pub fn document(title: &str, body: &Markup) -> String {
             (body)
         }
     };
-    page.into_string()
+    sanitize::html(page.into_string())
 }
 
 pub fn respond(status: StatusCode, page: Body) -> Response {
@@ -200,6 +200,9 @@ fn console_message(reason: &str) -> Option<&'static str> {
         "TIME_INVALID" => "The date is invalid or out of range. Correct it and try again.",
         "SPAN_EMPTY" => "The end of the period must not be before its start.",
         "IMPORT_UNKNOWN" => "This import was not found, was already undone, or cannot be undone.",
+        "PRINCIPAL_CHANGED" => {
+            "Your access has changed or expired, so the action was stopped. Reload the page."
+        }
         "MESSAGE_TOO_LARGE" => "The request is too large. Shorten the text or split the file.",
         "OUTCOME_UNKNOWN" => {
             "The cluster did not respond in time, so the change may or may not have been saved. \
@@ -224,7 +227,7 @@ pub fn capitalize(text: &str) -> String {
 pub fn with_code_spans(text: &str) -> Markup {
     html! {
         @for (index, part) in text.split('`').enumerate() {
-            @if index % 2 == 1 { code { (escaped(part)) } } @else { (escaped(part)) }
+            @if index % 2 == 1 { code { (part) } } @else { (part) }
         }
     }
 }
@@ -322,7 +325,7 @@ pub fn names<T: Display>(names: impl IntoIterator<Item = T>) -> Markup {
         @for (index, name) in names.into_iter().enumerate() {
             @if index > 0 { " " }
             @let name = name.to_string();
-            @if name == "*" { "all purposes" } @else { code { (escaped(&name)) } }
+            @if name == "*" { "all purposes" } @else { code { (name) } }
         }
     }
 }

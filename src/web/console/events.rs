@@ -1,7 +1,6 @@
 //! Event rendering shared by several pages.
 
 use maud::{Markup, html};
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind};
 
@@ -51,15 +50,16 @@ pub fn describe_event(event: &Event) -> Markup {
         @if let Some(details) = &event.anomaly { ": " (labels::anomaly(details.kind())) }
         @if let Some(floor) = &event.schema_floor { ": version " (floor.version) }
         @if let Some(rule) = &event.purpose_rule { ": " (labels::purpose_rule(rule)) }
+        @if let Some(parent) = labels::new_parent(event) { small.more { (parent) } }
         @if let Some(terms) = &event.override_terms {
             small.more {
                 "For " (names(&terms.services)) " until " (time(terms.expires_at.as_ref())) ": "
-                (escaped(&terms.reason))
+                (terms.reason)
             }
         }
-        @if let Some(read) = &event.evidence_read { small.more { (escaped(&read.reason)) } }
-        @if !event.reason.is_empty() { small.more { (escaped(&event.reason)) } }
-        @if !event.list.is_empty() { small.more { "List " code { (escaped(&event.list)) } } }
+        @if let Some(read) = &event.evidence_read { small.more { (read.reason) } }
+        @if !event.reason.is_empty() { small.more { (event.reason) } }
+        @if !event.list.is_empty() { small.more { "List " code { (event.list) } } }
         @if let Some(at) = &event.expressed_at {
             @let delay = event.received_at.unwrap_or_default().seconds - at.seconds;
             @if event.channel.is_some() {

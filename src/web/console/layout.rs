@@ -13,6 +13,7 @@ use super::{
     icons::Icon,
     visitor::Visitor,
 };
+use crate::sanitize;
 
 impl Visitor {
     /// Renders a full page. If `content` is an error, renders the error with its HTTP status
@@ -23,6 +24,8 @@ impl Visitor {
         notice: &Notice,
         content: Result<Markup, Failure>,
     ) -> Response {
+        // The principal may have been revoked while the content was read.
+        let content = self.ensure_valid().and(content);
         let (error_status, content) = match (notice, content) {
             (_, Err(failure)) => (
                 Some(failure.info().status),
@@ -49,7 +52,7 @@ impl Visitor {
         let page = self.render_layout(nav_item, &Notice::None, &content);
         let (before, after) = page.split_once(PLACEHOLDER).unwrap_or_default();
         let [before, after] = [before, after].map(|part| stream::iter([Vec::from(part)]));
-        let body = before.chain(chunks).chain(after).map(Ok::<_, Infallible>);
+        let body = sanitize::chunks(before.chain(chunks).chain(after)).map(Ok::<_, Infallible>);
         respond(StatusCode::OK, Body::from_stream(body))
     }
 

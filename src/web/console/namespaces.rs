@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Check;
+use refrain_admission::Permission::{Check, Registry};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_formats::labels;
 use refrain_proto::v1::{
@@ -95,12 +95,12 @@ async fn content(
             (name.clone(), false)
         }
     });
-    let can_edit = visitor.has_permission(CONFIGURE.permissions);
+    let can_edit = |name: &str| visitor.has_all_purposes(Registry, name);
     let rows = namespaces.iter().map(|(name, settings)| {
         vec![
             html! {
                 div."depth-1"[has_parent(settings)] {
-                    @if can_edit {
+                    @if can_edit(name) {
                         a href={ (NAV_ITEM.path) "?name=" (name) "#change" } { (name) }
                     } @else {
                         (name)
@@ -116,13 +116,13 @@ async fn content(
     });
     let selected_name = namespaces
         .iter()
-        .find(|(name, _)| name == fields.get("name"));
+        .find(|(name, _)| name == fields.get("name") && can_edit(name));
     Ok(html! {
         h1 { "Namespaces" }
         p.soft { "Use namespaces to keep the data of different companies or brands separate. An \
             opt-out recorded in a namespace also applies to all of its child namespaces." }
         section { (table("Namespaces", &["Namespace", "Settings"], rows)) }
-        @if can_edit {
+        @if visitor.has_permission(ADD.permissions) {
             @if let Some((name, settings)) = selected_name {
                 (edit_form(visitor, fields, name, settings, needs_approval))
             }

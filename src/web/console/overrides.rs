@@ -9,7 +9,6 @@ use refrain_api::{
     status::{Failure, Input},
 };
 use refrain_base::limits;
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     ListOverridesRequest, Override, OverrideScope, OverrideState, ProposeOverrideRequest,
@@ -83,7 +82,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
         @for entry in overrides.iter().flatten() {
             section {
                 (summary(entry, visitor.now()))
-                @if can_change && entry.state() == OverrideState::Active {
+                @if can_revoke(visitor, entry) && entry.state() == OverrideState::Active {
                     form.acts method="post" action=(NAV_ITEM.path) {
                         input type="hidden" name="id" value=(entry.override_id);
                         button.stop type="submit" name="what" value="end" { "Revoke" }
@@ -93,6 +92,12 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
         }
         @if can_change { (proposal_form(fields)) }
     })
+}
+
+/// Returns whether the user has the `override` permission in the override's namespace.
+pub fn can_revoke(visitor: &Visitor, entry: &Override) -> bool {
+    let scope = entry.scope.as_ref();
+    scope.is_some_and(|scope| visitor.has_permission_in(REVOKE.permissions, &scope.namespace))
 }
 
 /// Returns whether the user may read the list of overrides.
@@ -134,7 +139,7 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
                 OverrideState::Revoked => span.badge { "Revoked" },
                 _ => span.badge { "Expired" },
             }
-            " " (escaped(&entry.reason))
+            " " (entry.reason)
         }
         dl {
             dt { "Suspends" }

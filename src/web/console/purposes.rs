@@ -7,7 +7,6 @@ use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Input},
 };
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     ListPurposesRequest, Purpose, PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest,
@@ -66,14 +65,14 @@ async fn content(
         vec![
             html! {
                 div class={ "depth-" (depth) } {
-                    @if visitor.has_permission(PUT.permissions) {
+                    @if visitor.can_edit_purposes() {
                         a href={ (NAV_ITEM.path) "?name=" (purpose.name) "#change" } {
                             (purpose.name)
                         }
                     } @else {
                         (purpose.name)
                     }
-                    " " small.more { (escaped(&purpose.description)) }
+                    " " small.more { (purpose.description) }
                 }
             },
             html! {
@@ -99,7 +98,7 @@ async fn content(
         section {
             (table("Purposes", &["Purpose", "Default", "Schema floor"], rows))
         }
-        @if visitor.has_permission(PUT.permissions) {
+        @if visitor.can_edit_purposes() {
             (purpose_form(visitor, fields, chosen, needs_approval))
             (floor_form(visitor, fields, needs_approval))
         }

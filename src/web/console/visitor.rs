@@ -6,11 +6,13 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use refrain_admission::{AuthenticationError, Bearer, Caller, Permission, Requirement};
+use refrain_admission::{
+    AccessScope, AuthenticationError, Bearer, Caller, Permission, Requirement,
+};
 use refrain_api::{
-    Call,
+    Call, convert,
     middleware::access::{self, CallPolicy},
-    status::Failure,
+    status::{Failure, Transport},
 };
 use refrain_base::limits;
 
@@ -33,10 +35,41 @@ pub struct Visitor {
 }
 
 impl Visitor {
-    /// Returns whether the visitor has any of these permissions in any scope. Pages use this to
-    /// hide unavailable actions.
+    /// Returns whether the visitor has any of these permissions in any scope. For an action in one
+    /// namespace, use [`Self::has_permission_in`].
     pub fn has_permission(&self, permissions: &[Permission]) -> bool {
         access::require_any_permission(self.call.caller(), permissions).is_ok()
+    }
+
+    /// Returns whether the visitor has any of these permissions in `namespace`, for at least one
+    /// purpose.
+    pub fn has_permission_in(&self, permissions: &[Permission], namespace: &str) -> bool {
+        (self.call.authorize_namespace(permissions, namespace)).is_ok()
+    }
+
+    /// Checks that the visitor has `permission` for all purposes in `namespace`.
+    pub fn require_all_purposes(
+        &self,
+        permission: Permission,
+        namespace: &str,
+    ) -> Result<(), Failure> {
+        let namespace = convert::namespace(namespace)?;
+        let needs = Requirement::over(permission, Some(&namespace)).into();
+        Ok(self.call.caller().authorize(&needs, None)?)
+    }
+
+    /// Returns whether [`Self::require_all_purposes`] succeeds.
+    pub fn has_all_purposes(&self, permission: Permission, namespace: &str) -> bool {
+        self.require_all_purposes(permission, namespace).is_ok()
+    }
+
+    /// Returns whether the visitor may change purposes, which all namespaces share.
+    pub fn can_edit_purposes(&self) -> bool {
+        let need = Requirement {
+            namespace: AccessScope::All,
+            ..Requirement::anywhere(Permission::Registry)
+        };
+        self.call.caller().authorize(&need.into(), None).is_ok()
     }
 
     /// Returns whether the visitor has `permission` for all namespaces and purposes, as required
@@ -64,8 +97,16 @@ impl Visitor {
         i64::try_from(self.web.parts().clock.now().0 / 1_000).unwrap_or(i64::MAX)
     }
 
+    /// Fails if the principal was changed or removed, or its credentials expired, after the request
+    /// was authenticated. That happens before the request body is read.
+    pub fn ensure_valid(&self) -> Result<(), Failure> {
+        let is_valid = self.web.parts().principals.is_valid(self.call.caller());
+        Ok(is_valid.then_some(()).ok_or(Transport::PrincipalChanged)?)
+    }
+
     /// Authorizes and rate-limits an API call in the same way as for gRPC and REST.
     pub fn call(&self, row: CallPolicy) -> Result<Call, Failure> {
+        self.ensure_valid()?;
         access::require_any_permission(self.call.caller(), row.permissions)?;
         self.call.charge_call()?;
         Ok(self.call.clone())

@@ -10,7 +10,6 @@ use axum::{
 use refrain_api::{middleware::deadline::Deadline, status::Failure};
 use refrain_base::limits;
 use refrain_config::pages::{Brand, Pages};
-use refrain_domain::escaped;
 use refrain_net::Remote;
 use refrain_proto::v1::Evidence;
 
@@ -85,7 +84,7 @@ impl PageContext {
                 .pages()
                 .purpose_description(&self.language, name, description),
         };
-        escaped(&text.replace(['\n', '\r', '\t'], " ")).into_owned()
+        text.replace(['\n', '\r', '\t'], " ")
     }
 
     pub fn is_post(&self) -> bool {

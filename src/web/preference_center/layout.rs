@@ -13,6 +13,7 @@ use refrain_domain::{PurposeName, Rejection};
 use sha2::{Digest as _, Sha256};
 
 use super::context::PageContext;
+use crate::sanitize;
 
 /// Headers set on every response, including non-HTML responses.
 const HEADERS: [(HeaderName, HeaderValue); 4] = [
@@ -94,7 +95,7 @@ impl PageContext {
             (header::CONTENT_TYPE, "text/html; charset=utf-8"),
             (header::CONTENT_SECURITY_POLICY, &policy),
         ];
-        (code, headers, page.into_string()).into_response()
+        (code, headers, sanitize::html(page.into_string())).into_response()
     }
 
     /// Renders a list of localized purpose descriptions.

@@ -185,6 +185,7 @@ impl Api {
     {
         let service = ServiceName::parse(fields.service)?;
         let namespace = convert::namespace(fields.namespace)?;
+        (call.caller).authorize_namespace(&[Permission::Check], &namespace)?;
         let parent = self.authority().parent(&namespace);
         let tokens = self.tokenize(&namespace, parent.as_ref(), identifiers)?;
         let params = Arc::new(CheckParams {

@@ -30,6 +30,7 @@ impl Api {
         request: ListProcessingRequest,
         limit: usize,
     ) -> Result<ListProcessingResponse, Failure> {
+        call.authorize_namespace(&[Permission::Audit], &request.namespace)?;
         let Subject { namespace, tokens } =
             self.subject(&request.namespace, request.identifiers)?;
         let deadline = call.deadline.step();

@@ -2,6 +2,7 @@
 //! consecutive probes.
 
 use maud::{Markup, html};
+use refrain_admission::Permission::Audit;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind, Signal};
 
@@ -9,6 +10,7 @@ use super::NAV_ITEM;
 use crate::console::{
     components::{names, time, with_query},
     events::{describe_event, event_actor, receipt},
+    visitor::Visitor,
 };
 
 /// Maximum number of rows per page.
@@ -73,7 +75,7 @@ impl Row {
             && (bulk != Bulk::Import || is_same_import && self.first.principal == event.principal)
     }
 
-    fn cells(&self) -> Vec<Markup> {
+    fn cells(&self, visitor: &Visitor) -> Vec<Markup> {
         let (first, newest) = (&self.first, self.sample.first().unwrap_or(&self.first));
         let receipt_of = |event: &Event| {
             receipt(
@@ -115,7 +117,9 @@ impl Row {
                 }
             }
         };
-        let has_receipt = self.count == 1 || first.kind() == EventKind::ImportUndone;
+        // A parent's log includes events of its children, whose receipts need a permission there.
+        let has_receipt = (self.count == 1 || first.kind() == EventKind::ImportUndone)
+            && visitor.has_all_purposes(Audit, &first.namespace);
         vec![
             time(newest.received_at.as_ref()),
             description,
@@ -170,7 +174,7 @@ impl Rows {
         true
     }
 
-    pub fn cells(&self) -> Vec<Vec<Markup>> {
-        self.rows.iter().map(Row::cells).collect()
+    pub fn cells(&self, visitor: &Visitor) -> Vec<Vec<Markup>> {
+        self.rows.iter().map(|row| row.cells(visitor)).collect()
     }
 }

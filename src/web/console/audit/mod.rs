@@ -11,6 +11,7 @@ use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Transport},
 };
+use refrain_authority::Unavailable;
 use refrain_formats::json;
 use refrain_table::events::{readable_header, readable_line};
 
@@ -64,7 +65,7 @@ async fn results(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
     let older = before.to_string();
     let criteria = fields.pairs().filter(|field| field.0 != "before");
     let older: Vec<_> = criteria.chain([("before", &*older)]).collect();
-    let rows = rows.cells();
+    let rows = rows.cells(visitor);
     Ok(html! {
         section {
             @if !rows.is_empty() {
@@ -96,6 +97,8 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
             .rate_limiter()
             .map(|limiter| limiter.open(StreamKind::Stream))
             .transpose()?;
+        let slot = visitor.web.shared.exports.try_acquire(Some(call.caller()));
+        let slot = slot.ok_or(Unavailable::Overloaded)?;
         let mut outdated = Box::pin(
             visitor
                 .web
@@ -111,7 +114,7 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
         // Treat the export like any other stream: hold a concurrency permit until it ends, and
         // abort it if the principal's configuration changes.
         let chunks = chunks.map(move |chunk| {
-            let _ = &permit;
+            let _ = (&permit, &slot);
             match (&mut outdated).now_or_never() {
                 Some(()) => Err(Transport::PrincipalChanged.into()),
                 None => chunk,

@@ -6,7 +6,6 @@ use maud::{Markup, html};
 use prost_types::Timestamp;
 use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
 use refrain_base::{clock, limits};
-use refrain_domain::escaped;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
     Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
@@ -27,7 +26,7 @@ use crate::{
 pub const OPT_OUT: CallPolicy = CallPolicy::of("PreferenceService/SetOptOut");
 pub const OPT_IN: CallPolicy = CallPolicy::of("PreferenceService/SetOptIn");
 pub const READ: CallPolicy = CallPolicy::of("PreferenceService/ReadEvidence");
-pub const ERASE: CallPolicy = CallPolicy::of("PreferenceService/EraseEvidence");
+const ERASE: CallPolicy = CallPolicy::of("PreferenceService/EraseEvidence");
 
 /// Renders a download link for the receipt of a change.
 fn receipt_link(revision: u64, receipt: Option<&Receipt>) -> Markup {
@@ -243,7 +242,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             p {
                 @if response.changed { "Opted out of " } @else { "Already opted out of " }
                 @if purposes == ["*"] { "all non-essential purposes" } @else { (names(&purposes)) }
-                " for the " (kind_noun(&person.kind)) " " strong { (escaped(&person.value)) }
+                " for the " (kind_noun(&person.kind)) " " strong { (person.value) }
                 ". The opt-out is in effect on all nodes."
                 @if fields.has("requested_on") {
                     " The request is dated " (fields.get("requested_on")) "."
@@ -327,12 +326,12 @@ pub async fn read_evidence(visitor: Visitor, fields: Fields) -> Response {
 
 pub fn evidence_text(evidence: &Evidence) -> Markup {
     html! {
-        blockquote { @for line in evidence.statement.lines() { (escaped(line)) "\n" } }
+        blockquote { @for line in evidence.statement.lines() { (line) "\n" } }
         @if !evidence.ip_address.is_empty() {
-            small.more { "IP address: " (escaped(&evidence.ip_address)) }
+            small.more { "IP address: " (evidence.ip_address) }
         }
         @if !evidence.user_agent.is_empty() {
-            small.more { "User agent: " (escaped(&evidence.user_agent)) }
+            small.more { "User agent: " (evidence.user_agent) }
         }
     }
 }

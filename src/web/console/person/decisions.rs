@@ -3,25 +3,19 @@
 use std::collections::HashMap;
 
 use maud::{Markup, html};
-use refrain_domain::escaped;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     Change, Decision, GetPreferencesResponse, Preference, Purpose, PurposeDecision, Reason,
 };
 
-use super::actions::OPT_OUT;
-use crate::console::{
-    components::{capitalize, names, table, time},
-    visitor::Visitor,
-};
+use crate::console::components::{capitalize, names, table, time};
 
 /// Renders the collapsed purpose tree. Its checkboxes belong to the opt-out form.
 pub fn render(
-    visitor: &Visitor,
     preferences: &GetPreferencesResponse,
     purposes: &[Purpose],
+    can_opt_out: bool,
 ) -> Markup {
-    let can_opt_out = visitor.has_permission(OPT_OUT.permissions);
     let by_name: HashMap<&str, &Purpose> = purposes
         .iter()
         .map(|purpose| (purpose.name.as_str(), purpose))
@@ -173,7 +167,7 @@ fn purpose_label(name: &str, purpose: Option<&&Purpose>) -> Markup {
         .unwrap_or_default();
     html! {
         (name)
-        @if !description.is_empty() { small.more { (escaped(description)) } }
+        @if !description.is_empty() { small.more { (description) } }
     }
 }
 
@@ -183,7 +177,7 @@ fn explanation(decision: &PurposeDecision, record: Option<&Preference>) -> Marku
         (capitalize(explanation))
         @if let Some(record) = record {
             @if !record.list.is_empty() {
-                " via the list " code { (escaped(&record.list)) }
+                " via the list " code { (record.list) }
             } @else if record.signalled {
                 " via a browser signal"
             }

@@ -7,9 +7,9 @@ use std::io::{Cursor, Write as _};
 
 use axum::response::Response;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use refrain_admission::Permission::{Audit, OptOut};
+use refrain_admission::Permission::{Audit, Check, Evidence, OptOut};
 use refrain_api::{
-    middleware::access::{CallPolicy, require_any_permission},
+    middleware::access::CallPolicy,
     status::{Failure, Input},
 };
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
@@ -34,6 +34,7 @@ use crate::{
         visitor::Visitor,
     },
     fields::Fields,
+    sanitize,
 };
 
 pub const CONFIRMATION_PATH: &str = "/console/person/confirmation";
@@ -46,8 +47,9 @@ const RECEIPT: CallPolicy = CallPolicy::of("JournalService/GetReceipt");
 
 /// Renders the download buttons for the documents that the user may create.
 pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> Markup {
-    let can_confirm = visitor.has_permission(&[OptOut, Audit]) && !choices.is_empty();
-    let can_compile = visitor.has_permission(&[Audit]);
+    let can = |permission| visitor.has_all_purposes(permission, &person.namespace);
+    let can_compile = can(Audit);
+    let can_confirm = (can_compile || can(OptOut)) && !choices.is_empty();
     html! {
         @if can_confirm || can_compile {
             form.documents method="post" action=(CONFIRMATION_PATH) {
@@ -80,7 +82,7 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
                          before you share it."
                     }
                 } }
-                @if can_compile && visitor.has_permission(READ.permissions) {
+                @if can_compile && can(Evidence) {
                     details {
                         summary { "Include evidence in the dossier" }
                         label { "Reason for including evidence"
@@ -108,8 +110,11 @@ struct Document<'a> {
 
 impl<'a> Document<'a> {
     async fn open(visitor: &'a Visitor, fields: &Fields) -> Result<Self, Failure> {
-        require_any_permission(visitor.call(LOOK_UP)?.caller(), &[OptOut, Audit])?;
         let person = PersonQuery::from_fields(fields);
+        // Authorize first, because the error for a missing company depends on the namespace.
+        let require = |permission| visitor.require_all_purposes(permission, &person.namespace);
+        require(Check)?;
+        require(Audit).or_else(|_| require(OptOut))?;
         let company = match &*visitor.web.parts().pages.brand(&person.namespace).name {
             "" if !fields.has("company") => return Err(Input::CompanyRequired.into()),
             // The signature must not make the user's own words look like the company's.
@@ -145,7 +150,7 @@ impl<'a> Document<'a> {
             vec![
                 html! {
                     strong { (pages.purpose_title("en", name)) }
-                    small.more { (escaped(pages.purpose_description("en", name, description))) }
+                    small.more { (pages.purpose_description("en", name, description)) }
                 },
                 html! {
                     @match choice.reason {
@@ -226,7 +231,7 @@ impl<'a> Document<'a> {
             }
         };
         let deadline = self.visitor.call(LOOK_UP)?.deadline().step();
-        web.sign_document(&page.into_string(), &summary, deadline)
+        web.sign_document(&sanitize::html(page.into_string()), &summary, deadline)
             .await
     }
 }
@@ -261,6 +266,7 @@ async fn dossier_files(
     visitor: &Visitor,
     fields: &Fields,
 ) -> Result<Vec<(String, String)>, Failure> {
+    visitor.require_all_purposes(Audit, &PersonQuery::from_fields(fields).namespace)?;
     let document = Document::open(visitor, fields).await?;
     let (web, person, reason) = (
         &visitor.web,
@@ -273,6 +279,7 @@ async fn dossier_files(
     let call = visitor.call(RECEIPT)?;
     let (mut receipts, mut rows) = (Vec::new(), Vec::new());
     for event in &history.events {
+        visitor.ensure_valid()?;
         let request = GetReceiptRequest {
             revision: event.revision,
             namespace: event.namespace.clone(),

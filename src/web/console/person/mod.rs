@@ -13,14 +13,17 @@ use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
 
 pub use self::lookup::PersonQuery;
-use refrain_admission::{Permission::Check, Requirement};
+use refrain_admission::{
+    Permission::{Check, Erase},
+    Requirement,
+};
 use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Failure};
-use refrain_domain::{SubjectToken, escaped};
+use refrain_domain::SubjectToken;
 use refrain_formats::labels;
 use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, Reason};
 
 use self::{
-    actions::{ERASE, OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
+    actions::{OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
     decisions::{Choice, is_below},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
     timeline::Timeline,
@@ -108,7 +111,7 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
     let content = html! {
         h1 {
             @if person.value.is_empty() { "Look up a person" } @else {
-                (escaped(&person.value)) " " small { (kind_label(&person.kind)) }
+                (person.value) " " small { (kind_label(&person.kind)) }
             }
         }
         form hidden data-again method="post" action=(NAV_ITEM.path) {
@@ -145,7 +148,8 @@ async fn lookup_result(
     let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
     let has_record = preferences.last_revision > 0 || !preferences.preferences.is_empty();
-    let can = |policy: CallPolicy| visitor.has_permission(policy.permissions);
+    let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
+    let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
     Ok(html! {
         (warnings(person, has_record))
         section aria-labelledby="summary" {
@@ -157,12 +161,12 @@ async fn lookup_result(
             (or_error_notice(timeline))
             @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
-        (decisions::render(visitor, &preferences, &purposes))
-        @if can(OPT_IN) || can(ERASE) {
+        (decisions::render(&preferences, &purposes, can(OPT_OUT)))
+        @if can(OPT_IN) || can_erase {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
                 @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
-                @if can(ERASE) { (erase_form(person)) }
+                @if can_erase { (erase_form(person)) }
             }
         }
     })
@@ -228,7 +232,7 @@ fn warnings(person: &PersonQuery, has_record: bool) -> Markup {
                         input type="hidden" name="namespace" value=(person.namespace);
                         "The domain may be mistyped. Did you mean "
                         button.link type="submit" name="who" value=(suggestion) {
-                            (escaped(&suggestion))
+                            (suggestion)
                         }
                         "?"
                     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use prost_types::Timestamp;
+use refrain_admission::Permission;
 use refrain_api::{EXPORT_PATH, middleware::access::CallPolicy, status::Failure};
 use refrain_base::limits;
 use refrain_proto::v1::{
@@ -11,7 +12,7 @@ use refrain_proto::v1::{
     ListProcessingResponse,
 };
 
-use super::{NAV_ITEM, PersonQuery, actions::READ, reports};
+use super::{NAV_ITEM, PersonQuery, reports};
 use crate::console::{
     components::{empty_state, error_notice, time},
     events::{describe_event, event_actor, receipt},
@@ -102,7 +103,7 @@ impl Timeline {
         person: &PersonQuery,
         preferences: &GetPreferencesResponse,
     ) -> Markup {
-        let can_read_evidence = visitor.has_permission(READ.permissions);
+        let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
             class: if event.kind() == EventKind::OptIn {

@@ -3,7 +3,6 @@
 use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::status::Failure;
-use refrain_domain::escaped;
 use refrain_formats::{labels, statistics as report};
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts};
 use refrain_table::csv_line;
@@ -58,7 +57,8 @@ fn request_cells(name: Markup, counts: Option<RequestCounts>) -> Vec<Markup> {
     vec![
         name,
         number(counts.opt_outs),
-        number(counts.opt_outs),
+        number(counts.opt_outs.saturating_sub(counts.violated)),
+        number(counts.violated),
         number(0),
         days(counts.median_delay_ms),
         days(counts.mean_delay_ms),
@@ -155,6 +155,7 @@ impl Report {
             "Purpose",
             "Received",
             "Complied with",
+            "Violated",
             "Denied",
             "Median days",
             "Mean days",
@@ -166,8 +167,10 @@ impl Report {
                 p { small {
                     "The row for sale or sharing has the opt-out metrics of 11 CCR § 7102. Days \
                      run from the date of a request to the time at which it took effect in \
-                     Refrain. Refrain applies every valid opt-out, so add any requests that were \
-                     denied or never entered. Rows of imported lists are not counted as requests."
+                     Refrain. A request is violated, and not complied with, if a service reported \
+                     using the person's data for that purpose afterward, even after this period. \
+                     Refrain applies every valid opt-out, so add any requests that were denied or \
+                     never entered. Rows of imported lists are not counted as requests."
                 } }
             }
         }
@@ -191,7 +194,7 @@ impl Report {
         let rows = self.statistics.overrides.iter().map(|entry| {
             vec![
                 html! {
-                    (escaped(&entry.reason))
+                    (entry.reason)
                     small.more {
                         (names(&entry.purposes)) " for "
                         @if entry.one_person { "one person" } @else { "everyone" }

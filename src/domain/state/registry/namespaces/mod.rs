@@ -295,7 +295,7 @@ impl Namespaces {
             .collect()
     }
 
-    fn type_index(&self, name: &IdentifierType) -> Option<usize> {
+    pub fn type_index(&self, name: &IdentifierType) -> Option<usize> {
         let first = LINKED_TYPES
             .iter()
             .position(|builtin| *builtin == name.as_str());
