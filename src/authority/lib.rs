@@ -5,6 +5,8 @@ mod administration;
 mod connectors;
 mod gates;
 mod keys;
+mod parents;
+mod shares;
 
 use std::sync::Arc;
 
@@ -16,7 +18,7 @@ use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
-    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, State,
+    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, SharedTable, State,
     SubjectToken, Token, TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
@@ -84,11 +86,15 @@ pub enum SubmitOutcome {
 #[derive(Clone)]
 pub struct Authority {
     consensus: Consensus,
+    additions: shares::Additions,
 }
 
 impl Authority {
     pub fn new(consensus: Consensus) -> Self {
-        Self { consensus }
+        Self {
+            consensus,
+            additions: shares::Additions::default(),
+        }
     }
 
     /// Authorizes and commits a write. On success, the write is durable on a majority of the
@@ -128,6 +134,10 @@ impl Authority {
             Box::pin(self.consensus.read(deadline)).await?;
             self.consensus.with_state(reached)?;
         }
+        let _share = match SharedTable::of(&body) {
+            Some(table) => Box::pin(self.reserve_share(caller, table, &body, deadline)).await?,
+            None => None,
+        };
         if Instant::now() >= deadline {
             return Err(Unavailable::Deadline.into());
         }

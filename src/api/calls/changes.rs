@@ -42,7 +42,7 @@ impl Api {
     /// Returns whether a change needs two-person approval, or an error if the change is invalid.
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
         let (change, _) = self.convert_change(&call, change).await?;
-        let needs = admission::change(&change);
+        let needs = admission::change(&change, None);
         self.read(&call, needs, |state, _| state.widens(&change))
             .await
     }
@@ -63,7 +63,9 @@ impl Api {
             Change::Settings(change) => {
                 let settings = change.settings.ok_or(Input::SettingsRequired)?;
                 let namespace = convert::namespace(&change.namespace)?;
-                ProposedChange::Settings(convert::settings(namespace, &settings)?)
+                ProposedChange::Settings(
+                    self.authorized_settings(call, namespace, &settings).await?,
+                )
             }
             Change::UndoImport(undo) => ProposedChange::UndoImport(UndoImport {
                 namespace: convert::namespace(&undo.namespace)?,
@@ -231,7 +233,11 @@ impl Api {
 }
 
 fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
-    let needs = admission::change(change);
+    let parent = match change {
+        ProposedChange::Settings(settings) => state.parent(&settings.namespace),
+        _ => None,
+    };
+    let needs = admission::change(change, parent.as_ref().map(|(_, name)| name));
     call.caller
         .authorize(&needs, Some(state.registry()))
         .is_ok()

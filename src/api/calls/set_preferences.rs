@@ -118,6 +118,7 @@ impl Api {
         converter: Converter<'_>,
         deadline: Instant,
     ) -> Result<SetPreferencesResponse, Failure> {
+        call.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &request.namespace)?;
         if request.confirm && !request.list.is_empty() {
             return Err(Rejection::ConsentInvalid {
                 why: "`confirm` cannot be combined with `list`, because confirmation applies only \
