@@ -265,20 +265,38 @@ pub const MAX_CONCURRENT_VERIFICATIONS: usize = 32;
 pub const MAX_SITE_STREAMS: usize = 2_048;
 /// Maximum size of a list uploaded to the console, in bytes. Error: `MESSAGE_TOO_LARGE`.
 pub const MAX_UPLOAD_BYTES: usize = 32 << 20;
-/// Maximum size of an uploaded archive or workbook after unpacking, in bytes. Larger files are
-/// rejected.
+/// Maximum size of all parts of an uploaded archive or workbook after unpacking, in bytes. Larger
+/// files are rejected.
 pub const MAX_UNPACKED_UPLOAD_BYTES: usize = 128 << 20;
-/// Maximum size of an archive or workbook after the CLI unpacks it, in bytes. The data is streamed
-/// or written to a temporary file. Larger files are rejected.
+/// Maximum size of all parts of an archive or workbook after the CLI unpacks it, in bytes. The data
+/// is streamed or written to temporary files. Larger files are rejected.
 pub const MAX_UNPACKED_LIST_BYTES: u64 = 16 << 30;
 /// Maximum unpacked size of the parts of a workbook that are loaded into memory, such as its shared
 /// strings, in bytes. Larger files are rejected.
 pub const MAX_WORKBOOK_MEMORY_BYTES: u64 = 256 << 20;
+/// Maximum growth of a workbook or JSON list in its conversion to rows, as a factor. It applies
+/// after the first 32 MiB of rows. Sparser or more repetitive files are rejected.
+pub const MAX_LIST_EXPANSION: u64 = 64;
+/// Maximum number of columns in a list, equal to the limit of a worksheet. Wider lists are
+/// rejected.
+pub const MAX_LIST_COLUMNS: usize = 16_384;
+/// Maximum size of an import mapping, in bytes. Larger mappings are rejected.
+pub const MAX_MAPPING_BYTES: usize = 1 << 20;
+/// Maximum number of typed columns in an import mapping, including detected ones. The same limit
+/// applies to its conditions and to its rules. Larger mappings are rejected.
+pub const MAX_MAPPING_ENTRIES: usize = 1_024;
+/// Time after which an upload or its result is aborted if no data is transferred.
+pub const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Total time that the console spends reading an uploaded list before it rejects the list. An
+/// import that has begun to write is exempt.
+pub const UPLOAD_READ_TIMEOUT: Duration = Duration::from_secs(2 * 60);
 /// Timeout for receiving an upload. Sending the result back to the client has a separate timeout of
 /// the same length.
 pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of uploads that a node's console processes concurrently. Error: `OVERLOADED`.
-pub const MAX_CONCURRENT_UPLOADS: usize = 2;
+pub const MAX_CONCURRENT_UPLOADS: usize = 3;
+/// Maximum number of concurrent uploads of one principal to a node. Error: `OVERLOADED`.
+pub const MAX_UPLOADS_PER_PRINCIPAL: usize = 2;
 /// Lifetime of a console session, in milliseconds; long enough for a working day.
 pub const SESSION_TTL_MS: u64 = 12 * 60 * 60 * 1_000;
 /// Time allowed for completing an SSO login at the identity provider, in milliseconds.

@@ -4,18 +4,63 @@ use std::borrow::Cow;
 
 use refrain_domain::escaped;
 
-/// Escapes untrusted text so that a spreadsheet does not interpret it as a formula or a signed
-/// number.
-///
-/// Text that starts with a formula character is prefixed with `'`, following the spreadsheet
-/// convention. `refrain import` strips the prefix.
-pub fn escape_formula(text: &str) -> Cow<'_, str> {
+/// The characters other than the comma at which a spreadsheet may split a line. Quoting does not
+/// protect them, because a quotation mark counts only at the start of a cell. Tabs and line breaks
+/// are control characters, which are never written.
+const SEPARATORS: [char; 2] = [';', '|'];
+
+/// Returns whether a spreadsheet may evaluate a cell that starts with `text`.
+fn starts_formula(text: &str) -> bool {
+    let is_skipped = |c: char| c.is_whitespace() || matches!(c, '"' | '\u{200b}' | '\u{feff}');
     // Some spreadsheets also treat the full-width variants as formula characters.
-    let formula_prefixes = ['=', '+', '-', '@', '\t', '\r', '\n', '＝', '＋', '－', '＠'];
-    if text.starts_with(formula_prefixes) {
-        return format!("'{}", escaped(text)).into();
+    let prefixes = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    text.trim_start_matches(is_skipped).starts_with(prefixes)
+}
+
+/// Escapes untrusted text so that a spreadsheet does not interpret any part of it as a formula or a
+/// signed number.
+///
+/// Following the spreadsheet convention, `'` is inserted before a formula at the start of the text
+/// or after a separator. `refrain import` removes it.
+pub fn escape_formula(text: &str) -> Cow<'_, str> {
+    let parts = || text.split_inclusive(SEPARATORS);
+    if !parts().any(starts_formula) {
+        return escaped(text);
     }
-    escaped(text)
+    let prefix = |part| if starts_formula(part) { "'" } else { "" };
+    let text: String = parts().flat_map(|part| [prefix(part), part]).collect();
+    escaped(&text).into_owned().into()
+}
+
+/// Like [`escape_formula`] for a JSON object, but keeps its value. A separator can occur only in a
+/// string, where it can be written as an escape sequence.
+pub fn escape_json(json: &str) -> String {
+    let (mut safe, mut start) = (String::new(), 0);
+    for (at, separator) in json.match_indices(SEPARATORS) {
+        if starts_formula(&json[at + 1..]) {
+            let code = if separator == ";" {
+                "\\u003b"
+            } else {
+                "\\u007c"
+            };
+            safe.extend([&json[start..at], code]);
+            start = at + 1;
+        }
+    }
+    safe.push_str(&json[start..]);
+    safe
+}
+
+/// Removes each `'` that [`escape_formula`] inserts after a separator.
+pub fn unescape_separators(text: &str) -> Cow<'_, str> {
+    if !text.contains('\'') {
+        return text.into();
+    }
+    let parts = text.split_inclusive(SEPARATORS).map(|part| {
+        let formula = part.strip_prefix('\'').filter(|rest| starts_formula(rest));
+        formula.unwrap_or(part)
+    });
+    parts.collect::<String>().into()
 }
 
 /// Formats one CSV line, escaping each cell with [`escape_formula`].
@@ -71,6 +116,8 @@ mod tests {
             "@SUM(1)",
             "\t=1",
             "＝1",
+            "  =1",
+            "\u{a0}\"=1",
         ] {
             let cell = escape_formula(text);
             assert_eq!(cell.strip_prefix('\''), Some(&*escaped(text)));
@@ -78,5 +125,34 @@ mod tests {
         for text in ["", "newsletter", "1.5", "a-b", "email=1:00ff", "{\"a\":1}"] {
             assert_eq!(escape_formula(text), text);
         }
+    }
+
+    #[test]
+    fn formula_after_any_separator_is_escaped() {
+        for separator in [";", "|", "\t", "\r", "\n", "; ", ";\"", ";;", "\u{2028}"] {
+            for formula in ["=1+1", "+1", "-1", "@A1", "＝1"] {
+                let line = csv_line(["x", &format!("a{separator}{formula};b")]);
+                let mut cells = line.split([';', '|', '\t', '\r', '\n', '\u{2028}']);
+                assert!(!cells.any(starts_formula), "{line}");
+            }
+        }
+        assert_eq!(escape_formula("a; b|c, -1"), "a; b|c, -1");
+    }
+
+    #[test]
+    fn escaped_text_can_be_read_back() {
+        for text in ["+12025550101; +12025550102", "a;'b|=c"] {
+            assert_eq!(
+                unescape_separators(unwrap_cell(&escape_formula(text))),
+                text
+            );
+        }
+        let value = serde_json::json!({ "reason": "a;=1|@b; -c;", "count": -1 });
+        let cell = escape_json(&value.to_string());
+        assert_eq!(escape_formula(&cell), cell);
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(&cell).unwrap(),
+            value
+        );
     }
 }

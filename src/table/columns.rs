@@ -75,11 +75,18 @@ impl ColumnKind {
 /// Returns the index of the column that a mapping refers to as `name`.
 pub fn position(names: &[String], name: &str) -> Option<usize> {
     let exact = names.iter().position(|other| other == name);
-    exact.or_else(|| names.iter().position(|other| is_same_name(other, name)))
+    exact.or_else(|| {
+        let key = name_key(name);
+        names.iter().position(|other| match other.trim() {
+            other if other.is_ascii() => other.eq_ignore_ascii_case(&key),
+            other => name_key(other) == key,
+        })
+    })
 }
 
-pub fn is_same_name(one: &str, other: &str) -> bool {
-    one.trim().to_lowercase() == other.trim().to_lowercase()
+/// Returns the form in which column names are compared.
+pub fn name_key(name: &str) -> String {
+    name.trim().to_lowercase()
 }
 
 /// Splits a name into lowercase words at punctuation and at camel-case boundaries. Omits numbers.

@@ -6,7 +6,7 @@ use refrain_formats::{
 };
 use refrain_proto::v1::Event;
 
-use super::{csv_line, escape_formula};
+use super::{cell::escape_json, csv_line, escape_formula};
 
 /// A column name and a function that extracts its value from an event.
 type Column = (&'static str, fn(&Event) -> String);
@@ -31,7 +31,9 @@ const COLUMNS: [Column; 14] = [
     }),
     ("change_id", |event| event.change_id.clone()),
     ("proposed_by", |event| event.proposed_by.clone()),
-    ("event", |event| event::as_json(event).to_string()),
+    ("event", |event| {
+        escape_json(&event::as_json(event).to_string())
+    }),
 ];
 
 /// The columns that replace the JSON column `event` in a readable export.

@@ -1,10 +1,12 @@
 //! Parses the identifiers in a cell. Importing and scrubbing share these rules.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use refrain_base::limits::MAX_IDENTIFIERS;
 use refrain_domain::{Region, is_plain_address, national_suffix, value_sha256};
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{
+    cell::unescape_separators,
     columns::{ColumnKind, is_placeholder},
     fillers::{Filler, address_filler, phone_filler},
     normalize::normalized,
@@ -26,6 +28,7 @@ pub struct Parsed {
 
 /// Parses each value in a cell. A cell that is empty or marks a missing value has none.
 pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Parsed> {
+    let text = &*unescape_separators(text);
     match kind {
         _ if text.is_empty() => Vec::new(),
         ColumnKind::Value(kind) if kind == "email" && is_plain_address(text) => {
@@ -133,7 +136,10 @@ fn split_addresses(text: &str) -> Vec<String> {
     let separated = text.replace(":::", ";").replace(" (", ";");
     let parts = separated.split([',', ';', '|', '\n', '\r']);
     let is_boundary = |c: char| c.is_whitespace() || "/<>".contains(c);
-    let parts = parts.flat_map(|part| part.split(move |c| is_boundary(c) && has_several(part)));
+    let parts = parts.flat_map(|part| {
+        let has_several = has_several(part);
+        part.split(move |c| has_several && is_boundary(c))
+    });
     // A part such as `ada(at)example.com` is kept, so that it is reported.
     let parts = parts.map(str::trim).filter(|part| {
         part.contains('@')
@@ -206,7 +212,7 @@ pub fn is_hash(text: &str) -> bool {
 }
 
 /// Adds an identifier unless an equivalent one is already present. The cluster would reject a row
-/// with duplicate identifiers.
+/// with duplicate identifiers. Beyond the limit for one row, duplicates are not searched for.
 pub fn push_unique(identifiers: &mut Vec<Identifier>, new: Identifier) {
     let hash = |identifier: &Identifier| match &identifier.form {
         Some(Form::Value(value)) => {
@@ -221,7 +227,7 @@ pub fn push_unique(identifiers: &mut Vec<Identifier>, new: Identifier) {
         existing.r#type == new.r#type
             && hash(existing).is_some_and(|known| hash(&new) == Some(known))
     };
-    if !identifiers.iter().any(is_same) {
+    if identifiers.len() > MAX_IDENTIFIERS || !identifiers.iter().any(is_same) {
         identifiers.push(new);
     }
 }

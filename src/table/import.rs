@@ -12,7 +12,7 @@ use super::{
     layout::{Layout, column_name},
     mapping::{Effect, Resolved, Survey, resolve},
     records::{Record, Records},
-    source::Source,
+    source::{Cancellation, Source},
 };
 
 #[derive(Debug, PartialEq)]
@@ -53,6 +53,7 @@ pub struct Table {
     pending: Vec<Line>,
     /// The cells of the most recently read line.
     cells: Vec<String>,
+    cancellation: Cancellation,
 }
 
 impl Table {
@@ -64,6 +65,7 @@ impl Table {
         let mut source = Source::open(input, mapping)?;
         source.convert_json(mapping)?;
         let (format, notes) = (source.format, std::mem::take(&mut source.notes));
+        let cancellation = source.cancellation();
         let mut records = Records::new(source.reader())?;
         let layout = Layout::find(&records, mapping, format)?;
         layout.check_names(mapping)?;
@@ -101,6 +103,7 @@ impl Table {
         if resolved.may_stop(&layout.names) {
             let mut rows = rows()?;
             while let Some(record) = rows.next()? {
+                cancellation.check()?;
                 if let Some(rule) = reader.undecided_rule(&record) {
                     return Err(resolved
                         .question(&layout.names, &resolved.mapping.rules[rule])
@@ -117,6 +120,7 @@ impl Table {
             notes,
             pending: Vec::new(),
             cells: Vec::new(),
+            cancellation,
         })
     }
 
@@ -215,6 +219,7 @@ impl Table {
 
     /// Returns the next non-empty line, or `None` at the end of the input.
     pub fn next(&mut self) -> Result<Option<Line>, TableError> {
+        self.cancellation.check()?;
         if let Some(line) = self.pending.pop() {
             return Ok(Some(line));
         }

@@ -1,5 +1,6 @@
 //! Interprets one row of a list under a resolved mapping.
 
+use refrain_base::limits::{MAX_IDENTIFIERS, MAX_PURPOSES_PER_REQUEST};
 use refrain_domain::Region;
 use refrain_proto::v1::{Identifier, ImportRow};
 
@@ -35,6 +36,8 @@ pub enum Outcome {
 pub struct RowReader {
     header: Vec<String>,
     columns: Vec<(usize, ColumnKind)>,
+    /// Whether a column has one identifier type for all of its cells.
+    has_typed_column: bool,
     default_purposes: Vec<String>,
     selection: Selection,
     time_column: Option<usize>,
@@ -49,6 +52,8 @@ impl RowReader {
         Self {
             header: layout.names.clone(),
             columns: resolved.columns.clone(),
+            has_typed_column: (resolved.columns.iter())
+                .any(|column| column.1.identifier_type().is_some()),
             default_purposes: mapping.purposes.clone(),
             selection: Selection::new(mapping, &layout.names),
             time_column: resolved.time_column,
@@ -121,6 +126,9 @@ impl RowReader {
             let message = "the line has no purpose, and no default was set with --purpose";
             return Outcome::Rejected(("ROW_WITHOUT_PURPOSE", message));
         }
+        if purposes.len() > MAX_PURPOSES_PER_REQUEST {
+            return Outcome::Rejected(("TOO_MANY_PURPOSES", "the line has more than 64 purposes"));
+        }
         let all_purposes = is_misaligned.then(|| purposes.clone());
         let purposes = match (self.selection.decide(fields, purposes), all_purposes) {
             (_, Some(purposes)) if self.selection.accepts_misaligned(fields) => purposes,
@@ -170,7 +178,7 @@ impl RowReader {
         for (index, kind) in &self.columns {
             let text = cell(&record.fields, *index);
             let is_foreign_id =
-                *kind == ColumnKind::Id && !text.contains(':') && self.has_typed_column();
+                *kind == ColumnKind::Id && !text.contains(':') && self.has_typed_column;
             if is_foreign_id || (*index == 0 && text.starts_with('#') && !is_address(text)) {
                 continue;
             }
@@ -200,13 +208,9 @@ impl RowReader {
                 }
             }
         }
+        // One identifier over the limit is enough for the cluster to reject the row.
+        identifiers.truncate(MAX_IDENTIFIERS + 1);
         (identifiers, unlinked)
-    }
-
-    fn has_typed_column(&self) -> bool {
-        self.columns
-            .iter()
-            .any(|column| column.1.identifier_type().is_some())
     }
 
     fn without_identifier(
@@ -221,7 +225,8 @@ impl RowReader {
         }
         // A full export often has contacts without an address, and they need no attention.
         let purposes = self.purposes(fields);
-        let is_aligned = fields.len() == self.header.len() && !purposes.is_empty();
+        let is_aligned = fields.len() == self.header.len()
+            && (1..=MAX_PURPOSES_PER_REQUEST).contains(&purposes.len());
         if is_aligned && self.selection.decide(fields, purposes) == Verdict::Skip {
             return Outcome::Skipped(Remark::NotOptedOut);
         }
@@ -239,7 +244,7 @@ impl RowReader {
     }
 
     /// Returns the row's own purposes, which are separated by semicolons or whitespace, or else the
-    /// default ones.
+    /// default ones. Stops at the first purpose over the limit.
     fn purposes(&self, fields: &[String]) -> Vec<String> {
         let columns = self
             .columns
@@ -250,6 +255,9 @@ impl RowReader {
         });
         let mut purposes: Vec<String> = Vec::new();
         for name in names {
+            if purposes.len() > MAX_PURPOSES_PER_REQUEST {
+                break;
+            }
             if !name.is_empty() && !purposes.iter().any(|known| known == name) {
                 purposes.push(name.to_owned());
             }

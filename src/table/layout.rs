@@ -1,5 +1,9 @@
 //! Detects a table's header row and field separator.
 
+use std::collections::HashSet;
+
+use refrain_base::limits::MAX_LIST_COLUMNS;
+
 use super::{
     Mapping, TableError,
     cell::unwrap_cell,
@@ -49,6 +53,21 @@ impl Layout {
         mapping: &Mapping,
         format: SourceFormat,
     ) -> Result<Self, TableError> {
+        let layout = Self::detect(records, mapping, format)?;
+        if layout.names.len() > MAX_LIST_COLUMNS {
+            return Err(TableError::invalid(
+                "the list has more than 16,384 columns; export only the columns that identify \
+                 people and state their choices",
+            ));
+        }
+        Ok(layout)
+    }
+
+    fn detect(
+        records: &Records<'_>,
+        mapping: &Mapping,
+        format: SourceFormat,
+    ) -> Result<Self, TableError> {
         let first = records
             .peek(b'\n', 1)
             .pop()
@@ -91,13 +110,15 @@ impl Layout {
     }
 
     fn with_header(separator: u8, preamble: usize, header: &[String], recognized: usize) -> Self {
-        let mut names: Vec<String> = Vec::new();
+        let (mut names, mut used) = (Vec::new(), HashSet::new());
         for (index, name) in header.iter().enumerate() {
-            names.push(match name {
+            let name = match name {
                 _ if name.is_empty() => column_name(&[], index),
-                _ if names.contains(name) => format!("{name} ({})", index + 1),
+                _ if used.contains(name) => format!("{name} ({})", index + 1),
                 _ => name.clone(),
-            });
+            };
+            used.insert(name.clone());
+            names.push(name);
         }
         Self {
             separator,
@@ -190,16 +211,15 @@ impl Layout {
     /// Returns whether the buffered rows contain an identifier.
     pub fn has_people(&self, records: &Records<'_>, mapping: &Mapping) -> bool {
         let columns = named_columns(&self.names, mapping);
-        let is_selected = |index: usize| {
-            let is_mapped = mapping
-                .columns
-                .keys()
-                .any(|name| position(&self.names, name) == Some(index));
-            is_mapped
-                && columns
-                    .iter()
-                    .any(|column| column.0 == index && column.1.is_identifier())
-        };
+        let mapped = mapping.columns.keys();
+        let mapped: HashSet<usize> = mapped
+            .filter_map(|name| position(&self.names, name))
+            .collect();
+        let selected: HashSet<usize> = columns
+            .iter()
+            .filter(|(index, kind)| kind.is_identifier() && mapped.contains(index))
+            .map(|column| column.0)
+            .collect();
         let rows = records.peek(self.separator, usize::MAX);
         let mut cells = rows
             .iter()
@@ -210,7 +230,7 @@ impl Layout {
                 may_be_identifier(unwrap_cell(cell))
                     || is_hash(cell)
                     || cell.contains([':', '='])
-                    || (!cell.is_empty() && is_selected(index))
+                    || (!cell.is_empty() && selected.contains(&index))
             })
     }
 

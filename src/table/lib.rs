@@ -46,7 +46,7 @@ pub use self::{
     mapping::{Effect, Mapping, Rule, Words, parse_condition},
     question::{Part, Question, ValueCount},
     scrub::{Person, RowFormat, ScrubReader, ScrubRow},
-    source::Input,
+    source::{Cancellation, Input},
     time::DateOrder,
 };
 

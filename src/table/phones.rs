@@ -57,6 +57,9 @@ fn parse_country(text: &str) -> Option<Region> {
         .filter(|region| region.is_country())
 }
 
+/// Maximum length in bytes of a cell that is tried as two numbers without a clear separator.
+const PAIR_BYTES_MAX: usize = 256;
+
 /// Splits a cell that contains several phone numbers. Returns any other cell whole.
 pub fn split(text: &str) -> Vec<String> {
     let has_number = |part: &&str| part.bytes().filter(u8::is_ascii_digit).count() >= 7;
@@ -79,6 +82,7 @@ pub fn split(text: &str) -> Vec<String> {
     // Without a clear separator, accept two complete numbers of the same length.
     let mut halves = text
         .match_indices([' ', '/', '&'])
+        .take_while(|_| text.len() <= PAIR_BYTES_MAX)
         .map(|(at, _)| (&text[..at], &text[at + 1..]));
     let is_pair = |(first, second): &(&str, &str)| {
         let length = digits(first).len();

@@ -3,6 +3,10 @@
 /// Maximum size of a record in bytes, including its line ending.
 pub const RECORD_BYTES_MAX: usize = 64 << 10;
 
+/// Maximum number of a record's fields that span several lines. Parsing resumes at the second line
+/// of a malformed record, so a chain of stray quotation marks would be scanned once for each line.
+const MULTILINE_FIELDS_MAX: usize = 64;
+
 /// The unquoted fields of one record, in a reusable buffer.
 #[derive(Default)]
 pub struct Fields {
@@ -85,16 +89,23 @@ enum StrictParse {
 fn parse_strict(bytes: &[u8], separator: u8, is_final: bool, fields: &mut Fields) -> StrictParse {
     fields.clear();
     fields.starts.push(0);
-    let (mut at, mut at_field_start) = (0, true);
+    let (mut at, mut at_field_start, mut multiline_fields) = (0, true, 0);
     while let Some(&byte) = bytes.get(at) {
         match byte {
-            _ if at > RECORD_BYTES_MAX => return StrictParse::Malformed,
+            _ if at > RECORD_BYTES_MAX || multiline_fields > MULTILINE_FIELDS_MAX => {
+                return StrictParse::Malformed;
+            }
             b'"' if at_field_start => {
                 fields
                     .bytes
                     .truncate(fields.starts.last().copied().unwrap_or_default());
                 match parse_quoted(&bytes[at + 1..], separator, is_final, &mut fields.bytes) {
-                    QuotedField::Closed(length) => at += length,
+                    QuotedField::Closed(length) => {
+                        let mut quoted = bytes[at..at + length].iter();
+                        multiline_fields +=
+                            usize::from(quoted.any(|byte| matches!(byte, b'\r' | b'\n')));
+                        at += length;
+                    }
                     QuotedField::Incomplete => return StrictParse::Incomplete,
                     QuotedField::Malformed => return StrictParse::Malformed,
                 }

@@ -7,13 +7,11 @@ use std::{
 };
 
 use clap::Args;
+use refrain_base::limits::MAX_MAPPING_BYTES;
 use refrain_table::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
 
 use crate::cli::shared::{Failure, TableArgs};
-
-/// Maximum size of a mapping file in bytes.
-const MAPPING_BYTES_MAX: u64 = 1 << 20;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Mapping")]
@@ -142,14 +140,12 @@ fn date_order(text: &str) -> Result<DateOrder, &'static str> {
 
 fn read_file(path: &Path) -> Result<Mapping, Failure> {
     let mut text = String::new();
-    let read = File::open(path)
-        .and_then(|file| file.take(MAPPING_BYTES_MAX + 1).read_to_string(&mut text));
-    let size = read.map_err(Failure::file("read", path))?;
-    let parsed = match size as u64 {
-        ..=MAPPING_BYTES_MAX => Mapping::parse(&text),
-        _ => Err("the file is larger than 1 MiB".to_owned()),
-    };
-    parsed.map_err(|error| {
+    let read = File::open(path).and_then(|file| {
+        file.take(MAX_MAPPING_BYTES as u64 + 1)
+            .read_to_string(&mut text)
+    });
+    read.map_err(Failure::file("read", path))?;
+    Mapping::parse(&text).map_err(|error| {
         Failure::usage(format!("invalid mapping in {}: {error}", path.display()))
             .advise("`refrain import FILE --dry-run` prints an example")
     })

@@ -1,5 +1,7 @@
 //! Derives rules from a column's name and values.
 
+use std::collections::HashSet;
+
 use super::{
     Effect, Rule, Survey, Words,
     roles::{self, Role},
@@ -11,10 +13,17 @@ use crate::columns::{name_words, simplified};
 
 /// The facts about a list that inference uses.
 pub struct Context<'a> {
-    pub names: &'a [String],
-    pub survey: &'a Survey,
+    names: &'a [String],
+    survey: &'a Survey,
     /// Whether people are identified by phone number and not by email address.
-    pub has_only_phones: bool,
+    has_only_phones: bool,
+    /// The simplified column names.
+    keys: HashSet<String>,
+    /// Whether a column's name establishes that its values state the opt-out.
+    has_opt_out_column: bool,
+    /// Whether the list has a status column in which every row is `active`. Next to a `reason`
+    /// column, that describes a suppression.
+    has_only_active_status: bool,
 }
 
 /// The reliability of an inferred rule.
@@ -33,7 +42,31 @@ pub enum Confidence {
 const FLAGS: &[Word] = &[Word::Yes, Word::No];
 const OPT_OUTS: &[Word] = &[Word::OptOut, Word::Ended];
 
-impl Context<'_> {
+impl<'a> Context<'a> {
+    pub fn new(names: &'a [String], survey: &'a Survey, has_only_phones: bool) -> Self {
+        let (mut has_opt_out_column, mut has_only_active_status) = (false, false);
+        for (name, column) in names.iter().zip(&survey.columns) {
+            match roles::classify(name) {
+                (Role::OptOutFlag | Role::Message, true) => {
+                    has_opt_out_column |= !column.is_blank()
+                }
+                (Role::Status, _) => {
+                    has_only_active_status |=
+                        column.has(Word::Active) && column.has_only(&[Word::Active]);
+                }
+                _ => {}
+            }
+        }
+        Self {
+            names,
+            survey,
+            has_only_phones,
+            keys: names.iter().map(|name| simplified(name)).collect(),
+            has_opt_out_column,
+            has_only_active_status: has_only_active_status && survey.is_complete,
+        }
+    }
+
     /// Returns one rule for each purpose that the column at `index` is about.
     pub fn infer(&self, index: usize) -> Vec<(Rule, Confidence)> {
         let (name, column) = (&self.names[index], &self.survey.columns[index]);
@@ -104,7 +137,7 @@ impl Context<'_> {
             {
                 role
             }
-            Role::Annotation if simplified(name) == "reason" && self.has_only_active_status() => {
+            Role::Annotation if simplified(name) == "reason" && self.has_only_active_status => {
                 Role::Detail
             }
             // Words such as `cancelled` and `active` also describe orders and accounts, so only an
@@ -189,7 +222,8 @@ impl Context<'_> {
                 rule.words = Some(Words::Status);
                 // `active` means "not opted out" only in contrast to an opt-out. Next to a reason,
                 // `active` and `cancelled` could also describe a suppression.
-                let is_weak = column.has_any(&[Word::Ended, Word::Bounce]) && !self.has_reason();
+                let is_weak =
+                    column.has_any(&[Word::Ended, Word::Bounce]) && !self.keys.contains("reason");
                 if is_weak || column.has_any(&[Word::OptOut, Word::Subscribed]) {
                     assign(rule, column, Word::Active, Effect::NotOptedOut);
                     assign(rule, column, Word::Activity, Effect::NotOptedOut);
@@ -228,9 +262,7 @@ impl Context<'_> {
         };
         // Next to `Do Not Email`, `Do Not Mail` is about postal mail.
         let sibling = simplified(name).replace("mail", "email");
-        if sibling != simplified(name)
-            && self.names.iter().any(|other| simplified(other) == sibling)
-        {
+        if sibling != simplified(name) && self.keys.contains(&sibling) {
             topics = vec!["marketing.post"];
         }
         let says_opt_out = |text: &str| {
@@ -253,36 +285,10 @@ impl Context<'_> {
     /// Returns whether a column named just `status` or `event` is about something else, because it
     /// has no word about subscriptions while another column states the opt-out.
     fn is_foreign(&self, name: &str, column: &ColumnSurvey) -> bool {
-        let states_opt_out = |(name, other): (&String, &ColumnSurvey)| {
-            matches!(
-                roles::classify(name),
-                (Role::OptOutFlag | Role::Message, true)
-            ) && !other.is_blank()
-        };
         matches!(name, "status" | "event")
             && self.survey.is_complete
             && !column.has_any(&[Word::OptOut, Word::Ended, Word::Bounce, Word::Subscribed])
-            && self
-                .names
-                .iter()
-                .zip(&self.survey.columns)
-                .any(states_opt_out)
-    }
-
-    fn has_reason(&self) -> bool {
-        self.names.iter().any(|name| simplified(name) == "reason")
-    }
-
-    /// Returns whether the list has a status column in which every row is `active`. Next to a
-    /// `reason` column, that describes a suppression.
-    fn has_only_active_status(&self) -> bool {
-        let mut columns = self.names.iter().zip(&self.survey.columns);
-        self.survey.is_complete
-            && columns.any(|(name, column)| {
-                roles::classify(name).0 == Role::Status
-                    && column.has(Word::Active)
-                    && column.has_only(&[Word::Active])
-            })
+            && self.has_opt_out_column
     }
 
     /// If the column at `index` assigns each row to a channel and one of the channels is unrelated

@@ -14,8 +14,12 @@ mod selection;
 mod survey;
 pub mod words;
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt,
+};
 
+use refrain_base::limits::{MAX_MAPPING_BYTES, MAX_MAPPING_ENTRIES, MAX_PURPOSES_PER_REQUEST};
 use refrain_domain::{Region, escaped};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
@@ -28,7 +32,7 @@ pub use self::{
     selection::{Selection, Verdict},
     survey::Survey,
 };
-use super::{DateOrder, columns::is_same_name};
+use super::{DateOrder, TableError, columns::name_key};
 
 /// Defines which columns identify a person, which rows are opt-outs and for which purposes, and
 /// where the time and the country come from. Unset parts are detected.
@@ -69,8 +73,23 @@ fn deserialize_country<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Reg
     }
 }
 
+/// Fails if a mapping would need `count` entries of one kind, each of which costs time in every
+/// row.
+pub fn check_entries(count: usize, kind: &str) -> Result<(), TableError> {
+    if count > MAX_MAPPING_ENTRIES {
+        return Err(TableError::Invalid(format!(
+            "the list or its mapping has more than {MAX_MAPPING_ENTRIES} {kind}; remove the \
+             columns that the list does not need"
+        )));
+    }
+    Ok(())
+}
+
 impl Mapping {
     pub fn parse(text: &str) -> Result<Self, String> {
+        if text.len() > MAX_MAPPING_BYTES {
+            return Err(format!("it is larger than {} MiB", MAX_MAPPING_BYTES >> 20));
+        }
         // The error's own text quotes the line, which would be personal data if the user passed a
         // list by mistake.
         toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error: toml::de::Error| {
@@ -85,30 +104,39 @@ impl Mapping {
         })
     }
 
+    /// Fails if the mapping has too many entries.
+    pub fn check_size(&self) -> Result<(), TableError> {
+        if self.purposes.len() > MAX_PURPOSES_PER_REQUEST {
+            return Err(TableError::Invalid(format!(
+                "the mapping has more than {MAX_PURPOSES_PER_REQUEST} purposes; select their \
+                 parent purpose instead"
+            )));
+        }
+        check_entries(self.columns.len(), "typed columns")?;
+        check_entries(self.only_if.len(), "conditions")?;
+        check_entries(self.rules.len(), "rules")
+    }
+
     /// Sets the kind of a column, replacing any earlier entry for it.
     pub fn set_column(&mut self, name: &str, kind: &str) {
-        self.columns.retain(|other, _| !is_same_name(other, name));
+        let key = name_key(name);
+        self.columns.retain(|other, _| name_key(other) != key);
         self.columns.insert(name.to_owned(), kind.to_owned());
     }
 
     /// Adds rules from [`Rule::opted_out_if`], replacing any earlier rules for their columns.
     pub fn set_rules(&mut self, rules: Vec<Rule>) {
-        let is_replaced = |old: &Rule| {
-            rules
-                .iter()
-                .any(|new| is_same_name(&new.column, &old.column))
-        };
-        self.rules.retain(|old| !is_replaced(old));
+        let (mut added, mut indexes) = (Vec::<Rule>::new(), HashMap::new());
         for rule in rules {
-            match self
-                .rules
-                .iter_mut()
-                .find(|earlier| is_same_name(&earlier.column, &rule.column))
-            {
+            let index = *indexes.entry(name_key(&rule.column)).or_insert(added.len());
+            match added.get_mut(index) {
                 Some(earlier) => earlier.merge(rule),
-                None => self.rules.push(rule),
+                None => added.push(rule),
             }
         }
+        self.rules
+            .retain(|old| !indexes.contains_key(&name_key(&old.column)));
+        self.rules.extend(added);
     }
 }
 

@@ -1,10 +1,12 @@
 //! Finds the columns that identify the person.
 
+use std::collections::HashMap;
+
 use super::{Mapping, Survey, survey::ColumnSurvey};
 use crate::{
     Question,
     column_names::{COUNTRY, THIRD_PARTY},
-    columns::{ColumnKind, is_same_name, name_words, position, simplified},
+    columns::{ColumnKind, name_key, name_words, position, simplified},
 };
 
 /// The index and kind of each column that has a kind.
@@ -12,12 +14,13 @@ pub type Columns = Vec<(usize, ColumnKind)>;
 
 /// Classifies columns by name. The entries of `mapping` take precedence.
 pub fn named_columns(names: &[String], mapping: &Mapping) -> Columns {
+    let entries = mapping.columns.iter().rev();
+    let by_key: HashMap<_, _> = entries.map(|(name, kind)| (name_key(name), kind)).collect();
     let kind = |name: &String| {
-        let mut entries = mapping.columns.iter();
-        let entry = mapping.columns.get_key_value(name);
-        let entry = entry.or_else(|| entries.find(|(column, _)| is_same_name(column, name)));
+        let entry = mapping.columns.get(name);
         entry
-            .map(|(_, kind)| ColumnKind::parse(kind))
+            .or_else(|| by_key.get(&name_key(name)).copied())
+            .map(|kind| ColumnKind::parse(kind))
             .or_else(|| ColumnKind::by_name(name))
     };
     let kinds = names.iter().map(kind).enumerate();

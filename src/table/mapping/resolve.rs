@@ -1,7 +1,7 @@
 //! Completes the user's mapping from a known export format and by inference.
 
 use super::{
-    Mapping, Rule, Survey,
+    Mapping, Rule, Survey, check_entries,
     exports::{self, Export},
     person::{Columns, country_column, infer_columns, named_columns},
     rule_set::{self, RuleBuilder},
@@ -37,6 +37,7 @@ pub fn resolve(
     let mut mapping = user.clone();
     let export_rules = export.map(|export| merge_export(&mut mapping, export, names));
     let mut columns = named_columns(names, &mapping);
+    check_entries(columns.len(), "typed columns")?;
     if mapping.purposes.is_empty()
         && !columns
             .iter()
@@ -65,6 +66,7 @@ pub fn resolve(
     if !columns.iter().any(|column| column.1.is_identifier()) {
         return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
     }
+    check_entries(columns.len(), "typed columns")?;
     let has_phones = columns
         .iter()
         .any(|column| column.1.identifier_type() == Some("phone"));

@@ -78,13 +78,15 @@ impl Name {
     /// A stem may span several words.
     fn has_stem(&self, stems: &str) -> bool {
         let starts = |text: &str| stems.split_whitespace().any(|stem| text.starts_with(stem));
-        let mut tails = (0..self.0.len()).map(|start| self.0[start..].concat());
-        tails.any(|tail| {
+        let (joined, mut start) = (self.0.concat(), 0);
+        self.0.iter().any(|word| {
+            let tail = &joined[start..];
+            start += word.len();
             // Names without separators, such as `EMAILOPTOUT`, are one word.
             let mut unprefixed = ["email", "has", "is", "sms"]
                 .iter()
                 .filter_map(|prefix| tail.strip_prefix(prefix));
-            !tail.starts_with("subscriber") && (starts(&tail) || unprefixed.any(starts))
+            !tail.starts_with("subscriber") && (starts(tail) || unprefixed.any(starts))
         })
     }
 

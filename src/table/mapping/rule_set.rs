@@ -4,7 +4,7 @@ use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
 use super::{
-    Effect, Mapping, Rule, Survey,
+    Effect, Mapping, Rule, Survey, check_entries,
     exports::Export,
     infer::{Confidence, Context},
     person::Columns,
@@ -14,7 +14,7 @@ use super::{
     words::{Word, key},
 };
 use crate::{
-    Question, ValueCount,
+    Question, TableError, ValueCount,
     columns::{ColumnKind, position},
 };
 
@@ -36,7 +36,7 @@ impl RuleBuilder<'_> {
         &self,
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
-    ) -> Result<Vec<Rule>, Question> {
+    ) -> Result<Vec<Rule>, TableError> {
         let is_ignored = |rule: &Rule| {
             let index = position(self.names, &rule.column);
             index.is_some_and(|index| self.columns.contains(&(index, ColumnKind::Ignored)))
@@ -47,14 +47,18 @@ impl RuleBuilder<'_> {
         let has_user_rules = !rules.is_empty();
         let candidates = self.candidates(&rules, export_rules, notes)?;
 
+        let covers_email = candidates.iter().any(|(rule, _)| {
+            scope::applies(rule.purpose.as_deref(), "marketing.email")
+                && self.distinguishes_rows(rule)
+        });
         let mut doubtful = None;
-        for (mut rule, confidence) in candidates.iter().cloned() {
+        for (mut rule, confidence) in candidates {
             let column = self.column(&rule);
             // Accepting one purpose does not exempt a person from an opt-out of everything.
             let is_partial = rule.purpose.is_some()
                 && self.mapping.purposes.iter().any(|purpose| purpose == "*");
             if !has_user_rules && is_partial && skips_rows(&rule, column) {
-                return Err(question(&rule, column));
+                return Err(question(&rule, column).into());
             }
             if confidence != Confidence::Certain {
                 doubtful.get_or_insert_with(|| question(&rule, column));
@@ -64,7 +68,7 @@ impl RuleBuilder<'_> {
             }
             if has_user_rules
                 || confidence == Confidence::Doubtful
-                || self.is_side_channel(&rule, &candidates)
+                || (!covers_email && self.is_side_channel(&rule))
             {
                 keep_only_opt_outs(&mut rule, column);
             }
@@ -77,7 +81,7 @@ impl RuleBuilder<'_> {
         if let Some(question) =
             doubtful.filter(|_| !rules.iter().any(|rule| self.distinguishes_rows(rule)))
         {
-            return Err(question);
+            return Err(question.into());
         }
         if !rules.iter().any(|rule| self.distinguishes_rows(rule)) {
             notes.extend(rules.iter().filter_map(|rule| self.blank_times(rule)));
@@ -92,7 +96,8 @@ impl RuleBuilder<'_> {
             (Some(export), Some(purpose)) if export.lists_everyone => Err(Question::Purpose {
                 export: export.name.clone(),
                 purpose: purpose.clone(),
-            }),
+            }
+            .into()),
             _ => Ok(rules),
         }
     }
@@ -103,7 +108,7 @@ impl RuleBuilder<'_> {
         user_rules: &[Rule],
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
-    ) -> Result<Vec<(Rule, Confidence)>, Question> {
+    ) -> Result<Vec<(Rule, Confidence)>, TableError> {
         let taken = user_rules
             .iter()
             .chain(&export_rules)
@@ -114,11 +119,8 @@ impl RuleBuilder<'_> {
         let taken: Vec<usize> = taken
             .chain(self.columns.iter().map(|column| column.0))
             .collect();
-        let context = Context {
-            names: self.names,
-            survey: self.survey,
-            has_only_phones: self.has_type("phone") && !self.has_type("email"),
-        };
+        let has_only_phones = self.has_type("phone") && !self.has_type("email");
+        let context = Context::new(self.names, self.survey, has_only_phones);
         let mut candidates: Vec<_> = export_rules
             .into_iter()
             .map(|rule| (rule, Confidence::Certain))
@@ -127,9 +129,10 @@ impl RuleBuilder<'_> {
         for index in (0..self.names.len()).filter(|index| !taken.contains(index)) {
             if let Some(channels) = context.related_channels(index, purposes) {
                 let column = self.names[index].clone();
-                return Err(Question::Channel { column, channels });
+                return Err(Question::Channel { column, channels }.into());
             }
             candidates.extend(context.infer(index));
+            check_entries(user_rules.len() + candidates.len(), "rules")?;
         }
         if self
             .columns
@@ -180,12 +183,8 @@ impl RuleBuilder<'_> {
     }
 
     /// Returns whether `rule` is about a channel such as push, while the import is about all of
-    /// marketing and nothing states the preference for the addresses in the list.
-    fn is_side_channel(&self, rule: &Rule, candidates: &[(Rule, Confidence)]) -> bool {
-        let covers_email = |(other, _): &(Rule, Confidence)| {
-            scope::applies(other.purpose.as_deref(), "marketing.email")
-                && self.distinguishes_rows(other)
-        };
+    /// marketing for the addresses in the list.
+    fn is_side_channel(&self, rule: &Rule) -> bool {
         let is_channel = |scope: &String| {
             scope.starts_with("marketing.")
                 && !matches!(&**scope, "marketing.email" | "marketing.sms")
@@ -197,7 +196,6 @@ impl RuleBuilder<'_> {
                 .iter()
                 .any(|purpose| scope::applies(Some("marketing.email"), purpose))
             && rule.purpose.as_ref().is_some_and(is_channel)
-            && !candidates.iter().any(covers_email)
     }
 
     /// Returns whether `rule` states each row's status, as opposed to marking some rows.
@@ -238,6 +236,7 @@ impl RuleBuilder<'_> {
         rule.opted_out
             .iter()
             .filter(is_absent)
+            .take(LISTED_VALUES_MAX)
             .map(warning)
             .collect()
     }

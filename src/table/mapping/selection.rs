@@ -1,6 +1,6 @@
 //! Applies a mapping's conditions and rules to rows.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::{
     Effect, Mapping,
@@ -24,7 +24,7 @@ pub enum Verdict {
 
 pub struct Selection {
     /// The column and the accepted keys of each condition. `None` accepts any non-blank value.
-    conditions: Vec<(usize, Vec<Option<String>>)>,
+    conditions: Vec<(usize, HashSet<Option<String>>)>,
     rules: Vec<BoundRule>,
     /// The indexes of the rules that apply to each purpose.
     applicable: HashMap<String, Vec<usize>>,
@@ -61,13 +61,9 @@ impl Selection {
     /// For each purpose, an opt-out in any cell wins, followed by "not opted out". A row about
     /// which no rule says anything is an opt-out, because it is on the list.
     pub fn decide(&mut self, fields: &[String], purposes: Vec<String>) -> Verdict {
-        let is_met = |(column, accepted): &(usize, Vec<Option<String>>)| {
+        let is_met = |(column, accepted): &(usize, HashSet<Option<String>>)| {
             let key = key(cell(fields, *column));
-            accepted.iter().any(|value| {
-                value
-                    .as_ref()
-                    .map_or(!key.is_empty(), |value| *value == key)
-            })
+            (!key.is_empty() && accepted.contains(&None)) || accepted.contains(&Some(key))
         };
         if !self.conditions.iter().all(is_met) {
             return Verdict::Skip;
@@ -95,10 +91,9 @@ impl Selection {
                 scope.filter(|scope| **scope != purpose && scope::is_within(scope, &purpose))
             };
             let left: Option<Vec<&String>> = with(Effect::OptedOut).map(channel).collect();
-            let is_other = |index: &usize| {
-                let is_left = |scope| left.iter().flatten().any(|left| *left == scope);
-                channel(*index).is_some_and(|scope| !is_left(scope))
-            };
+            let scopes: HashSet<&String> = left.iter().flatten().copied().collect();
+            let is_other =
+                |index: &usize| channel(*index).is_some_and(|scope| !scopes.contains(scope));
             let keeps_channel = with(Effect::NotOptedOut).any(|index| is_other(&index));
             match &left {
                 Some(left) if left.is_empty() => match with(Effect::Stop).next() {
@@ -114,16 +109,14 @@ impl Selection {
                 _ => opted_out.push(purpose),
             }
         }
-        let mut seen = Vec::new();
-        for purpose in opted_out {
-            if !seen.contains(&purpose) {
-                seen.push(purpose);
-            }
+        if opted_out.len() > 1 {
+            let mut seen = HashSet::new();
+            opted_out.retain(|purpose| seen.insert(purpose.clone()));
         }
-        if seen.is_empty() {
+        if opted_out.is_empty() {
             Verdict::Skip
         } else {
-            Verdict::OptOut(seen)
+            Verdict::OptOut(opted_out)
         }
     }
 

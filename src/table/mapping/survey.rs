@@ -29,6 +29,8 @@ const EXTRA_COLUMNS_MAX: usize = 8;
 
 pub struct Survey {
     pub rows: u64,
+    /// Number of rows that have no values beyond the header.
+    aligned_rows: u64,
     pub columns: Vec<ColumnSurvey>,
     pub dates: DateSurvey,
     /// False if the survey covers only the beginning of a stream.
@@ -85,6 +87,7 @@ impl Survey {
         };
         let mut survey = Self {
             rows: 0,
+            aligned_rows: 0,
             columns: names.iter().map(column).collect(),
             dates: DateSurvey::default(),
             is_complete,
@@ -100,6 +103,11 @@ impl Survey {
                 survey.add(fields, &is_identifier, time_column);
             }
         })?;
+        // The cells that short rows lack are blank. Counting them here keeps the cost of a row
+        // independent of the width of the header.
+        for column in &mut survey.columns[..names.len()] {
+            column.words[Word::Blank as usize] += survey.aligned_rows - column.total();
+        }
         Ok(survey)
     }
 
@@ -114,8 +122,9 @@ impl Survey {
             self.columns.resize_with(seen, ColumnSurvey::default);
         }
         self.rows += 1;
-        for (index, column) in self.columns.iter_mut().enumerate() {
-            let text = fields.get(index).map_or("", |field| unwrap_cell(field));
+        self.aligned_rows += u64::from(is_aligned);
+        for (index, (column, field)) in self.columns.iter_mut().zip(fields).enumerate() {
+            let text = unwrap_cell(field);
             let has_identifier = column.add_shape(text);
             if !is_aligned || index >= width {
                 continue;

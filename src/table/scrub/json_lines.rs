@@ -2,16 +2,26 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use refrain_base::limits::MAX_MAPPING_ENTRIES;
 use serde_json::Value;
 
 use super::row::{RowLayout, ScrubRow, parse_row};
 use crate::{
-    Mapping, ROW_TOO_LONG,
+    Mapping, ROW_TOO_LONG, RowError,
     columns::{ColumnKind, position},
     identifiers::detect_type,
     mapping::{country_column, named_columns},
     records::{RECORD_BYTES_MAX, Record},
 };
+
+/// Maximum total length in bytes of the dotted paths in one object, each of which repeats the keys
+/// above it.
+const PATH_BYTES_MAX: usize = 1 << 20;
+
+const TOO_MANY_FIELDS: RowError = (
+    "ROW_TOO_LONG",
+    "the object has too many fields; export only the fields that the recipient of the list needs",
+);
 
 pub struct JsonLinesReader {
     reader: BufReader<Box<dyn Read + Send>>,
@@ -66,10 +76,14 @@ impl JsonLinesReader {
         };
         self.has_seen_object = true;
         let (mut names, mut fields) = (Vec::new(), Vec::new());
-        flatten(String::new(), object, &mut |name, value| {
-            names.push(name);
+        let mut remaining = PATH_BYTES_MAX;
+        let flattened = flatten("", object, &mut remaining, &mut |name, value| {
+            names.push(name.to_owned());
             fields.push(value);
         });
+        if flattened.is_none() {
+            return Ok(ScrubRow::rejected(self.lines, TOO_MANY_FIELDS));
+        }
         let mut required = self
             .mapping
             .columns
@@ -84,6 +98,9 @@ impl JsonLinesReader {
         }
         let mut columns = named_columns(&names, &self.mapping);
         columns.retain(|column| column.1 != ColumnKind::Purposes);
+        if columns.len() > MAX_MAPPING_ENTRIES {
+            return Ok(ScrubRow::rejected(self.lines, TOO_MANY_FIELDS));
+        }
         // Without a field that is named as one, any address or number is the person's identifier.
         let types: Vec<&str> = columns
             .iter()
@@ -141,22 +158,29 @@ fn next_line(reader: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> 
 }
 
 /// Calls `visit` with each leaf value and its dotted path. For example, `{"a":{"b":[1,2]}}` has two
-/// values with the path `a.b`.
-fn flatten(name: String, value: Value, visit: &mut impl FnMut(String, String)) {
+/// values with the path `a.b`. Returns `None` if the paths exceed `remaining` bytes.
+fn flatten(
+    name: &str,
+    value: Value,
+    remaining: &mut usize,
+    visit: &mut impl FnMut(&str, String),
+) -> Option<()> {
+    *remaining = remaining.checked_sub(name.len())?;
     match value {
         Value::Null => {}
         Value::Array(list) => {
             for value in list {
-                flatten(name.clone(), value, visit);
+                flatten(name, value, remaining, visit)?;
             }
         }
         Value::Object(object) => {
             let dot = if name.is_empty() { "" } else { "." };
             for (key, value) in object {
-                flatten(format!("{name}{dot}{key}"), value, visit);
+                flatten(&format!("{name}{dot}{key}"), value, remaining, visit)?;
             }
         }
         Value::String(text) => visit(name, text),
         other => visit(name, other.to_string()),
     }
+    Some(())
 }

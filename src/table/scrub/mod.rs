@@ -24,9 +24,9 @@ use super::{
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{Survey, candidate_columns, country_column, named_columns},
+    mapping::{Survey, candidate_columns, check_entries, country_column, named_columns},
     records::{BYTE_ORDER_MARK, Record, Records},
-    source::{Source, SourceFormat},
+    source::{Cancellation, Source, SourceFormat},
 };
 
 /// A reader for a list to be scrubbed. It uses only the parts of a mapping that locate identifiers.
@@ -36,6 +36,7 @@ pub struct ScrubReader {
     preamble: Preamble,
     notes: Vec<String>,
     extension: Option<&'static str>,
+    cancellation: Cancellation,
 }
 
 enum Rows {
@@ -84,6 +85,7 @@ impl ScrubReader {
             preamble: Preamble::new(&bom),
             notes: std::mem::take(&mut source.notes),
             extension: source.was_packed.then_some("jsonl"),
+            cancellation: source.cancellation(),
         })
     }
 
@@ -118,11 +120,13 @@ impl ScrubReader {
             preamble,
             notes,
             extension: (is_workbook || source.was_packed).then_some("csv"),
+            cancellation: source.cancellation(),
         })
     }
 
     /// Returns the next non-empty row, or `None` at the end of the input.
     pub fn next(&mut self) -> io::Result<Option<ScrubRow>> {
+        self.cancellation.check()?;
         match &mut self.rows {
             Rows::JsonLines(objects) => objects.next(),
             Rows::Delimited(records, layout) => {
@@ -164,6 +168,7 @@ fn locate_identifiers(
     if layout.is_do_not_call && columns.is_empty() {
         columns.push((0, ColumnKind::Value("phone".to_owned())));
     }
+    check_entries(columns.len(), "typed columns")?;
     let sample = Survey::take(records.buffered(), names, None, false)?;
     let ids: Vec<_> = columns
         .extract_if(.., |column| column.1 == ColumnKind::Id)
@@ -177,6 +182,7 @@ fn locate_identifiers(
         );
     }
     columns.extend(ids);
+    check_entries(columns.len(), "typed columns")?;
     if !columns.iter().any(|column| column.1.is_identifier()) {
         return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
     }

@@ -183,12 +183,12 @@ impl IdentifierCollector {
             (columns.iter()).all(|column| column.0 != index || column.1 == ColumnKind::Id)
         };
         let others = record.fields.iter().enumerate();
-        let others = others.filter(|field| is_other(field.0));
         // Most cells are too short for a phone number, or have no digits.
         let others = others.filter(|(_, text)| {
             let digits = || text.bytes().filter(u8::is_ascii_digit).count();
             text.contains(['@', '+']) || digits() > 6
         });
+        let others = others.filter(|field| is_other(field.0));
         // Split on all separators and line breaks, because the software that uses the list may
         // parse this cell as several cells or rows.
         let parts = others.flat_map(|field| field.1.split([',', ';', '\t', '|', '\r', '\n']));

@@ -3,8 +3,10 @@
 use zip::ZipArchive;
 
 use super::{
-    Content, Source, find_part,
-    scratch::{Space, Stored},
+    Content, Source,
+    budget::Budget,
+    find_part,
+    scratch::{Stored, store},
     select_part,
     sniff::{file_type, read_prefix},
 };
@@ -16,7 +18,15 @@ const MAX_INSPECTED_MEMBERS: usize = 16;
 pub type Zip = ZipArchive<Stored>;
 
 pub fn open(stored: Stored) -> Result<Zip, TableError> {
-    ZipArchive::new(stored).map_err(unreadable)
+    let mut remaining = stored.size;
+    let zip = ZipArchive::new(stored).map_err(unreadable)?;
+    // Members that share their data could expand far beyond the ratio that deflate can reach.
+    for index in 0..zip.len() {
+        let member = zip.by_index_data(index).map_err(unreadable)?;
+        let rest = remaining.checked_sub(member.compressed_size());
+        remaining = rest.ok_or_else(|| unreadable("its members overlap"))?;
+    }
+    Ok(zip)
 }
 
 pub fn unreadable(error: impl std::fmt::Display) -> TableError {
@@ -27,7 +37,7 @@ pub fn unreadable(error: impl std::fmt::Display) -> TableError {
 
 pub fn select_member(
     mut zip: Zip,
-    space: Space,
+    budget: &Budget,
     mapping: &Mapping,
     depth: usize,
 ) -> Result<Source, TableError> {
@@ -45,10 +55,10 @@ pub fn select_member(
         }
         file_type(&prefix).map_err(|error| if is_only_choice { error } else { ask(&names) })?;
         let member = zip.by_index(index).map_err(unreadable)?;
-        if member.size() > space.limit() {
-            return Err(space.exceeded().into());
-        }
-        Source::unpack(Content::Stored(space.store(member)?), space, mapping, depth).map(Some)
+        // The declared size is not trusted. It only lets an oversized member fail sooner.
+        budget.check(member.size())?;
+        let stored = store(budget.part().meter(member), budget)?;
+        Source::unpack(Content::Stored(stored), budget, mapping, depth).map(Some)
     };
     match &mapping.member {
         Some(requested) => {

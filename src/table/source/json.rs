@@ -11,9 +11,10 @@ use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor
 use serde_json::{Map, Value};
 
 use super::{
+    budget::Budget,
     is_opt_out_list, is_subscriber_list,
-    json_fields::{FIELD_NAMES_MAX, contains_identifier, flatten, has_identifier_field, join_path},
-    scratch::{ScratchCsv, Space, Stored},
+    json_fields::{Header, contains_identifier, has_identifier_field, join_path},
+    scratch::{ScratchCsv, Stored},
 };
 use crate::{
     Part, Question, TableError,
@@ -24,7 +25,7 @@ use crate::{
 /// Number of array elements that are buffered before deciding whether they are rows.
 const BUFFERED_ELEMENTS: usize = 64;
 
-/// Maximum number of input bytes that are parsed without producing a row.
+/// Maximum number of input bytes that are held in memory because they have not produced a row.
 const BUFFERED_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of distinct list paths that are recorded.
@@ -35,14 +36,14 @@ const LIST_PATHS_MAX: usize = 64;
 /// `selected` is the dotted path of the array of people. Without it, the array is detected.
 pub fn convert(
     mut reader: impl BufRead,
-    space: Space,
+    budget: &Budget,
     selected: Option<&str>,
 ) -> Result<(Stored, Stored), TableError> {
     let buffered = Cell::new(0);
     let mut converter = Converter {
         selected: selected.map(|path| path.trim_matches(['$', '.', '[', ']', '*'])),
-        names: Vec::new(),
-        rows: ScratchCsv::new(space)?,
+        header: Header::default(),
+        rows: ScratchCsv::new(budget)?,
         row_count: 0,
         list_paths: BTreeSet::new(),
         buffered: &buffered,
@@ -56,12 +57,13 @@ pub fn convert(
         .read_until(b'\n', &mut line)?
         > 0
     {
+        budget.add_unconverted(line.len() as u64);
         let text = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&line);
         let mut values = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
         match values.find_map(Result::err) {
             // The value continues after this line, so the rest of the input is not JSON Lines.
             Some(error) if error.is_eof() && (is_first || line.len() == RECORD_BYTES_MAX) => {
-                let rest = io::BufReader::new(Metered(text.chain(reader), &buffered));
+                let rest = io::BufReader::new(Metered(text.chain(reader), &buffered, budget));
                 converter.read(serde_json::Deserializer::from_reader(rest))?;
                 break;
             }
@@ -76,15 +78,16 @@ pub fn convert(
         is_first &= text.trim_ascii().is_empty();
         line.clear();
     }
-    converter.finish(space)
+    converter.finish(budget)
 }
 
 /// A reader that fails if too much input is parsed without producing a row.
-struct Metered<'a, R>(R, &'a Cell<usize>);
+struct Metered<'a, R>(R, &'a Cell<usize>, &'a Budget);
 
 impl<R: Read> Read for Metered<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.0.read(buffer)?;
+        self.2.add_unconverted(count as u64);
         self.1.set(self.1.get() + count);
         if self.1.get() > BUFFERED_BYTES_MAX {
             return Err(io::Error::other(
@@ -98,12 +101,12 @@ impl<R: Read> Read for Metered<'_, R> {
 
 struct Converter<'a> {
     selected: Option<&'a str>,
-    names: Vec<String>,
+    header: Header,
     rows: ScratchCsv,
     row_count: u64,
     /// The paths of the arrays from which rows were taken.
     list_paths: BTreeSet<String>,
-    /// Number of bytes read since the last row.
+    /// Number of bytes of the current document that are held in memory.
     buffered: &'a Cell<usize>,
     /// Whether the input has several lines with one value each. An array of strings then belongs to
     /// the person on its line.
@@ -138,6 +141,7 @@ impl Converter<'_> {
                     || (!self.list_paths.is_empty() && has_empty_array(&rest));
                 self.write_document(rest, is_wrapper)?;
             }
+            self.buffered.set(0);
         }
         Ok(())
     }
@@ -159,10 +163,7 @@ impl Converter<'_> {
         if is_person || is_row {
             self.write_row(&value)?;
         }
-        let mut items = lists
-            .into_iter()
-            .flat_map(|(path, items)| items.into_iter().map(move |item| (path.clone(), item)));
-        items.try_for_each(|(path, item)| self.write_item(&path, item))
+        self.write_lists(lists)
     }
 
     /// Writes an element of the array at `path`. The element may be a page with its own list.
@@ -179,6 +180,10 @@ impl Converter<'_> {
             }
             return self.write_row(&item);
         }
+        self.write_lists(lists)
+    }
+
+    fn write_lists(&mut self, lists: Vec<(String, Vec<Value>)>) -> io::Result<()> {
         for (path, items) in lists {
             items
                 .into_iter()
@@ -188,20 +193,11 @@ impl Converter<'_> {
     }
 
     fn write_row(&mut self, value: &Value) -> io::Result<()> {
-        let mut fields = vec![String::new(); self.names.len()];
-        flatten("", value, &mut self.names, &mut fields);
-        if self.names.len() > FIELD_NAMES_MAX {
-            return Err(io::Error::other(
-                "the JSON objects have more than 16,384 distinct fields; export only the fields \
-                 that identify people",
-            ));
-        }
-        self.buffered.set(0);
         self.row_count += 1;
-        self.rows.write_row(&fields)
+        self.rows.write_row(&self.header.row(value)?)
     }
 
-    fn finish(mut self, space: Space) -> Result<(Stored, Stored), TableError> {
+    fn finish(mut self, budget: &Budget) -> Result<(Stored, Stored), TableError> {
         // Lists such as `bounces` and `unsubscribes` can be combined. Others, such as `subscribed`
         // and `unsubscribed`, cannot.
         let name = |path: &String| path.rsplit('.').next().unwrap_or_default().to_owned();
@@ -220,11 +216,11 @@ impl Converter<'_> {
                 "the JSON path `{path}` does not lead to a non-empty array"
             )));
         }
-        if self.names.is_empty() {
-            self.names.push("value".to_owned());
+        if self.header.names.is_empty() {
+            self.header.names.push("value".to_owned());
         }
-        let mut header = ScratchCsv::new(space)?;
-        header.write_row(&self.names)?;
+        let mut header = ScratchCsv::new(budget)?;
+        header.write_row(&self.header.names)?;
         Ok((header.finish()?, self.rows.finish()?))
     }
 }
@@ -296,7 +292,9 @@ struct Walk<'c, 'a> {
 }
 
 impl Walk<'_, '_> {
-    fn write<E: de::Error>(&mut self, item: Value) -> Result<(), E> {
+    /// Writes an array element. `retained` is the number of buffered bytes before the array.
+    fn write<E: de::Error>(&mut self, item: Value, retained: usize) -> Result<(), E> {
+        self.converter.buffered.set(retained);
         self.converter
             .write_item(&self.path, item)
             .map_err(|error| {
@@ -341,7 +339,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut array: A) -> Result<Value, A::Error> {
-        let mut items = Vec::new();
+        let (mut items, retained) = (Vec::new(), self.converter.buffered.get());
         match self.converter.selected {
             Some(selected) if selected == self.path => {}
             // Search the elements, which may be pages that contain the selected array.
@@ -370,9 +368,11 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
                 }
             },
         }
-        items.into_iter().try_for_each(|item| self.write(item))?;
+        items
+            .into_iter()
+            .try_for_each(|item| self.write(item, retained))?;
         while let Some(item) = array.next_element()? {
-            self.write(item)?;
+            self.write(item, retained)?;
         }
         Ok(Value::Null)
     }

@@ -1,25 +1,44 @@
 //! Finds identifiers in JSON values and flattens objects into columns.
 
-use refrain_base::limits::MAX_IDENTIFIERS;
+use std::{collections::HashMap, io};
+
+use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LIST_COLUMNS};
 use serde_json::Value;
 
 use super::scratch::single_line;
-use crate::{columns::ColumnKind, identifiers::detect_type, mapping::words::Word};
+use crate::{
+    columns::ColumnKind, identifiers::detect_type, mapping::words::Word, records::RECORD_BYTES_MAX,
+};
 
-/// Maximum number of distinct field names, equal to the column limit of a worksheet.
-pub const FIELD_NAMES_MAX: usize = 1 << 14;
-const FIELD_NAME_CHARS_MAX: usize = 1_024;
+/// Maximum length of a dotted path in bytes. Longer paths are truncated, because every field below
+/// a key repeats that key in its path.
+const PATH_BYTES_MAX: usize = 1_024;
+
+/// Maximum length in bytes of a path that can be the name of an identifier.
+const IDENTIFIER_PATH_BYTES_MAX: usize = 128;
+
+/// Number of levels of nested objects that are searched for an identifier. A search starts at every
+/// level of a document.
+const SEARCH_DEPTH: usize = 8;
 
 /// Maximum number of objects that are read from an array inside a person.
 const NESTED_OBJECTS_MAX: usize = 64;
 
+/// Maximum number of fields to which a row is padded.
+const PADDED_FIELDS_MAX: usize = 1_024;
+
 /// Returns whether `value`, or an object nested in it, has an identifier under a recognized field
 /// name. `path` is the dotted path of `value`.
 pub fn has_identifier_field(path: &str, value: &Value) -> bool {
+    search_by_name(path, value, SEARCH_DEPTH)
+}
+
+fn search_by_name(path: &str, value: &Value, depth: usize) -> bool {
     match value {
-        Value::Object(fields) => {
-            (fields.iter()).any(|(name, child)| has_identifier_field(&join_path(path, name), child))
-        }
+        _ if path.len() > IDENTIFIER_PATH_BYTES_MAX => false,
+        Value::Object(fields) if depth > 0 => fields
+            .iter()
+            .any(|(name, child)| search_by_name(&join_path(path, name), child, depth - 1)),
         Value::String(text) => !text.trim().is_empty() && is_identifier_name(path),
         Value::Number(_) => is_identifier_name(path),
         _ => false,
@@ -32,79 +51,120 @@ fn is_identifier_name(name: &str) -> bool {
 
 /// Returns whether `value` contains an identifier, recognized either by field name or by content.
 pub fn contains_identifier(value: &Value) -> bool {
+    search(value, SEARCH_DEPTH)
+}
+
+fn search(value: &Value, depth: usize) -> bool {
     let is_identifier = |value: &Value| match value {
         Value::String(text) => detect_type(text).is_some(),
-        Value::Object(_) => contains_identifier(value),
+        Value::Object(_) => depth > 1 && search(value, depth - 1),
         _ => false,
     };
     let mut fields = value.as_object().into_iter().flatten();
-    has_identifier_field("", value) || fields.any(|field| is_identifier(field.1))
+    search_by_name("", value, depth) || fields.any(|field| is_identifier(field.1))
 }
 
 pub fn join_path(path: &str, name: &str) -> String {
-    let dot = if path.is_empty() { "" } else { "." };
-    format!("{path}{dot}{name}")
-}
-
-/// Adds the identifiers and opt-out statuses from an array of objects to the person's row.
-fn flatten_list(name: &str, list: &[Value], names: &mut Vec<String>, fields: &mut Vec<String>) {
-    let objects = list
-        .iter()
-        .filter_map(Value::as_object)
-        .take(NESTED_OBJECTS_MAX);
-    for (index, object) in objects.enumerate() {
-        for (key, value) in object {
-            let is_opt_out = value
-                .as_str()
-                .is_some_and(|text| Word::of(text).is_opt_out());
-            let has_room = index < MAX_IDENTIFIERS;
-            if is_opt_out || (has_room && has_identifier_field(&join_path(name, key), value)) {
-                let name = match index {
-                    0 => name.to_owned(),
-                    _ => join_path(name, &(index + 1).to_string()),
-                };
-                flatten(&join_path(&name, key), value, names, fields);
-            }
+    let mut joined = String::new();
+    for part in [path, if path.is_empty() { "" } else { "." }, name] {
+        let mut end = part.len().min(PATH_BYTES_MAX - joined.len());
+        while !part.is_char_boundary(end) {
+            end -= 1;
         }
+        joined.push_str(&part[..end]);
     }
+    joined
 }
 
-/// Flattens a value into columns named by dotted path. For example, `{"a":{"b":1}}` fills the
+/// The columns of the rows so far, named by dotted path. For example, `{"a":{"b":1}}` fills the
 /// column `a.b`.
-pub fn flatten(name: &str, value: &Value, names: &mut Vec<String>, fields: &mut Vec<String>) {
-    let end = name.char_indices().nth(FIELD_NAME_CHARS_MAX);
-    let name = end.map_or(name, |(end, _)| &name[..end]);
-    let text = match value {
-        _ if names.len() > FIELD_NAMES_MAX => return,
-        Value::Null => return,
-        Value::Object(object) => {
-            for (key, value) in object {
-                flatten(&join_path(name, key), value, names, fields);
-            }
-            return;
-        }
-        Value::String(text) => text.clone(),
-        Value::Array(list) => {
-            flatten_list(name, list, names, fields);
-            let texts = list.iter().filter_map(|item| match item {
-                Value::String(text) => Some(text.clone()),
-                Value::Number(number) => Some(number.to_string()),
-                _ => None,
-            });
-            texts.collect::<Vec<_>>().join("; ")
-        }
-        other => other.to_string(),
-    };
-    let name = if name.is_empty() { "value" } else { name };
-    let index = names
-        .iter()
-        .position(|existing| existing == name)
-        .unwrap_or_else(|| {
-            names.push(name.to_owned());
-            names.len() - 1
-        });
-    if fields.len() <= index {
-        fields.resize(index + 1, String::new());
+#[derive(Default)]
+pub struct Header {
+    pub names: Vec<String>,
+    indexes: HashMap<String, usize>,
+    /// The length of the header line.
+    bytes: usize,
+}
+
+impl Header {
+    /// Flattens `value` into a row, and adds the columns that are new.
+    pub fn row(&mut self, value: &Value) -> io::Result<Vec<String>> {
+        let mut fields = vec![String::new(); self.names.len().min(PADDED_FIELDS_MAX)];
+        self.flatten("", value, &mut fields)?;
+        Ok(fields)
     }
-    fields[index] = single_line(&text);
+
+    fn flatten(&mut self, name: &str, value: &Value, fields: &mut Vec<String>) -> io::Result<()> {
+        let text = match value {
+            Value::Null => return Ok(()),
+            Value::Object(object) => {
+                return object.iter().try_for_each(|(key, value)| {
+                    self.flatten(&join_path(name, key), value, fields)
+                });
+            }
+            Value::String(text) => text.clone(),
+            Value::Array(list) => {
+                self.flatten_list(name, list, fields)?;
+                let texts = list.iter().filter_map(|item| match item {
+                    Value::String(text) => Some(text.clone()),
+                    Value::Number(number) => Some(number.to_string()),
+                    _ => None,
+                });
+                texts.collect::<Vec<_>>().join("; ")
+            }
+            other => other.to_string(),
+        };
+        let index = self.index(if name.is_empty() { "value" } else { name })?;
+        if fields.len() <= index {
+            fields.resize(index + 1, String::new());
+        }
+        fields[index] = single_line(&text);
+        Ok(())
+    }
+
+    /// Adds the identifiers and opt-out statuses from an array of objects to the person's row.
+    fn flatten_list(
+        &mut self,
+        name: &str,
+        list: &[Value],
+        fields: &mut Vec<String>,
+    ) -> io::Result<()> {
+        let objects = list
+            .iter()
+            .filter_map(Value::as_object)
+            .take(NESTED_OBJECTS_MAX);
+        for (index, object) in objects.enumerate() {
+            for (key, value) in object {
+                let is_opt_out = value
+                    .as_str()
+                    .is_some_and(|text| Word::of(text).is_opt_out());
+                let has_room = index < MAX_IDENTIFIERS;
+                if is_opt_out || (has_room && has_identifier_field(&join_path(name, key), value)) {
+                    let name = match index {
+                        0 => name.to_owned(),
+                        _ => join_path(name, &(index + 1).to_string()),
+                    };
+                    self.flatten(&join_path(&name, key), value, fields)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn index(&mut self, name: &str) -> io::Result<usize> {
+        if let Some(index) = self.indexes.get(name) {
+            return Ok(*index);
+        }
+        let index = self.names.len();
+        self.bytes += name.len() + 1;
+        if index == MAX_LIST_COLUMNS || self.bytes > RECORD_BYTES_MAX {
+            return Err(io::Error::other(
+                "the JSON objects have more than 16,384 distinct fields or 64 KiB of field names; \
+                 export only the fields that identify people and state their choices",
+            ));
+        }
+        self.names.push(name.to_owned());
+        self.indexes.insert(name.to_owned(), index);
+        Ok(index)
+    }
 }

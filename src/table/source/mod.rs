@@ -1,11 +1,13 @@
 //! Unpacks and converts input to text, so that one parser handles every file format.
 
 mod archive;
+mod budget;
 mod json;
 mod json_fields;
 mod scratch;
 mod sniff;
 mod workbook;
+mod workbook_parts;
 
 use std::{
     fs::File,
@@ -16,8 +18,10 @@ use std::{
 use flate2::read::MultiGzDecoder;
 use refrain_domain::escaped;
 
+pub use self::budget::Cancellation;
 use self::{
-    scratch::{Limited, Space, Stored},
+    budget::Budget,
+    scratch::{Stored, store},
     sniff::{FileType, file_type, read_prefix},
 };
 pub use super::layout::SourceFormat;
@@ -38,7 +42,7 @@ type Reader = Box<dyn Read + Send>;
 /// The bytes of a list.
 pub struct Input {
     content: Content,
-    space: Space,
+    budget: Budget,
 }
 
 enum Content {
@@ -55,7 +59,7 @@ impl Input {
         stored.observer = Some(Arc::new(on_progress));
         Ok(Self {
             content: Content::Stored(stored),
-            space: Space::Disk,
+            budget: Budget::default(),
         })
     }
 
@@ -63,7 +67,7 @@ impl Input {
     pub fn stream(reader: impl Read + Send + 'static) -> Self {
         Self {
             content: Content::Stream(Box::new(reader)),
-            space: Space::Disk,
+            budget: Budget::default(),
         }
     }
 
@@ -71,8 +75,18 @@ impl Input {
     pub fn memory(bytes: impl AsRef<[u8]> + Send + Sync + 'static, limit: usize) -> Self {
         Self {
             content: Content::Stored(Stored::from_bytes(bytes)),
-            space: Space::Memory(limit),
+            budget: Budget::in_memory(limit),
         }
+    }
+
+    /// Makes every step of reading the list fail soon after `cancellation` is set.
+    #[must_use]
+    pub fn with_cancellation(mut self, cancellation: &Cancellation) -> Self {
+        self.budget.cancellation = cancellation.clone();
+        if let Content::Stored(stored) = &mut self.content {
+            stored.cancellation = cancellation.clone();
+        }
+        self
     }
 }
 
@@ -96,31 +110,45 @@ impl Content {
         file_type
     }
 
-    fn gunzip(self, space: Space) -> Self {
-        let decode = move |reader: Reader| -> Reader {
-            Box::new(Limited::new(MultiGzDecoder::new(reader), space))
+    fn gunzip(self, budget: &Budget) -> Self {
+        let part = budget.part();
+        let decode = move |reader: Reader| part.meter(MultiGzDecoder::new(reader));
+        let open: Box<dyn Fn() -> Reader + Send> = match self {
+            Self::Stored(stored) => Box::new(move || -> Reader { Box::new(stored.clone()) }),
+            Self::Derived(open) => open,
+            Self::Stream(reader) => return Self::Stream(Box::new(decode(reader))),
         };
-        match self {
-            Self::Stored(stored) => {
-                Self::Derived(Box::new(move || decode(Box::new(stored.clone()))))
-            }
-            Self::Derived(open) => Self::Derived(Box::new(move || decode(open()))),
-            Self::Stream(reader) => Self::Stream(decode(reader)),
-        }
+        Self::Derived(Box::new(move || Box::new(FullReads(decode(open())))))
     }
 
-    fn into_stored(self, space: Space) -> io::Result<Stored> {
+    fn into_stored(self, budget: &Budget) -> io::Result<Stored> {
         match self {
             Self::Stored(stored) => Ok(stored),
-            mut other => space.store(other.open()),
+            mut other => store(other.open(), budget),
         }
+    }
+}
+
+/// A reader that fills each buffer. The parser rescans an incomplete record after every read, and
+/// a gzip file may consist of members of one byte each.
+struct FullReads<R>(R);
+
+impl<R: Read> Read for FullReads<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len()
+            && let count @ 1.. = self.0.read(&mut buffer[filled..])?
+        {
+            filled += count;
+        }
+        Ok(filled)
     }
 }
 
 /// The text of one list.
 pub struct Source {
     content: Content,
-    space: Space,
+    budget: Budget,
     pub format: SourceFormat,
     /// Whether the list was in an archive or was compressed.
     pub was_packed: bool,
@@ -131,7 +159,8 @@ pub struct Source {
 impl Source {
     /// Unpacks `input` and selects one list in it. JSON is left as it is.
     pub fn open(input: Input, mapping: &Mapping) -> Result<Self, TableError> {
-        let source = Self::unpack(input.content, input.space, mapping, 0)?;
+        mapping.check_size()?;
+        let source = Self::unpack(input.content, &input.budget, mapping, 0)?;
         let misplaced = match source.format {
             _ if mapping.member.is_some() && !source.was_packed => "an archive member",
             format if mapping.sheet.is_some() && format != SourceFormat::Workbook => "a sheet",
@@ -143,10 +172,10 @@ impl Source {
         )))
     }
 
-    fn new(content: Content, space: Space, format: SourceFormat) -> Self {
+    fn new(content: Content, budget: &Budget, format: SourceFormat) -> Self {
         Self {
             content,
-            space,
+            budget: budget.clone(),
             format,
             was_packed: false,
             notes: Vec::new(),
@@ -155,27 +184,26 @@ impl Source {
 
     fn unpack(
         mut content: Content,
-        space: Space,
+        budget: &Budget,
         mapping: &Mapping,
         depth: usize,
     ) -> Result<Self, TableError> {
         let source = match content.file_type()? {
-            FileType::Delimited => return Ok(Self::new(content, space, SourceFormat::Delimited)),
-            FileType::Json => return Ok(Self::new(content, space, SourceFormat::Json)),
+            FileType::Delimited => return Ok(Self::new(content, budget, SourceFormat::Delimited)),
+            FileType::Json => return Ok(Self::new(content, budget, SourceFormat::Json)),
             _ if depth == MAX_NESTING => {
                 return Err(TableError::invalid(
                     "the file consists of nested archives; unpack it first",
                 ));
             }
-            FileType::Gzip => Self::unpack(content.gunzip(space), space, mapping, depth + 1)?,
+            FileType::Gzip => Self::unpack(content.gunzip(budget), budget, mapping, depth + 1)?,
             FileType::Zip => {
-                let stored = content.into_stored(space)?;
-                let mut zip = archive::open(stored.clone())?;
+                let stored = content.into_stored(budget)?;
+                let zip = archive::open(stored.clone())?;
                 if workbook::is_workbook(&zip) {
-                    workbook::check_size(&mut zip, space)?;
-                    return workbook::select_sheet(stored, space, mapping);
+                    return workbook::select_sheet(zip, stored, budget, mapping);
                 }
-                archive::select_member(zip, space, mapping, depth + 1)?
+                archive::select_member(zip, budget, mapping, depth + 1)?
             }
         };
         Ok(Self {
@@ -188,7 +216,7 @@ impl Source {
     pub fn convert_json(&mut self, mapping: &Mapping) -> Result<(), TableError> {
         if self.format == SourceFormat::Json {
             let reader = BufReader::new(self.content.open());
-            let (header, rows) = json::convert(reader, self.space, mapping.json_path.as_deref())?;
+            let (header, rows) = json::convert(reader, &self.budget, mapping.json_path.as_deref())?;
             let open = move || -> Reader { Box::new(header.clone().chain(rows.clone())) };
             self.content = Content::Derived(Box::new(open));
         }
@@ -198,6 +226,10 @@ impl Source {
     /// Returns a reader at the start of the text. A stream can be read only once.
     pub fn reader(&mut self) -> Reader {
         self.content.open()
+    }
+
+    pub fn cancellation(&self) -> Cancellation {
+        self.budget.cancellation.clone()
     }
 
     pub fn is_stream(&self) -> bool {

@@ -8,80 +8,49 @@ use std::{
     sync::Arc,
 };
 
-use refrain_base::limits::MAX_UNPACKED_LIST_BYTES;
+use super::budget::{Budget, Cancellation};
 
-/// The storage for unpacked and converted data.
-#[derive(Debug, Clone, Copy)]
-pub enum Space {
-    /// Anonymous temporary files, which are deleted when they are closed.
-    Disk,
-    /// Memory, with a limit in bytes.
-    Memory(usize),
-}
-
-impl Space {
-    pub fn limit(self) -> u64 {
-        match self {
-            Self::Disk => MAX_UNPACKED_LIST_BYTES,
-            Self::Memory(limit) => limit as u64,
-        }
-    }
-
-    pub fn exceeded(self) -> io::Error {
-        let message = match self {
-            Self::Disk => format!(
-                "the file is too large: it expands to more than {} GiB; split the list",
-                self.limit() >> 30
-            ),
-            Self::Memory(limit) => format!(
-                "the file is too large: it expands to more than {} MiB; use the `refrain` CLI",
-                limit >> 20
-            ),
-        };
-        io::Error::new(io::ErrorKind::FileTooLarge, message)
-    }
-
-    /// Copies `reader` into this space.
-    pub fn store(self, mut reader: impl Read) -> io::Result<Stored> {
-        let mut scratch = Scratch::new(self)?;
-        io::copy(&mut reader, &mut scratch)?;
-        scratch.finish()
-    }
+/// Copies `reader` to the storage that `budget` selects.
+pub fn store(mut reader: impl Read, budget: &Budget) -> io::Result<Stored> {
+    let mut scratch = Scratch::new(budget)?;
+    io::copy(&mut reader, &mut scratch)?;
+    scratch.finish()
 }
 
 /// A size-limited writer whose output can be read back.
-pub struct Scratch {
-    space: Space,
+struct Scratch {
+    budget: Budget,
     written: u64,
+    /// An anonymous temporary file, which is deleted when it is closed.
     file: Option<BufWriter<File>>,
     bytes: Vec<u8>,
 }
 
 impl Scratch {
-    pub fn new(space: Space) -> io::Result<Self> {
-        let file = matches!(space, Space::Disk).then(tempfile::tempfile);
+    fn new(budget: &Budget) -> io::Result<Self> {
+        let file = budget.memory_limit.is_none().then(tempfile::tempfile);
         Ok(Self {
-            space,
+            budget: budget.clone(),
             written: 0,
             file: file.transpose()?.map(BufWriter::new),
             bytes: Vec::new(),
         })
     }
 
-    pub fn finish(self) -> io::Result<Stored> {
-        match self.file {
-            Some(file) => Stored::from_file(file.into_inner()?),
-            None => Ok(Stored::from_bytes(self.bytes)),
-        }
+    fn finish(self) -> io::Result<Stored> {
+        let mut stored = match self.file {
+            Some(file) => Stored::from_file(file.into_inner()?)?,
+            None => Stored::from_bytes(self.bytes),
+        };
+        stored.cancellation = self.budget.cancellation;
+        Ok(stored)
     }
 }
 
 impl Write for Scratch {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.written += bytes.len() as u64;
-        if self.written > self.space.limit() {
-            return Err(self.space.exceeded());
-        }
+        self.budget.check(self.written)?;
         match &mut self.file {
             Some(file) => file.write_all(bytes)?,
             None => self.bytes.extend_from_slice(bytes),
@@ -94,40 +63,13 @@ impl Write for Scratch {
     }
 }
 
-/// A reader that fails once it has produced more than the limit of `space`.
-pub struct Limited<R> {
-    reader: R,
-    space: Space,
-    total: u64,
-}
-
-impl<R> Limited<R> {
-    pub fn new(reader: R, space: Space) -> Self {
-        Self {
-            reader,
-            space,
-            total: 0,
-        }
-    }
-}
-
-impl<R: Read> Read for Limited<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.reader.read(buffer)?;
-        self.total += count as u64;
-        if self.total > self.space.limit() {
-            return Err(self.space.exceeded());
-        }
-        Ok(count)
-    }
-}
-
 /// A cursor over a file or a buffer. Clones have independent positions.
 #[derive(Clone)]
 pub struct Stored {
     content: Arc<Content>,
-    size: u64,
+    pub size: u64,
     position: u64,
+    pub cancellation: Cancellation,
     /// Called with the position after each read.
     pub observer: Option<Arc<dyn Fn(u64) + Send + Sync>>,
 }
@@ -151,6 +93,7 @@ impl Stored {
             content: Arc::new(content),
             size,
             position: 0,
+            cancellation: Cancellation::default(),
             observer: None,
         }
     }
@@ -158,6 +101,7 @@ impl Stored {
 
 impl Read for Stored {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.cancellation.check()?;
         let count = match &*self.content {
             Content::File(file) => file.read_at(buffer, self.position)?,
             Content::Bytes(bytes) => {
@@ -190,16 +134,18 @@ impl Seek for Stored {
 pub struct ScratchCsv(csv::Writer<Scratch>);
 
 impl ScratchCsv {
-    pub fn new(space: Space) -> io::Result<Self> {
+    pub fn new(budget: &Budget) -> io::Result<Self> {
         let mut builder = csv::WriterBuilder::new();
         Ok(Self(
-            builder.flexible(true).from_writer(Scratch::new(space)?),
+            builder.flexible(true).from_writer(Scratch::new(budget)?),
         ))
     }
 
     pub fn write_row(&mut self, fields: &[String]) -> io::Result<()> {
         let blank = [String::new()];
         let fields = if fields.is_empty() { &blank } else { fields };
+        let bytes = fields.iter().map(|field| field.len() as u64 + 1).sum();
+        self.0.get_ref().budget.charge_converted(bytes)?;
         Ok(self.0.write_record(fields)?)
     }
 

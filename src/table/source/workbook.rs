@@ -1,24 +1,28 @@
 //! Converts one sheet of an .xlsx workbook to CSV, with one line per row.
 
-use std::io::{self, BufReader, Read, Seek};
+use std::{
+    cell::RefCell,
+    io::{self, Read, Seek},
+};
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx, XlsxCellReader};
-use refrain_base::limits::MAX_WORKBOOK_MEMORY_BYTES;
 
 use super::{
     Content, Source, SourceFormat,
     archive::{Zip, member_names, unreadable},
+    budget::Budget,
     find_part,
-    scratch::{ScratchCsv, Space, Stored, single_line},
+    scratch::{ScratchCsv, Stored, single_line},
     select_part,
+    workbook_parts::{PartReader, Parts, TEXT_BYTES_MAX, oversized_text},
 };
-use crate::{Mapping, Part, TableError};
+use crate::{Mapping, Part, Question, TableError};
 
 /// Maximum number of rows and columns in a worksheet (ECMA-376).
 const SHEET_LIMITS: (u32, u32) = (1 << 20, 1 << 14);
 
-/// Maximum size of one text or one row, in bytes. Excel limits a cell to 32,767 characters.
-const TEXT_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of sheets that are converted to find the list.
+const MAX_INSPECTED_SHEETS: usize = 256;
 
 pub fn is_workbook(zip: &Zip) -> bool {
     let names = member_names(zip).unwrap_or_default();
@@ -28,83 +32,19 @@ pub fn is_workbook(zip: &Zip) -> bool {
         || names.iter().any(|name| name.starts_with("xl/"))
 }
 
-/// Fails if reading the workbook would take too much memory.
-///
-/// Worksheets are streamed, but the other parts, such as the shared strings, are loaded whole. The
-/// sizes that the archive declares only make the check fail sooner; they are not trusted.
-pub fn check_size(zip: &mut Zip, space: Space) -> Result<(), TableError> {
-    let check = |resident: u64, total: u64| match () {
-        () if total > space.limit() => Err(space.exceeded().into()),
-        () if resident > MAX_WORKBOOK_MEMORY_BYTES => Err(TableError::Invalid(format!(
-            "the workbook is too large: its strings and styles expand to more than {} MiB; save \
-             the sheet as CSV",
-            MAX_WORKBOOK_MEMORY_BYTES >> 20
-        ))),
-        () => Ok(()),
+pub fn select_sheet(
+    zip: Zip,
+    stored: Stored,
+    budget: &Budget,
+    mapping: &Mapping,
+) -> Result<Source, TableError> {
+    let parts = RefCell::new(Parts::measure(zip, budget)?);
+    let failed = |error| {
+        let rejection = parts.borrow_mut().rejection.take();
+        rejection.unwrap_or_else(|| unreadable(error))
     };
-    let (mut resident, mut total) = (0, 0);
-    let mut buffer = vec![0; 64 << 10];
-    for (index, name) in member_names(zip)?.iter().enumerate() {
-        let is_resident = u64::from(!name.contains("worksheets/") && !name.contains("media/"));
-        let mut part = zip.by_index(index).map_err(unreadable)?;
-        let declared = part.size().min(u64::MAX / 2);
-        check(resident + declared * is_resident, total + declared)?;
-        let mut meter = TextMeter::default();
-        while let count @ 1.. = part.read(&mut buffer).map_err(unreadable)? {
-            resident += count as u64 * is_resident;
-            total += count as u64;
-            check(resident, total)?;
-            if !name.contains("media/") && meter.add(&buffer[..count]) > TEXT_BYTES_MAX {
-                return Err(oversized_text());
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Measures the text that the XML parser would accumulate: one cell, one shared string, or a run
-/// without any tag. The measurement is accurate to one chunk.
-#[derive(Default)]
-struct TextMeter {
-    is_in_cell: bool,
-    bytes: usize,
-}
-
-impl TextMeter {
-    /// Adds the next chunk of XML, and returns the size of the current text.
-    fn add(&mut self, chunk: &[u8]) -> usize {
-        let opens_cell = |tag: &[u8]| {
-            let end = tag.iter().position(|byte| *byte == b'>')?;
-            let name = tag[..end].split(|byte| *byte == b' ').next()?;
-            let local = name.rsplit(|byte| b"/:".contains(byte)).next()?;
-            match local {
-                b"c" | b"si" => Some(!name.starts_with(b"/") && !tag[..end].ends_with(b"/")),
-                b"row" | b"sheetData" => Some(false),
-                _ => None,
-            }
-        };
-        match chunk.rsplit(|byte| *byte == b'<').find_map(opens_cell) {
-            Some(is_in_cell) => {
-                *self = Self {
-                    is_in_cell,
-                    bytes: 0,
-                }
-            }
-            None if self.is_in_cell || !chunk.contains(&b'<') => self.bytes += chunk.len(),
-            None => self.bytes = 0,
-        }
-        self.bytes
-    }
-}
-
-fn oversized_text() -> TableError {
-    TableError::invalid(
-        "the workbook is too large: a cell or row expands to more than 1 MiB; save the sheet as CSV",
-    )
-}
-
-pub fn select_sheet(stored: Stored, space: Space, mapping: &Mapping) -> Result<Source, TableError> {
-    let mut book = Xlsx::new(BufReader::new(stored)).map_err(unreadable)?;
+    let mut book = Xlsx::new(PartReader::new(stored, &parts)).map_err(failed)?;
+    parts.borrow_mut().finish_loading()?;
     let sheets = book.sheets_metadata().iter();
     let (visible, hidden): (Vec<_>, Vec<_>) = sheets
         .filter(|sheet| sheet.typ == SheetType::WorkSheet)
@@ -117,18 +57,22 @@ pub fn select_sheet(stored: Stored, space: Space, mapping: &Mapping) -> Result<S
         names.append(&mut hidden);
         names = vec![find_part(Part::Sheet, &names, requested)?.to_owned()];
     }
+    if names.len() > MAX_INSPECTED_SHEETS {
+        let part = Part::Sheet;
+        return Err(Question::Part { part, names }.into());
+    }
     select_part(Part::Sheet, &names, &hidden, mapping, |name| {
-        let cells = book.worksheet_cells_reader(name).map_err(unreadable)?;
-        let text = Content::Stored(convert_sheet(cells, space)?);
-        Ok(Some(Source::new(text, space, SourceFormat::Workbook)))
+        let cells = book.worksheet_cells_reader(name).map_err(failed)?;
+        let text = Content::Stored(convert_sheet(cells, budget)?);
+        Ok(Some(Source::new(text, budget, SourceFormat::Workbook)))
     })
 }
 
 fn convert_sheet<R: Read + Seek>(
     mut cells: XlsxCellReader<'_, R>,
-    space: Space,
+    budget: &Budget,
 ) -> Result<Stored, TableError> {
-    let mut lines = ScratchCsv::new(space)?;
+    let mut lines = ScratchCsv::new(budget)?;
     let (mut row, mut fields, mut bytes): (u32, Vec<String>, usize) = (0, Vec::new(), 0);
     while let Some(cell) = cells.next_cell().map_err(unreadable)? {
         let (cell_row, column) = cell.get_position();

@@ -3,6 +3,7 @@
 mod exports;
 mod formats;
 mod identifiers;
+mod limits;
 mod packed;
 mod properties;
 mod selection;

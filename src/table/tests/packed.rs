@@ -9,13 +9,13 @@ use super::*;
 
 const LIST: &[u8] = b"email,status\na@example.com,unsubscribed\nb@example.com,subscribed\n";
 
-fn gzip(bytes: &[u8]) -> Vec<u8> {
+pub fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).unwrap();
     encoder.finish().unwrap()
 }
 
-fn zip(members: &[(&str, &[u8])]) -> Vec<u8> {
+pub fn zip(members: &[(&str, &[u8])]) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, bytes) in members {
         archive
@@ -118,11 +118,6 @@ fn oversized_content_is_rejected_by_name() {
             "{error}"
         );
     }
-    let runs = [&b"<c><is>"[..], &b"<r><t>x</t></r>".repeat(100_000)].concat();
-    let rich_text = zip(&[("xl/worksheets/sheet1.xml", &runs)]);
-    assert!(error(rich_text, &options(&[EMAIL])).contains("a cell or row expands"));
-    let huge = zip(&[("xl/sharedStrings.xml", &vec![b'x'; 2 << 20])]);
-    assert!(error(huge, &options(&[EMAIL])).contains("a cell or row expands"));
 }
 
 #[test]
