@@ -4,4 +4,5 @@
 pub mod json;
 pub mod labels;
 pub mod receipt;
+pub mod signed_file;
 pub mod statistics;

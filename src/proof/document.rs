@@ -34,7 +34,7 @@ pub struct VerifiedDocument {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentInvalid {
     /// The file does not end with a well-formed signature.
-    #[error("the file has no signature; use the file exactly as it was downloaded")]
+    #[error("the signature is missing or damaged; use the file exactly as it was downloaded")]
     Unsigned,
     /// The signature is invalid, or its key is not trusted.
     #[error(transparent)]
@@ -44,9 +44,10 @@ pub enum DocumentInvalid {
     Modified,
 }
 
-/// Returns whether `file` is an HTML document rather than a JSON receipt.
-pub fn is_document(file: &[u8]) -> bool {
-    file.trim_ascii_start().starts_with(b"<")
+/// Returns whether `file` contains a signature comment, whether or not it is valid.
+pub fn has_signature(file: &[u8]) -> bool {
+    let marker = COMMENT_START.trim().as_bytes();
+    file.windows(marker.len()).any(|window| window == marker)
 }
 
 /// Appends a signature to `html`.

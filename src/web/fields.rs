@@ -1,16 +1,25 @@
 //! Parsing of HTML form submissions and query strings.
 
+use std::convert::Infallible;
+
 use axum::{
     body::{Body, to_bytes},
     http::{HeaderMap, Uri, header},
 };
 use bytes::Bytes;
-use multer::{Constraints, Multipart, SizeLimit};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use multer::Multipart;
 use refrain_authority::Unavailable;
 use refrain_base::limits;
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, timeout_at},
+};
 
 use refrain_api::status::{Failure, Input, Transport};
+
+/// Maximum number of fields in a multipart form.
+const FIELDS_MAX: usize = 1_024;
 
 /// A file uploaded with a form.
 pub struct UploadedFile {
@@ -47,48 +56,59 @@ impl Fields {
         Ok(Self::parse(&form.map_err(|_| Transport::MessageTooLarge)?))
     }
 
-    /// Reads a multipart form with an upload in the `file` field. The body is limited to
-    /// `max_bytes` plus an allowance for the other fields.
+    /// Reads a multipart form with an upload of at most `max_file_bytes` in the `file` field. The
+    /// other fields and all names are limited to `max_field_bytes` in total.
     pub async fn with_file(
         headers: &HeaderMap,
         body: Body,
-        max_bytes: usize,
+        (max_file_bytes, max_field_bytes): (usize, usize),
         deadline: Instant,
     ) -> Result<(Self, UploadedFile), Failure> {
         let kind = headers
             .get(header::CONTENT_TYPE)
             .and_then(|value| value.to_str().ok());
-        let read = async {
-            let boundary = multer::parse_boundary(kind.unwrap_or_default())?;
-            let limit = SizeLimit::new().whole_stream((max_bytes + limits::MAX_FORM_BYTES) as u64);
-            let mut parts = Multipart::with_constraints(
-                body.into_data_stream(),
-                boundary,
-                Constraints::new().size_limit(limit),
-            );
-            let (mut fields, mut file) = (Vec::new(), None);
-            while let Some(part) = parts.next_field().await? {
-                let field = part.name().unwrap_or_default().to_owned();
-                let name = part.file_name().unwrap_or_default().to_owned();
-                if field == "file" && !name.is_empty() {
-                    file = Some(UploadedFile {
-                        name,
-                        bytes: part.bytes().await?,
-                    });
-                } else {
-                    fields.push((field, part.text().await?));
-                }
-            }
-            Ok(file.map(|file| (Self(fields), file)))
-        };
-        match timeout_at(deadline, read)
-            .await
-            .map_err(|_| Unavailable::Deadline)?
-        {
-            Ok(Some(form)) => Ok(form),
-            Err(multer::Error::StreamSizeExceeded { .. }) => Err(Transport::MessageTooLarge.into()),
-            Ok(None) | Err(_) => Err(Input::FileRequired.into()),
+        let boundary = multer::parse_boundary(kind.unwrap_or_default());
+        let boundary = boundary.map_err(|_| Input::FileRequired)?;
+        let form = receive(body, max_file_bytes + max_field_bytes, deadline).await?;
+        let parsed = spawn_blocking(move || {
+            let form = Multipart::new(stream::iter([Ok::<_, Infallible>(form)]), boundary);
+            // The body is complete, so the parser never waits.
+            Self::split_parts(form, max_field_bytes).now_or_never()
+        });
+        let parsed = parsed.await.map_err(|_| Failure::Panicked)?;
+        let (fields, file) = parsed.ok_or(Input::FileRequired)??;
+        if file.bytes.len() > max_file_bytes {
+            return Err(Transport::MessageTooLarge.into());
         }
+        Ok((fields, file))
+    }
+
+    async fn split_parts(
+        mut form: Multipart<'_>,
+        max_field_bytes: usize,
+    ) -> Result<(Self, UploadedFile), Failure> {
+        let malformed = |_| Input::FileRequired;
+        let (mut fields, mut file, mut field_bytes) = (Vec::new(), None, 0);
+        while let Some(part) = form.next_field().await.map_err(malformed)? {
+            let field = part.name().unwrap_or_default().to_owned();
+            let name = part.file_name().unwrap_or_default().to_owned();
+            field_bytes += field.len() + name.len();
+            if field == "file" && !name.is_empty() {
+                let bytes = part.bytes().await.map_err(malformed)?;
+                // Processing only one of several files would ignore the others silently.
+                if file.replace(UploadedFile { name, bytes }).is_some() {
+                    return Err(Input::FileRequired.into());
+                }
+            } else {
+                let text = part.text().await.map_err(malformed)?;
+                field_bytes += text.len();
+                fields.push((field, text));
+            }
+            if field_bytes > max_field_bytes || fields.len() > FIELDS_MAX {
+                return Err(Transport::MessageTooLarge.into());
+            }
+        }
+        Ok((Self(fields), file.ok_or(Input::FileRequired)?))
     }
 
     /// Iterates over all name-value pairs.
@@ -137,9 +157,38 @@ impl Fields {
     }
 }
 
+/// Reads a body of at most `max_bytes` bytes. Fails at `deadline`, or sooner if the sender stalls.
+async fn receive(body: Body, max_bytes: usize, deadline: Instant) -> Result<Vec<u8>, Failure> {
+    let (mut chunks, mut bytes) = (body.into_data_stream(), Vec::new());
+    loop {
+        let until = deadline.min(Instant::now() + limits::UPLOAD_IDLE_TIMEOUT);
+        let next = timeout_at(until, chunks.next()).await;
+        let Some(chunk) = next.map_err(|_| Transport::MessageSlow)? else {
+            return Ok(bytes);
+        };
+        let chunk = chunk.map_err(|_| Input::FileRequired)?;
+        if bytes.len() + chunk.len() > max_bytes {
+            return Err(Transport::MessageTooLarge.into());
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_upload_fails_before_its_deadline() {
+        let chunks = stream::iter([Ok::<_, Infallible>("--")]).chain(stream::pending());
+        let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;
+        let received = receive(Body::from_stream(chunks), 100, deadline).await;
+        assert!(matches!(
+            received,
+            Err(Failure::Transport(Transport::MessageSlow))
+        ));
+        assert!(Instant::now() < deadline);
+    }
 
     #[test]
     fn urlencoded_fields_are_decoded_and_trimmed() {

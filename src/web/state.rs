@@ -6,7 +6,10 @@ use refrain_api::Api;
 use refrain_base::limits;
 use tokio::sync::Semaphore;
 
-use crate::{console::session::SessionKey, preference_center::PublicLimits};
+use crate::{
+    console::{UploadSlots, session::SessionKey},
+    preference_center::PublicLimits,
+};
 
 /// The API plus the state that only pages need. Cheap to clone.
 #[derive(Clone)]
@@ -20,7 +23,7 @@ pub struct Shared {
     /// Limits concurrent SSO logins.
     pub sso_logins: Arc<Semaphore>,
     /// Limits the number of uploaded lists held in memory at once.
-    pub uploads: Arc<Semaphore>,
+    pub uploads: UploadSlots,
     /// Limits the load that unauthenticated visitors can generate.
     pub public: PublicLimits,
 }
@@ -30,7 +33,7 @@ impl WebState {
         let shared = Arc::new(Shared {
             session: SessionKey::derive(peer_key),
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
-            uploads: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_UPLOADS)),
+            uploads: UploadSlots::default(),
             public: PublicLimits::new(),
         });
         Self { api, shared }

@@ -39,7 +39,7 @@ const PAGES: [&str; 12] = [
 /// A minimal browser that keeps the session cookie.
 pub struct Browser<'a> {
     node: &'a Node,
-    cookie: String,
+    pub cookie: String,
 }
 
 impl<'a> Browser<'a> {
@@ -48,7 +48,7 @@ impl<'a> Browser<'a> {
         Self { node, cookie }
     }
 
-    async fn signed_in(node: &'a Node, token: &str) -> Self {
+    pub async fn signed_in(node: &'a Node, token: &str) -> Self {
         let mut browser = Self::new(node);
         let form = format!("token={token}&next=/console/person");
         let response = browser.post("/console/sign-in", &form).await;
@@ -72,7 +72,7 @@ impl<'a> Browser<'a> {
         browser
     }
 
-    async fn get(&self, path: &str) -> RawResponse {
+    pub async fn get(&self, path: &str) -> RawResponse {
         send_raw(self.node, "GET", path, &self.headers(), &[]).await
     }
 

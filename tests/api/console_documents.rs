@@ -1,13 +1,22 @@
 //! Opt-outs that staff enter in the console, and the signed confirmation of a person's choices.
 
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{Cursor, Read as _, Write as _},
+};
+
+use http_body_util::BodyExt as _;
 use refrain::proto::v1::{Decision, Purpose, PutPurposeRequest};
 use serde_json::json;
 
 use super::{
+    cli::{refrain_command, run},
     console::Browser,
+    console_lists::post_file,
     parent_namespace::add_company_and_brand,
     principals::ADA,
-    rest::wire::{email, get, json as call},
+    rest::wire::{email, get, json as call, raw, request},
     support::Node,
 };
 
@@ -114,4 +123,103 @@ async fn resubmitted_form_counts_once_unless_the_person_opted_in_again() {
     );
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
     assert_eq!(requests().await, 2);
+}
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+async fn dossier(node: &Node, who: &str) -> (Vec<u8>, Files) {
+    let (form, headers) = (
+        format!("{who}&company=Shop"),
+        [("sec-fetch-site", "same-origin")],
+    );
+    let response = raw(
+        node,
+        request("POST", "/console/person/dossier", &headers, form),
+    )
+    .await;
+    let bytes = response.into_body().collect().await.unwrap().to_bytes();
+    let mut archive = zip::ZipArchive::new(Cursor::new(&bytes)).unwrap();
+    let files = (0..archive.len()).map(|index| {
+        let (mut member, mut contents) = (archive.by_index(index).unwrap(), Vec::new());
+        member.read_to_end(&mut contents).unwrap();
+        (member.name().unwrap().into_owned(), contents)
+    });
+    (bytes.to_vec(), files.collect())
+}
+
+fn pack(directory: &str, files: &Files) -> Vec<u8> {
+    let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, contents) in files {
+        let options = zip::write::SimpleFileOptions::default();
+        archive
+            .start_file(format!("{directory}{name}"), options)
+            .unwrap();
+        archive.write_all(contents).unwrap();
+    }
+    archive.finish().unwrap().into_inner()
+}
+
+#[tokio::test]
+async fn verifiers_distinguish_genuine_modified_and_unsupported_files() {
+    let node = Node::start().await;
+    set(&node, "sale", "out").await;
+    node.opt_out("bob@example.com", "sale").await;
+    let (genuine, files) = dossier(&node, ADA_FORM).await;
+    let receipt = |files: &Files| files.last_key_value().map(|(a, b)| (a.clone(), b.clone()));
+    let (name, _) = receipt(&files).unwrap();
+    let (other_name, other) = receipt(&dossier(&node, "who=bob%40example.com").await.1).unwrap();
+    let changed = |name: &str, contents: Option<&[u8]>| {
+        let mut files = files.clone();
+        files.remove(name);
+        files.extend(contents.map(|contents| (name.to_owned(), contents.to_vec())));
+        pack("", &files)
+    };
+    let page = String::from_utf8_lossy(&files["dossier.html"]).replace("ada@", "eve@");
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("keys"), &files["keys.txt"]).unwrap();
+    let (unsigned, modified, unsupported) =
+        ("history.csv, keys.txt", "has been modified", "type of file");
+    for (file, status, on_page, in_cli) in [
+        (genuine, 0, unsigned, unsigned),
+        (pack("dossier/", &files), 0, unsigned, "and 1 receipt"),
+        (files[&name].clone(), 0, "is genuine", "opted out of sale"),
+        (
+            changed("dossier.html", Some(page.as_bytes())),
+            1,
+            modified,
+            "was modified",
+        ),
+        (changed(&name, Some(&other)), 1, modified, "another event"),
+        (changed(&name, None), 1, modified, "is missing"),
+        (
+            changed(&other_name, Some(&other)),
+            1,
+            modified,
+            "not part of",
+        ),
+        (
+            changed("dossier.html", None),
+            1,
+            unsupported,
+            "not a supported file",
+        ),
+        (b"%PDF-1.7".to_vec(), 1, unsupported, "not a supported file"),
+        (b"<html>".to_vec(), 1, unsupported, "not a supported file"),
+        (
+            changed("history.csv", Some(&vec![0; 5 << 20])),
+            0,
+            "too large",
+            unsigned,
+        ),
+    ] {
+        let page = post_file(&node, ("/u/verify", ""), &[], &file).await.text;
+        assert!(page.contains(on_page), "{on_page}, {in_cli}: {page}");
+        fs::write(dir.path().join("file"), file).unwrap();
+        let (code, out, err) =
+            run(refrain_command("verify file --keys keys").current_dir(&dir)).await;
+        assert!(
+            code == status && (out + &err).contains(in_cli),
+            "{in_cli}: {err}"
+        );
+    }
 }

@@ -3,14 +3,33 @@
 use std::io::{Cursor, Write as _};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use refrain::{node::limits, proto::v1::Decision};
-
-use super::{
-    rest::wire::{get, revision, send},
-    support::Node,
+use refrain::{
+    node::{
+        admission::{Permission, Principals},
+        limits,
+    },
+    proto::v1::{AddNamespaceRequest, Decision},
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
 };
 
-async fn upload(node: &Node, action: &str, fields: &[(&str, &str)], file: &[u8]) -> String {
+use super::{
+    console::Browser,
+    principals::{entry, grant, with_principals, with_token},
+    reload::reload,
+    rest::wire::{RestResponse, get, revision, send},
+    support::{Node, check_request},
+};
+
+/// Posts a multipart form with a file.
+pub async fn post_file(
+    node: &Node,
+    (path, cookie): (&str, &str),
+    fields: &[(&str, &str)],
+    file: &[u8],
+) -> RestResponse {
     let part = "--cut\r\nContent-Disposition: form-data; name=";
     let fields: Vec<_> = fields
         .iter()
@@ -24,16 +43,14 @@ async fn upload(node: &Node, action: &str, fields: &[(&str, &str)], file: &[u8])
     let headers = [
         ("content-type", "multipart/form-data; boundary=cut"),
         ("sec-fetch-site", "same-origin"),
+        ("cookie", cookie),
     ];
-    send(
-        node,
-        "POST",
-        &format!("/console/lists/{action}"),
-        &headers,
-        body,
-    )
-    .await
-    .text
+    send(node, "POST", path, &headers, body).await
+}
+
+async fn upload(node: &Node, action: &str, fields: &[(&str, &str)], file: &[u8]) -> String {
+    let path = format!("/console/lists/{action}");
+    post_file(node, (&path, ""), fields, file).await.text
 }
 
 fn downloaded(page: &str, name: &str) -> Option<Vec<u8>> {
@@ -149,4 +166,156 @@ async fn spreadsheet_is_imported_and_unusable_files_are_rejected() {
         let page = upload(&node, "import", &IMPORT, file).await;
         assert!(page.contains(expected), "{page}");
     }
+}
+
+const LIST: &[u8] = b"email\nada@example.com\n";
+const IMPORT_PATH: &str = "/console/lists/import";
+
+#[tokio::test]
+async fn oversized_mapping_and_too_many_fields_are_rejected() {
+    let node = Node::start().await;
+    let mapping = format!("#{}", "x".repeat(limits::MAX_MAPPING_BYTES));
+    for (fields, expected) in [
+        (vec![("mapping", &*mapping)], "larger than 1 MiB"),
+        (vec![("answer_value", "a=b"); 2_000], "too large"),
+    ] {
+        let page = upload(&node, "scrub", &[&IMPORT[..1], &fields].concat(), LIST).await;
+        assert!(
+            page.contains(expected) && !page.contains("download="),
+            "{page}"
+        );
+    }
+}
+
+/// Starts a node with `root` and `staff`. The latter can import and check `marketing` in `shop`
+/// and has the `registry` permission in `other`.
+async fn with_staff() -> Node {
+    let lists = [Permission::Import, Permission::Check];
+    let staff = vec![
+        grant(&lists, Some(&["shop"]), Some(&["marketing"])),
+        grant(&[Permission::Registry], Some(&["other"]), None),
+    ];
+    let root = vec![grant(&Permission::ALL, None, None)];
+    let node = with_principals([("staff".to_owned(), staff), ("root".to_owned(), root)]).await;
+    let request = AddNamespaceRequest {
+        namespace: "shop".to_owned(),
+        ..AddNamespaceRequest::default()
+    };
+    let added = node
+        .registry()
+        .add_namespace(with_token("root", request))
+        .await;
+    added.unwrap();
+    node
+}
+
+#[tokio::test]
+async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
+    let node = with_staff().await;
+    let staff = Browser::signed_in(&node, "staff").await;
+    for path in [IMPORT_PATH, "/console/lists/scrub"] {
+        for (namespace, purpose, status) in [
+            ("shop", "marketing", 200),
+            ("shop", "sale", 403),
+            ("default", "marketing", 403),
+            ("missing", "marketing", 403),
+        ] {
+            let fields = [("namespace", namespace), ("purpose", purpose)];
+            let response = post_file(&node, (path, &staff.cookie), &fields, LIST).await;
+            assert_eq!(response.status, status, "{path} {namespace} {purpose}");
+        }
+    }
+    let target = (IMPORT_PATH, &*staff.cookie);
+    let fields = [("namespace", "shop"), ("purpose", "marketing"), IMPORT[1]];
+    let other_purpose = b"email,purposes\nada@example.com,sale\n";
+    let preview = post_file(&node, target, &fields[..2], other_purpose)
+        .await
+        .text;
+    assert!(preview.contains("role=\"alert\"") && !preview.contains("will be opted out"));
+    post_file(&node, target, &fields, LIST).await;
+    let page = staff.get("/console/lists?namespace=shop").await.body;
+    assert!(
+        page.contains("Imported by") && !page.contains("Undo import"),
+        "{page}"
+    );
+    let page = staff.get("/console/lists").await.body;
+    assert!(page.contains("permission to view imports"), "{page}");
+    for namespace in ["shop", "missing"] {
+        let id = super::support::request_id();
+        let form = format!("namespace={namespace}&id={id}&reason=test");
+        assert_eq!(staff.post("/console/lists", &form).await.code, 403);
+    }
+}
+
+/// Starts an upload whose body never arrives. Returns once the node waits for the body.
+async fn stalled_upload(node: &Node, cookie: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(node.running.client_address)
+        .await
+        .unwrap();
+    let head = format!(
+        "POST {IMPORT_PATH} HTTP/1.1\r\nHost: localhost\r\nCookie: {cookie}\r\n\
+         Sec-Fetch-Site: same-origin\r\nContent-Type: multipart/form-data; boundary=cut\r\n\
+         Content-Length: 1000\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n"
+    );
+    stream.write_all(head.as_bytes()).await.unwrap();
+    let mut response = [0; 25];
+    stream.read_exact(&mut response).await.unwrap();
+    assert_eq!(&response, b"HTTP/1.1 100 Continue\r\n\r\n");
+    stream
+}
+
+fn revoke_staff(node: &Node) {
+    let mut principals = Principals::default();
+    let root = entry("root", vec![grant(&Permission::ALL, None, None)]);
+    principals.add(root).unwrap();
+    reload(node, principals);
+}
+
+#[tokio::test]
+async fn stalled_uploads_leave_a_slot_for_others_and_end_on_revocation() {
+    let node = with_staff().await;
+    let staff = Browser::signed_in(&node, "staff").await.cookie;
+    let root = Browser::signed_in(&node, "root").await.cookie;
+    let mut stalled = Vec::new();
+    for _ in 0..limits::MAX_UPLOADS_PER_PRINCIPAL {
+        stalled.push(stalled_upload(&node, &staff).await);
+    }
+    let fields = [("namespace", "shop"), ("purpose", "marketing")];
+    let own = post_file(&node, (IMPORT_PATH, &staff), &fields, LIST).await;
+    assert!(!own.status.is_success());
+    let other = post_file(&node, (IMPORT_PATH, &root), &fields, LIST).await;
+    assert!(other.text.contains("will be opted out"), "{}", other.text);
+    revoke_staff(&node);
+    for mut stream in stalled {
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await.unwrap();
+        assert!(page.contains("Your access has changed"), "{page}");
+    }
+}
+
+#[tokio::test]
+async fn running_import_ends_on_revocation() {
+    let node = with_staff().await;
+    let staff = Browser::signed_in(&node, "staff").await.cookie;
+    let rows: Vec<_> = (0..10_000).map(|n| format!("p{n}@example.com\n")).collect();
+    let fields = [("namespace", "shop"), ("purpose", "marketing"), IMPORT[1]];
+    let is_denied = async |address: &str| {
+        let mut request = check_request(address, "marketing");
+        "shop".clone_into(&mut request.namespace);
+        let response = node.decisions().check(with_token("root", request)).await;
+        response.unwrap().into_inner().reason() == refrain::proto::v1::Reason::OptedOut
+    };
+    let revoke = async {
+        while !is_denied("p0@example.com").await {}
+        revoke_staff(&node);
+    };
+    let file = rows.concat();
+    let import = post_file(&node, (IMPORT_PATH, &staff), &fields, file.as_bytes());
+    let (response, ()) = tokio::join!(import, revoke);
+    assert!(
+        response.text.contains("The import did not finish"),
+        "{}",
+        response.text
+    );
+    assert!(!is_denied("p9999@example.com").await);
 }

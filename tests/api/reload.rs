@@ -23,7 +23,7 @@ fn principals(entries: &[(&str, Permission)]) -> Principals {
     principals
 }
 
-fn reload(node: &Node, principals: Principals) {
+pub fn reload(node: &Node, principals: Principals) {
     let mut config = Config::with_data_dir("data".as_ref());
     config.principals = principals;
     node.running.active_config.reload(Ok(config));

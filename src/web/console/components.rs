@@ -201,6 +201,7 @@ fn console_message(reason: &str) -> Option<&'static str> {
         "SPAN_EMPTY" => "The end of the period must not be before its start.",
         "IMPORT_UNKNOWN" => "This import was not found, was already undone, or cannot be undone.",
         "MESSAGE_TOO_LARGE" => "The request is too large. Shorten the text or split the file.",
+        "PRINCIPAL_CHANGED" => "Your access has changed or expired. Sign in again to continue.",
         "OUTCOME_UNKNOWN" => {
             "The cluster did not respond in time, so the change may or may not have been saved. \
              Check the result and try again if needed."

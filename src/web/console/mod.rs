@@ -41,6 +41,7 @@ use axum::{
 use refrain_admission::OIDC_CALLBACK_PATH;
 use refrain_api::EXPORT_PATH;
 
+pub use self::lists::slots::UploadSlots;
 use self::{components::NavItem, icons::Icon, visitor::Visitor};
 use super::WebState;
 

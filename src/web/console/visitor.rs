@@ -49,6 +49,10 @@ impl Visitor {
             .is_ok()
     }
 
+    pub fn caller(&self) -> &Caller {
+        self.call.caller()
+    }
+
     pub fn name(&self) -> &str {
         self.call.caller().principal().as_str()
     }

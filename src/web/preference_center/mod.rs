@@ -40,7 +40,7 @@ pub struct PublicLimits {
     mail_throttle: mailer::MailThrottle,
     forms: form::FormRateLimiter,
     followers: Arc<Semaphore>,
-    verifications: Semaphore,
+    verifications: Arc<Semaphore>,
 }
 
 impl PublicLimits {
@@ -49,7 +49,7 @@ impl PublicLimits {
             mail_throttle: mailer::MailThrottle::new(),
             forms: form::FormRateLimiter::new(),
             followers: Arc::new(Semaphore::new(limits::MAX_SITE_STREAMS)),
-            verifications: Semaphore::new(limits::MAX_CONCURRENT_VERIFICATIONS),
+            verifications: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_VERIFICATIONS)),
         }
     }
 }

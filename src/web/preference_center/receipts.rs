@@ -1,5 +1,7 @@
 //! Receipt downloads and the public receipt verification page.
 
+use std::sync::Arc;
+
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::{Markup, html};
 use refrain_api::{
@@ -9,12 +11,19 @@ use refrain_api::{
 use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_domain::{Change, Event};
-use refrain_formats::{labels, receipt};
-use refrain_proof::{VerifierKeys, document};
+use refrain_formats::{
+    labels, receipt,
+    signed_file::{self, FileInvalid, VerifiedFile},
+};
+use refrain_proof::VerifierKeys;
 use refrain_proto::v1::Receipt;
+use tokio::task::spawn_blocking;
 
 use super::context::PageContext;
 use crate::{download::download, fields::Fields};
+
+/// Maximum size of an uploaded dossier after unpacking, in bytes.
+const UNPACKED_BYTES_MAX: u64 = 4 << 20;
 
 /// Renders the confirmation of a saved change, with links to download and verify its receipt.
 pub fn saved(ctx: &PageContext, receipt: Option<&Receipt>) -> Markup {
@@ -41,8 +50,8 @@ pub async fn visit(ctx: PageContext, body: Body) -> Response {
 }
 
 async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
-    let permit = ctx.web.shared.public.verifications.try_acquire();
-    let _permit = permit.map_err(|_| Unavailable::Overloaded)?;
+    let permit = Arc::clone(&ctx.web.shared.public.verifications).try_acquire_owned();
+    let permit = permit.map_err(|_| Unavailable::Overloaded)?;
     let keys = ctx.web.journal_keys_text(&ctx.deadline).await?;
     let form = html! {
         form method="post" enctype="multipart/form-data" {
@@ -54,35 +63,46 @@ async fn verify(ctx: &PageContext, body: Body) -> Result<Response, Failure> {
     let upload = Fields::with_file(
         &ctx.request.headers,
         body,
-        limits::MAX_RECEIPT_BYTES,
+        (limits::MAX_RECEIPT_BYTES, limits::MAX_FORM_BYTES),
         ctx.deadline.step(),
     );
     let keys = VerifierKeys::read(&keys).map_err(|_| Failure::JournalKeyMissing)?;
     let verified = match upload.await {
-        Ok((_, file)) if document::is_document(&file.bytes) => {
-            let verified = document::verify(&file.bytes, &keys).ok();
-            verified.map(|verified| {
-                html! {
-                    ul { @for (name, value) in &verified.summary { li { (name) ": " (value) } } }
-                }
-            })
-        }
         Ok((_, file)) => {
-            let verified = receipt::verify_json(&file.bytes, &keys).ok();
-            verified.map(|verified| event_summary(ctx, &verified.event))
+            let verified = spawn_blocking(move || {
+                let _permit = permit;
+                signed_file::verify(&file.bytes, &keys, UNPACKED_BYTES_MAX)
+            });
+            verified.await.map_err(|_| Failure::Panicked)?
         }
         Err(Failure::Input(Input::FileRequired)) => {
             return Ok(ctx.page(StatusCode::OK, "verify", &form));
         }
-        Err(Failure::Transport(Transport::MessageTooLarge)) => {
-            return Ok(ctx.page(StatusCode::UNPROCESSABLE_ENTITY, "too_large", &form));
-        }
+        Err(Failure::Transport(Transport::MessageTooLarge)) => Err(FileInvalid::TooLarge),
         Err(failure) => return Err(failure),
     };
-    Ok(match verified {
-        Some(summary) => ctx.page(StatusCode::OK, "genuine", &summary),
-        None => ctx.page(StatusCode::UNPROCESSABLE_ENTITY, "forged", &form),
-    })
+    let problem = match verified {
+        Ok(file) => return Ok(ctx.page(StatusCode::OK, "genuine", &summary(ctx, &file))),
+        Err(FileInvalid::Unsupported(_)) => "unsupported",
+        Err(FileInvalid::TooLarge) => "too_large",
+        Err(FileInvalid::NotGenuine(_)) => "forged",
+    };
+    Ok(ctx.page(StatusCode::UNPROCESSABLE_ENTITY, problem, &form))
+}
+
+fn summary(ctx: &PageContext, file: &VerifiedFile) -> Markup {
+    match file {
+        VerifiedFile::Receipt(receipt) => event_summary(ctx, &receipt.event),
+        VerifiedFile::Document(document, attachments) => html! {
+            ul { @for (name, value) in &document.summary { li { (name) ": " (value) } } }
+            @if let Some(attachments) = attachments {
+                p { (ctx.text("dossier_signed")) }
+                @if !attachments.unsigned.is_empty() {
+                    p { (ctx.text("dossier_unsigned")) " " (attachments.unsigned.join(", ")) }
+                }
+            }
+        },
+    }
 }
 
 fn event_summary(ctx: &PageContext, event: &Event) -> Markup {

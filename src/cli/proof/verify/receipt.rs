@@ -1,29 +1,36 @@
-//! Offline verification of a receipt or a signed document.
+//! Offline verification of a receipt, a signed document or a dossier.
 
 use std::{collections::BTreeMap, path::Path};
 
 use refrain::proof::VerifierKeys;
 use refrain_domain::{Change, Event};
-use refrain_formats::receipt::{self, VerifiedReceipt};
+use refrain_formats::{
+    receipt::VerifiedReceipt,
+    signed_file::{self, Attachments, DOSSIER_PAGE, VerifiedFile},
+};
 use refrain_proof::document;
 use serde_json::json;
 
-use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits};
+use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits, pluralize};
+
+/// Maximum size of a dossier after unpacking, in bytes.
+const UNPACKED_BYTES_MAX: u64 = 256 << 20;
 
 pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResult {
     let file_name = path.display();
     let bytes = std::fs::read(path).map_err(Failure::file("read", path))?;
-    if document::is_document(&bytes) {
-        let verified = document::verify(&bytes, keys)
-            .map_err(|error| Failure::other(format!("cannot verify {file_name}: {error}")))?;
-        return show_document(&verified, output);
-    }
+    let verified = signed_file::verify(&bytes, keys, UNPACKED_BYTES_MAX)
+        .map_err(|error| Failure::other(format!("cannot verify {file_name}: {error}")))?;
     let VerifiedReceipt {
         event,
         checkpoint,
         key,
-    } = receipt::verify_json(&bytes, keys)
-        .map_err(|error| Failure::other(format!("cannot verify {file_name}: {error}")))?;
+    } = match verified {
+        VerifiedFile::Receipt(receipt) => *receipt,
+        VerifiedFile::Document(document, attachments) => {
+            return show_document(&document, attachments.as_ref(), output);
+        }
+    };
     let document: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
     let received = document["dpv:isIndicatedAtTime"].as_str();
     let paint = output.paint;
@@ -64,19 +71,27 @@ pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResul
     output.show(lines.join("\n"), json)
 }
 
-fn show_document(verified: &document::VerifiedDocument, output: &Output) -> CommandResult {
+fn show_document(
+    verified: &document::VerifiedDocument,
+    attachments: Option<&Attachments>,
+    output: &Output,
+) -> CommandResult {
     let paint = output.paint;
     let summary = verified.summary.iter();
     let summary: Vec<_> = summary
         .map(|(name, value)| (name.to_lowercase(), value))
         .collect();
-    let mut lines = vec![format!(
-        "{}  the document is unchanged",
-        paint.text(Good, "genuine")
-    )];
+    let finding = match attachments {
+        Some(attachments) => {
+            let receipts = pluralize(attachments.receipts as u64, "receipt");
+            format!("{DOSSIER_PAGE} and {receipts} are unchanged")
+        }
+        None => "the document is unchanged".to_owned(),
+    };
+    let mut lines = vec![format!("{}  {finding}", paint.text(Good, "genuine"))];
     lines.extend(summary.iter().map(|(name, value)| paint.field(name, value)));
     lines.push(paint.field("signed by", &verified.key));
-    let json = json!({
+    let mut json = json!({
         "verified": true,
         "document": summary.into_iter().collect::<BTreeMap<_, _>>(),
         "origin": verified.checkpoint.origin,
@@ -84,6 +99,13 @@ fn show_document(verified: &document::VerifiedDocument, output: &Output) -> Comm
         "root": hex::encode(verified.checkpoint.root),
         "signed_by": verified.key.to_string(),
     });
+    if let Some(Attachments { receipts, unsigned }) = attachments {
+        if !unsigned.is_empty() {
+            lines.push(paint.field("not signed", unsigned.join(", ")));
+        }
+        json["receipts"] = json!(receipts);
+        json["unsigned"] = json!(unsigned);
+    }
     output.show(lines.join("\n"), json)
 }
 

@@ -10,12 +10,17 @@ mod question;
 mod recent;
 mod rejected;
 pub mod scrub;
+pub mod slots;
 mod upload;
 
 use axum::response::Response;
+use futures::FutureExt as _;
 use maud::{Markup, html};
 use refrain_admission::Permission::{Check, Import};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    middleware::access::CallPolicy,
+    status::{Failure, Transport},
+};
 use refrain_base::limits;
 use refrain_proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change};
 
@@ -49,6 +54,15 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 }
 
 pub async fn undo(visitor: Visitor, fields: Fields) -> Response {
+    // The visitor was authenticated before the form arrived.
+    let revoked = visitor.web.parts().principals.invalidated(visitor.caller());
+    if revoked.now_or_never().is_some() {
+        return visitor.page(
+            &NAV_ITEM,
+            &Notice::None,
+            Err(Transport::PrincipalChanged.into()),
+        );
+    }
     let undo = UndoImport {
         namespace: namespaces::selected_name(&fields),
         import_id: fields.get("id").to_owned(),

@@ -2,14 +2,15 @@
 //! lists.
 
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_admission::{Permission, Requirement};
+use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
 use refrain_base::limits;
 use refrain_formats::labels::{day, group_digits, pluralize};
 use refrain_proto::v1::{ListImportsRequest, ListedImport};
 
 use super::NAV_ITEM;
 use crate::console::{
-    changes::{PROPOSE, reason_input},
+    changes::reason_input,
     components::{
         DAY, empty_state, if_permitted, names, table, time, unix_timestamp, with_code_spans,
     },
@@ -35,10 +36,15 @@ pub async fn render(
         namespace: namespace.to_owned(),
     };
     let response = visitor.web.list_imports(visitor.call(LIST)?, request).await;
-    let imports = if_permitted(response)?.unwrap_or_default().imports;
+    let response = if_permitted(response)?;
+    let is_permitted = response.is_some();
+    let imports = response.unwrap_or_default().imports;
+    let parsed = convert::namespace(namespace)?;
+    let needs = Requirement::over(Permission::Registry, Some(&parsed)).into();
+    let can_undo = (visitor.web.authority().authorize(visitor.caller(), &needs)).is_ok();
     let rows = imports.iter().take(MAX_ROWS).map(|import| {
         let undo = html! {
-            @if import.undone { "Undone" } @else if visitor.has_permission(PROPOSE.permissions) {
+            @if import.undone { "Undone" } @else if can_undo {
                 details {
                     summary { "Undo import" }
                     form method="post" action=(NAV_ITEM.path) {
@@ -66,7 +72,9 @@ pub async fn render(
                     (namespace_input) button.quiet type="submit" { "Show" }
                 }
             }
-            @if imports.is_empty() {
+            @if !is_permitted {
+                p.none { "You do not have permission to view imports in " (names([namespace])) "." }
+            } @else if imports.is_empty() {
                 (empty_state(Icon::LIST, "No imports yet", &html! {
                     "Upload a suppression list above to add its opt-outs to " (names([namespace]))
                     ". You see a preview first, and an import can be undone."
@@ -75,9 +83,11 @@ pub async fn render(
                 (table("Imports", &["Time", "List", "Rows", "Imported by", "Actions"], rows))
             }
         }
-        section aria-labelledby="drop" {
-            h2 #drop { "California deletion lists (DROP)" }
-            (deletion_lists(&imports, visitor.now()))
+        @if is_permitted {
+            section aria-labelledby="drop" {
+                h2 #drop { "California deletion lists (DROP)" }
+                (deletion_lists(&imports, visitor.now()))
+            }
         }
     })
 }

@@ -1,23 +1,21 @@
 //! List scrubbing. The allowed rows are returned only after every row has been checked, never as a
 //! partial result.
 
-use std::io;
-
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
-use refrain_authority::Unavailable;
+use refrain_admission::Permission;
+use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_proto::v1::{CheckRequest, Decision};
 use refrain_table::{
-    ScrubReader,
+    ScrubReader, ScrubRow,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, check_requests, is_row_error},
 };
 
 use super::{
     rejected::RejectedRows,
-    upload::{self, Upload, UploadError, invalid_file, read_blocking, without_flags},
+    upload::{self, BATCH_IDENTIFIERS, Form, Upload, UploadError, invalid_file, without_flags},
 };
 use crate::{
     console::{
@@ -32,67 +30,108 @@ pub const PATH: &str = "/console/lists/scrub";
 pub const CHECK: CallPolicy = CallPolicy::of("DecisionService/BatchCheck");
 
 pub async fn handle(visitor: Visitor, request: Request) -> Response {
-    upload::handle(visitor, CHECK, request, process).await
+    upload::handle(visitor, (CHECK, Permission::Check), request, process).await
 }
 
-async fn process(upload: Upload) -> Result<Markup, UploadError> {
+async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
+    let fields = &upload.form.fields;
     let template = CheckRequest {
-        namespace: upload.fields.get("namespace").to_owned(),
-        purpose: upload.fields.get("purpose").to_owned(),
-        region: upload.fields.get("region").to_uppercase(),
+        namespace: upload.namespace.to_string(),
+        purpose: fields.get("purpose").to_owned(),
+        region: fields.get("region").to_uppercase(),
         service: SERVICE.to_owned(),
         schema_version: upload.visitor.schema_version(),
         ..CheckRequest::default()
     };
-    let mut people = upload.open(ScrubReader::open, &upload.mapping()?).await?;
-    let (form, notes, above) = (
-        people.row_format(),
-        people.notes().to_vec(),
-        people.preamble(),
-    );
-    let stem = upload.file.stem();
-    let original = || upload.file.name[stem.len()..].to_owned();
-    let extension = people
-        .extension()
-        .map_or_else(original, |extension| format!(".{extension}"));
-    let mut sorted = PartitionedRows {
-        allowed: above.original,
-        denied: above.with_added_columns,
-        ..PartitionedRows::default()
-    };
-    let (mut rows, mut rejections) = (above.rows, RejectedRows::new(&[]));
-    loop {
-        (people, rows) = read_blocking(move || {
-            while rows.len() < ROWS_PER_BATCH
-                && let Some(row) = people.next()?
-            {
-                rows.push(row);
-            }
-            io::Result::Ok((people, rows))
-        })
-        .await?;
-        if rows.is_empty() {
-            break;
-        }
-        let results = check_batch(&upload, check_requests(&mut rows, &template)).await?;
-        sorted.add(std::mem::take(&mut rows), results, form);
+    // Every request contains a copy of the region, so reject an invalid one first.
+    convert::region(&template.region)?;
+    let mut scrub = upload.blocking(|form| Scrub::open(form, template)).await?;
+    while !scrub.rows.is_empty() {
+        let requests = check_requests(&mut scrub.rows, &scrub.template);
+        let decisions = check_batch(&upload, requests).await?;
+        scrub = upload.blocking(|_| scrub.advance(decisions)).await?;
+        upload.progress(scrub.sorted.counts.rows(), None);
+    }
+    upload.blocking(|form| Ok(render(form, scrub))).await
+}
+
+struct Scrub {
+    people: ScrubReader,
+    template: CheckRequest,
+    /// The batch to check next, which is empty at the end of the list.
+    rows: Vec<ScrubRow>,
+    sorted: PartitionedRows,
+    rejections: RejectedRows,
+}
+
+impl Scrub {
+    fn open(form: &Form, template: CheckRequest) -> Result<Self, UploadError> {
+        let mut people = form.open(ScrubReader::open, &form.mapping()?)?;
+        let above = people.preamble();
+        let scrub = Self {
+            people,
+            template,
+            rows: above.rows,
+            sorted: PartitionedRows {
+                allowed: above.original,
+                denied: above.with_added_columns,
+                ..PartitionedRows::default()
+            },
+            rejections: RejectedRows::new(&[]),
+        };
+        scrub.read_batch()
+    }
+
+    /// Records the decisions for the current batch, and reads the next one.
+    fn advance(mut self, decisions: Vec<RowDecision>) -> Result<Self, UploadError> {
+        let (sorted, rows) = (&mut self.sorted, std::mem::take(&mut self.rows));
+        sorted.add(rows, decisions, self.people.row_format());
         for rejected in sorted.rejected.drain(..) {
-            rejections.add(rejected, &[]);
+            self.rejections.add(rejected, &[]);
         }
         if sorted.allowed.len() + sorted.denied.len() > 2 * limits::MAX_UPLOAD_BYTES {
             return Err(invalid_file(
                 "the result is too large for the console; split the list or use `refrain scrub`",
             ));
         }
-        upload.progress(sorted.counts.rows(), None);
+        self.read_batch()
     }
+
+    fn read_batch(mut self) -> Result<Self, UploadError> {
+        let mut identifiers = 0;
+        while self.rows.len() < ROWS_PER_BATCH
+            && identifiers < BATCH_IDENTIFIERS
+            && let Some(row) = self.people.next().map_err(invalid_file)?
+        {
+            if let ScrubRow::Person(person) = &row {
+                identifiers += person.identifiers.len();
+            }
+            self.rows.push(row);
+        }
+        Ok(self)
+    }
+}
+
+fn render(form: &Form, scrub: Scrub) -> Markup {
+    let Scrub {
+        people,
+        template,
+        sorted,
+        rejections,
+        ..
+    } = scrub;
+    let stem = form.file.stem();
+    let original = || form.file.name[stem.len()..].to_owned();
+    let extension = people
+        .extension()
+        .map_or_else(original, |extension| format!(".{extension}"));
     let counts = sorted.counts;
     let parts = [
         ("Allowed", counts.allowed),
         ("Denied", counts.denied),
         ("Invalid", counts.rejected),
     ];
-    Ok(html! {
+    html! {
         div.notice.good {
             p {
                 (group_digits(counts.allowed)) " of " (pluralize(counts.rows(), "row"))
@@ -118,10 +157,10 @@ async fn process(upload: Upload) -> Result<Markup, UploadError> {
             }
         }
         (chart::bars("Rows", &parts.map(|(name, count)| (name.to_owned(), count))))
-        @for note in notes { p { (with_code_spans(&capitalize(&without_flags(&note)))) "." } }
+        @for note in people.notes() { p { (with_code_spans(&capitalize(&without_flags(note)))) "." } }
         (rejections.show("these rows are omitted from both the file of allowed rows and the file \
             of denied rows"))
-    })
+    }
 }
 
 /// Checks a batch of rows. An error caused by a row's own data is returned for that row; any other
@@ -131,9 +170,6 @@ async fn check_batch(
     requests: Vec<CheckRequest>,
 ) -> Result<Vec<RowDecision>, Failure> {
     let (web, call) = (&upload.visitor.web, &upload.call);
-    if upload.is_disconnected() {
-        return Err(Unavailable::Deadline.into());
-    }
     call.throttle_items(requests.len()).await?;
     let checks = web.parse_authorized_checks(call, requests);
     let (verdicts, _) = web

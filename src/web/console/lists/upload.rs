@@ -1,22 +1,40 @@
 //! List uploads, and the streamed page that reports progress while a list is processed.
+//!
+//! All work that depends on the size of the file runs in [`Upload::blocking`], including rendering.
+//! The runtime thread only receives the body and submits batches of bounded size.
 
-use std::{fmt::Display, sync::Arc};
-
-use axum::{extract::Request, response::Response};
-use futures::stream;
-use maud::{Markup, html};
-use refrain_api::{Call, convert, middleware::access::CallPolicy, status::Failure};
-use refrain_authority::Unavailable;
-use refrain_base::limits;
-use refrain_formats::labels::pluralize;
-use refrain_table::{Input, Mapping, TableError};
-use tokio::{
-    sync::mpsc,
-    task::spawn_blocking,
-    time::{Instant, timeout},
+use std::{
+    fmt::Display,
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
-use super::{NAV_ITEM, question};
+use axum::{extract::Request, response::Response};
+use futures::{FutureExt as _, stream};
+use maud::{Markup, html};
+use refrain_admission::{Permission, Requirements};
+use refrain_api::{
+    Call, convert,
+    middleware::access::CallPolicy,
+    status::{Failure, Transport},
+};
+use refrain_authority::Unavailable;
+use refrain_base::limits;
+use refrain_domain::Namespace;
+use refrain_formats::labels::pluralize;
+use refrain_table::{Cancellation, Input, Mapping, TableError};
+use tokio::{
+    select,
+    sync::mpsc,
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{NAV_ITEM, question, slots::Slot};
 use crate::{
     console::{
         components::{Notice, error_notice, with_code_spans},
@@ -24,6 +42,15 @@ use crate::{
     },
     fields::{Fields, UploadedFile},
 };
+
+/// Maximum size of the form's fields, which include the typed mapping and the answered one.
+const FIELD_BYTES_MAX: usize = 2 * limits::MAX_MAPPING_BYTES + limits::MAX_FORM_BYTES;
+
+/// Maximum number of identifiers in a batch, which the runtime thread tokenizes without yielding.
+pub const BATCH_IDENTIFIERS: usize = 1_000;
+
+/// Time for which an import may still begin to write after the browser has disconnected.
+const IMPORT_GRACE: Duration = Duration::from_secs(5);
 
 /// The column types that the upload form offers, as (type, input label) pairs.
 pub const COLUMNS: [(&str, &str); 4] = [
@@ -36,9 +63,21 @@ pub const COLUMNS: [(&str, &str); 4] = [
 pub struct Upload {
     pub visitor: Visitor,
     pub call: Call,
+    pub namespace: Namespace,
+    pub form: Arc<Form>,
+    page: mpsc::Sender<Vec<u8>>,
+    /// The remaining time for [`Self::blocking`].
+    time_left: Duration,
+}
+
+/// The submitted form, which the request shares with its work on other threads.
+pub struct Form {
     pub fields: Fields,
     pub file: UploadedFile,
-    page: mpsc::Sender<Vec<u8>>,
+    cancellation: Cancellation,
+    is_writing: AtomicBool,
+    /// Held until the last thread has released the file.
+    _slot: Slot,
 }
 
 /// An error that aborted processing, rendered as HTML.
@@ -61,6 +100,11 @@ pub fn invalid_file(reason: impl Display) -> UploadError {
     })
 }
 
+pub fn unfinished_import() -> Markup {
+    html! { p { "The import did not finish. Rows that were already imported are saved, and it is \
+    safe to import the same file again." } }
+}
+
 /// Rewrites an error message so that it refers to the form's options instead of CLI flags.
 pub fn without_flags(message: &str) -> String {
     let message = message.replace("with --column email=NAME", "under Options");
@@ -71,29 +115,29 @@ pub fn without_flags(message: &str) -> String {
         .replace("--region", "an option")
 }
 
-/// Reads the upload form and streams the output of `process` as the response.
-///
-/// Processing continues if the browser disconnects, because a partial import would lose opt-outs.
+/// Reads the upload form, authorizes `permission` for its namespace and purposes, and streams the
+/// output of `process` as the response. Every stage ends if the visitor's principal changes.
 pub async fn handle<W>(
     visitor: Visitor,
-    row: CallPolicy,
+    (policy, permission): (CallPolicy, Permission),
     request: Request,
     process: impl FnOnce(Upload) -> W,
 ) -> Response
 where
     W: Future<Output = Result<Markup, UploadError>> + Send + 'static,
 {
-    let (head, body) = request.into_parts();
-    let received = async {
-        let call = visitor.call(row)?;
-        let permit = Arc::clone(&visitor.web.shared.uploads).try_acquire_owned();
-        let permit = permit.map_err(|_| Unavailable::Overloaded)?;
-        let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;
-        let form =
-            Fields::with_file(&head.headers, body, limits::MAX_UPLOAD_BYTES, deadline).await?;
-        Ok::<_, Failure>((call, permit, form))
+    let call = match visitor.call(policy) {
+        Ok(call) => call,
+        Err(failure) => return visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
     };
-    let (call, permit, (fields, file)) = match received.await {
+    let principals = &visitor.web.parts().principals;
+    let mut revoked = Box::pin(principals.invalidated(call.caller()).fuse());
+    let received = select! {
+        biased;
+        () = &mut revoked => Err(Transport::PrincipalChanged.into()),
+        received = receive(&visitor, &call, permission, request) => received,
+    };
+    let (namespace, form) = match received {
         Ok(received) => received,
         Err(failure) => return visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
     };
@@ -103,33 +147,107 @@ where
     let process = process(Upload {
         visitor,
         call,
-        fields,
-        file,
+        namespace,
+        form: Arc::clone(&form),
         page: page.clone(),
+        time_left: limits::UPLOAD_READ_TIMEOUT,
     });
     tokio::spawn(async move {
-        let (Ok(result) | Err(UploadError(result))) = process.await;
-        let send = async {
-            // The trailing `data-whole` element lets the script detect a truncated response.
-            let parts = ["<div>", &result.0, "<i data-whole></i></div>"];
-            for part in parts {
-                for chunk in part.as_bytes().chunks(limits::MAX_FORM_BYTES) {
-                    page.send(chunk.to_vec()).await.ok()?;
-                }
-            }
-            Some(())
+        let result = select! {
+            biased;
+            () = &mut revoked => Some(form.revocation_notice()),
+            () = form.abandoned(&page) => None,
+            result = process => Some(result.unwrap_or_else(|error| error.0)),
         };
-        if timeout(limits::UPLOAD_TIMEOUT, send).await != Ok(Some(())) {
-            tracing::info!(
-                "browser disconnected or timed out before receiving the result of a list upload"
-            );
+        form.cancellation.cancel();
+        let send = async { send(&page, &result?).await };
+        let is_sent = select! {
+            biased;
+            () = revoked => false,
+            sent = timeout(limits::UPLOAD_TIMEOUT, send) => sent == Ok(Some(())),
+        };
+        if !is_sent {
+            tracing::info!("the browser did not receive the result of a list upload");
         }
-        drop(permit);
+        // Free the slot before the response ends, so that the next upload can use it.
+        drop(form);
     });
     response
 }
 
-impl Upload {
+async fn receive(
+    visitor: &Visitor,
+    call: &Call,
+    permission: Permission,
+    request: Request,
+) -> Result<(Namespace, Arc<Form>), Failure> {
+    let slot = visitor.web.shared.uploads.acquire(visitor.name());
+    let slot = slot.ok_or(Unavailable::Overloaded)?;
+    let (head, body) = request.into_parts();
+    let sizes = (limits::MAX_UPLOAD_BYTES, FIELD_BYTES_MAX);
+    let deadline = Instant::now() + limits::UPLOAD_TIMEOUT;
+    let (fields, file) = Fields::with_file(&head.headers, body, sizes, deadline).await?;
+    let namespace = convert::namespace(fields.get("namespace"))?;
+    let purposes = convert::purposes(&fields.all("purpose"))?;
+    let needs = Requirements::for_each(permission, &namespace, &purposes);
+    let deadline = call.deadline().long_call_step();
+    let exists = visitor
+        .web
+        .read_with_deadline(call, deadline, needs, |state, _| {
+            state.namespace_settings(&namespace).map(drop)
+        });
+    exists.await?;
+    let form = Form {
+        fields,
+        file,
+        cancellation: Cancellation::default(),
+        is_writing: AtomicBool::new(false),
+        _slot: slot,
+    };
+    Ok((namespace, Arc::new(form)))
+}
+
+/// Sends the result in chunks. Returns `None` if the browser disconnects or stops reading.
+async fn send(page: &mpsc::Sender<Vec<u8>>, result: &Markup) -> Option<()> {
+    // The trailing `data-whole` element lets the script detect a truncated response.
+    for part in ["<div>", &result.0, "<i data-whole></i></div>"] {
+        for chunk in part.as_bytes().chunks(limits::MAX_FORM_BYTES) {
+            let sent = timeout(limits::UPLOAD_IDLE_TIMEOUT, page.send(chunk.to_vec()));
+            sent.await.ok()?.ok()?;
+        }
+    }
+    Some(())
+}
+
+impl Form {
+    pub fn requests_import(&self) -> bool {
+        self.fields.get("what") == "import"
+    }
+
+    /// Exempts the remaining work from the time limit and from cancellation by the browser, because
+    /// a partial import would lose opt-outs.
+    pub fn begin_writing(&self) {
+        self.is_writing.store(true, Relaxed);
+    }
+
+    /// Completes when the browser has disconnected and the work can be discarded.
+    async fn abandoned(&self, page: &mpsc::Sender<Vec<u8>>) {
+        page.closed().await;
+        if self.requests_import() {
+            sleep(IMPORT_GRACE).await;
+        }
+        if self.is_writing.load(Relaxed) {
+            pending::<()>().await;
+        }
+    }
+
+    fn revocation_notice(&self) -> Markup {
+        html! {
+            (error_notice(&Transport::PrincipalChanged.into()))
+            @if self.is_writing.load(Relaxed) { (unfinished_import()) }
+        }
+    }
+
     /// Returns the mapping that the form's options and answers define.
     pub fn mapping(&self) -> Result<Mapping, UploadError> {
         let fields = &self.fields;
@@ -143,7 +261,6 @@ impl Upload {
         let mut mapping =
             mapping.map_err(|error| invalid_file(format!("invalid mapping: {error}")))?;
         mapping.purposes = fields.all("purpose");
-        convert::purposes(&mapping.purposes)?;
         mapping.all_rows |= fields.has("all_rows");
         mapping.region = convert::region(&fields.get("country").to_uppercase())?.or(mapping.region);
         for (kind, _) in COLUMNS.iter().filter(|column| fields.has(column.0)) {
@@ -154,23 +271,36 @@ impl Upload {
     }
 
     /// Opens the file from the start. If it is ambiguous, the error is a form with the question.
-    pub async fn open<T: Send + 'static>(
+    pub fn open<T>(
         &self,
         open: fn(Input, &Mapping) -> Result<T, TableError>,
         mapping: &Mapping,
     ) -> Result<T, UploadError> {
         let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);
-        let owned = mapping.clone();
-        match spawn_blocking(move || open(input, &owned))
-            .await
-            .map_err(|_| Failure::Panicked)?
-        {
-            Ok(opened) => Ok(opened),
-            Err(TableError::Ambiguous(question)) => {
-                Err(UploadError(question::render(&question, mapping)))
-            }
-            Err(error) => Err(invalid_file(error)),
-        }
+        open(input.with_cancellation(&self.cancellation), mapping).map_err(|error| match error {
+            TableError::Ambiguous(question) => UploadError(question::render(&question, mapping)),
+            error => invalid_file(error),
+        })
+    }
+}
+
+impl Upload {
+    /// Runs `work` on the blocking thread pool. All calls share one time limit.
+    pub async fn blocking<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&Form) -> Result<T, UploadError> + Send + 'static,
+    ) -> Result<T, UploadError> {
+        let (form, start) = (Arc::clone(&self.form), Instant::now());
+        let task = spawn_blocking(move || work(&form));
+        let joined = if self.form.is_writing.load(Relaxed) {
+            task.await
+        } else {
+            timeout(self.time_left, task).await.map_err(|_| {
+                invalid_file("reading it takes too long; split the list or use the `refrain` CLI")
+            })?
+        };
+        self.time_left = self.time_left.saturating_sub(start.elapsed());
+        joined.map_err(|_| Failure::Panicked)?
     }
 
     /// Sends a progress update with the number of processed rows and the total, if known.
@@ -184,20 +314,4 @@ impl Upload {
         // Drop the update if the browser is slow or has disconnected.
         let _ = self.page.try_send(update.into_string().into_bytes());
     }
-
-    pub fn is_disconnected(&self) -> bool {
-        self.page.is_closed()
-    }
-}
-
-/// Runs `read` on the blocking thread pool.
-pub async fn read_blocking<T, E>(
-    read: impl FnOnce() -> Result<T, E> + Send + 'static,
-) -> Result<T, UploadError>
-where
-    T: Send + 'static,
-    E: Display + Send + 'static,
-{
-    let read = spawn_blocking(read).await.map_err(|_| Failure::Panicked)?;
-    read.map_err(invalid_file)
 }

@@ -14,7 +14,7 @@ use refrain_api::{
 };
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
 use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
-use refrain_formats::{labels, receipt};
+use refrain_formats::{labels, receipt, signed_file};
 use refrain_proto::v1::{
     Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest, Reason,
     identifier::Form,
@@ -279,7 +279,7 @@ async fn dossier_files(
         };
         let receipt = web.get_receipt(call.clone(), request).await?.receipt;
         let receipt = receipt.and_then(|receipt| receipt::to_json(&receipt).ok());
-        let name = format!("receipts/receipt-{}.json", event.revision);
+        let name = signed_file::receipt_name(event.revision);
         let evidence = match (event.evidence_sha256.is_empty(), reason) {
             (true, _) => html! {},
             (false, "") => html! { small.more { "The evidence is on file but not included." } },
@@ -318,15 +318,15 @@ async fn dossier_files(
     let lines = history.events.iter().map(readable_line);
     let mut files = vec![
         (
-            "dossier.html".to_owned(),
+            signed_file::DOSSIER_PAGE.to_owned(),
             document.sign("Privacy dossier", &content).await?,
         ),
         (
-            "history.csv".to_owned(),
+            signed_file::DOSSIER_HISTORY.to_owned(),
             [readable_header()].into_iter().chain(lines).collect(),
         ),
         (
-            "keys.txt".to_owned(),
+            signed_file::DOSSIER_KEYS.to_owned(),
             web.journal_keys_text(call.deadline()).await?,
         ),
     ];
