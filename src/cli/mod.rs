@@ -274,7 +274,8 @@ impl Cli {
             Command::Restore(args) => block_on(args.run(&output)),
             Command::Principal(command) => command.run(&output),
             Command::Cert(args) => args.run(&output),
-            Command::Context(command) => command.run(&client, &output),
+            // Validating a context builds a client, which needs a runtime.
+            Command::Context(command) => block_on(async { command.run(&client, &output) }),
             Command::Completions(args) => args.run(build_cli(), &output),
             Command::Man(args) => args.run(build_cli(), &output),
         }

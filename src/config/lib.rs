@@ -232,6 +232,17 @@ impl Config {
         Self::from_layers(args, &[])
     }
 
+    /// Validates `text` as the contents of the configuration file at `path`. Skips the rules that
+    /// combine several settings, because flags or the environment may supply the others.
+    pub fn check_file(path: &Path, text: &str) -> Result<(), ConfigError> {
+        let mut layers = Layers::merge(&ServeArgs::default(), &[], Some((path, text)))?;
+        for spec in Self::with_data_dir(Path::new("")).table() {
+            layers.apply(spec);
+        }
+        principals::read(&mut layers);
+        layers.finish()
+    }
+
     fn from_layers(
         args: &ServeArgs,
         environment: &[(OsString, OsString)],

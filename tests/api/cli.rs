@@ -8,7 +8,7 @@ use tokio::process::Command;
 use super::{principals::mailer_and_root, support::Node};
 
 /// Returns a `refrain` command that does not inherit `REFRAIN_*` environment variables.
-fn refrain_command(arguments: &str) -> Command {
+pub fn refrain_command(arguments: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_refrain"));
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("REFRAIN_") {
@@ -25,7 +25,7 @@ fn command_for(node: &Node, arguments: &str) -> Command {
     command
 }
 
-async fn run(command: &mut Command) -> (i32, String, String) {
+pub async fn run(command: &mut Command) -> (i32, String, String) {
     let Output {
         status,
         stdout,
@@ -164,6 +164,58 @@ async fn principal_new_prints_working_token_and_config() {
         let (status, token, stderr) = run(command.arg(bad)).await;
         assert_eq!((status, token.as_str()), (64, ""), "{stderr}");
     }
+}
+
+#[tokio::test]
+async fn principal_new_keeps_the_file_if_a_node_would_reject_the_result() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let file = dir.path().join("refrain.toml");
+    let add = async || run(refrain_command("principal new ada --config").arg(&file)).await;
+    // The token key that `join` requires may come from the environment.
+    fs::write(&file, "join = true").expect("file");
+    assert_eq!(add().await.0, 0);
+    let existing = fs::read_to_string(&file).expect("file");
+    for text in [&*existing, "listen = ", "lisen = 1", "principal = []"] {
+        fs::write(&file, text).expect("file");
+        let (status, token, stderr) = add().await;
+        assert_eq!((status, token.as_str()), (64, ""), "{stderr}");
+        assert_eq!(fs::read_to_string(&file).expect("file"), text);
+    }
+}
+
+#[tokio::test]
+async fn cert_and_context_write_nothing_that_cannot_be_used() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let status = async |line: &str| {
+        let mut command = refrain_command(line);
+        run(command.current_dir(&dir).env("XDG_CONFIG_HOME", dir.path()))
+            .await
+            .0
+    };
+    let path = |name: &str| dir.path().join(name);
+    assert_eq!(status("cert node").await, 0);
+    assert_eq!(status("cert node --folder other").await, 0);
+    assert_eq!(status("cert node:7400").await, 64);
+    let working = fs::read(path("node.pem")).expect("certificate");
+    fs::copy(path("other/ca.key"), path("ca.key")).expect("copy");
+    assert_eq!(status("cert node").await, 65);
+    assert_eq!(fs::read(path("node.pem")).expect("certificate"), working);
+
+    fs::write(path("empty"), "").expect("file");
+    for flags in [
+        "ftp://localhost:1",
+        "localhost:1 --namespace Not/Valid",
+        "localhost:1 --token-file empty",
+        "https://localhost:1 --ca-file ca.key",
+        "https://localhost:1 --ca-file ca.pem --cert-file ca.pem",
+    ] {
+        assert_eq!(
+            status(&format!("context set a --endpoint {flags}")).await,
+            64,
+            "{flags}"
+        );
+    }
+    assert!(!path("refrain").exists());
 }
 
 #[tokio::test]

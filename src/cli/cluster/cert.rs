@@ -15,6 +15,7 @@ use rcgen::{
 };
 use refrain::clock::{Clock as _, SystemClock};
 use refrain_command::target::{Target, finish};
+use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -80,6 +81,17 @@ impl CertArgs {
         let key = KeyPair::generate().map_err(generation_failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(generation_failed)?;
         let text = Zeroizing::new(certificate.pem() + &Zeroizing::new(key.serialize_pem()));
+        let ca = fs::read(&ca_file).map_err(Failure::file("read", &ca_file))?;
+        check_issued(text.as_bytes(), &ca, SystemClock.now().0).map_err(|error| {
+            Failure::data(format!(
+                "no certificate was written, because {} would not validate it: {error}",
+                ca_file.display()
+            ))
+            .advise(format!(
+                "make sure that {CA_KEY_FILE} is the key of {CA_CERT_FILE}, or pass a different \
+                 --folder to create a new CA"
+            ))
+        })?;
         finish(vec![stage_file(&file, &text, 0o600)?])?;
         let json = json!({ "certificate": file, "authority": ca_file, "days": self.days });
         output.show(file.display().to_string(), json)?;
@@ -167,9 +179,19 @@ fn san(name: &str) -> Result<SanType, Failure> {
         SanType::URI(text()?)
     } else if name.contains('@') {
         SanType::Rfc822Name(text()?)
+    } else if name.contains([',', '[']) || has_port(name) {
+        return Err(Failure::usage(format!(
+            "`{name}` matches no host; pass each host as its own argument, without a port or \
+             brackets"
+        )));
     } else {
         SanType::DnsName(text()?)
     })
+}
+
+fn has_port(name: &str) -> bool {
+    let parts = name.split_once(':');
+    parts.is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// Converts a name to a safe file name: `spiffe://example.org/mailer` becomes

@@ -1,11 +1,16 @@
 //! `refrain principal`: generates an access token and the matching node configuration.
 
-use std::{fs::OpenOptions, io::Write as _, path::PathBuf};
+use std::{
+    fs::OpenOptions,
+    io::{Read as _, Write as _},
+    path::{Path, PathBuf},
+};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Subcommand;
 use refrain::clock::{Entropy as _, SystemEntropy};
 use refrain_admission::{Permission, PrincipalEntry, Principals, TokenHash};
+use refrain_config::Config;
 use refrain_domain::{Principal, ServiceName};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -36,7 +41,8 @@ pub enum PrincipalCommand {
         )]
         permissions: Vec<&'static str>,
 
-        /// Append the snippet to this configuration file, creating the file if needed
+        /// Append the snippet to this configuration file, creating the file if needed; fails
+        /// without changing the file if a node would reject the result
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
@@ -60,10 +66,7 @@ impl PrincipalCommand {
 
         let lines = configuration(&name, hash, &permissions);
         if let Some(file) = &config {
-            let written = OpenOptions::new().append(true).create(true).open(file);
-            written
-                .and_then(|mut writer| writer.write_all(format!("\n{lines}\n").as_bytes()))
-                .map_err(Failure::file("write", file))?;
+            append(file, &format!("\n{lines}\n"))?;
         }
         let json = json!({
             "name": name,
@@ -88,6 +91,38 @@ impl PrincipalCommand {
         }
         Ok(exit::OK)
     }
+}
+
+/// Appends `lines` to a configuration file if a node would accept the result.
+///
+/// The file is not replaced by a new one, which would lose its owner and detach a bind mount.
+fn append(path: &Path, lines: &str) -> Result<(), Failure> {
+    let unwritable = Failure::file("write", path);
+    let mut options = OpenOptions::new();
+    let file = options.read(true).append(true).create(true).open(path);
+    let mut file = file.map_err(&unwritable)?;
+    if !file.metadata().map_err(&unwritable)?.is_file() {
+        return file.write_all(lines.as_bytes()).map_err(unwritable);
+    }
+    // Concurrent commands must not both add the same name.
+    file.lock().map_err(&unwritable)?;
+    let mut text = String::new();
+    let size = file
+        .read_to_string(&mut text)
+        .map_err(Failure::file("read", path))?;
+    Config::check_file(path, &(text + lines)).map_err(|error| {
+        Failure::usage(format!(
+            "{} was not changed, because a node would reject the result:\n{error}",
+            path.display()
+        ))
+    })?;
+    let written = file
+        .write_all(lines.as_bytes())
+        .and_then(|()| file.sync_all());
+    if written.is_err() {
+        file.set_len(size as u64).map_err(&unwritable)?;
+    }
+    written.map_err(unwritable)
 }
 
 /// Generates a 256-bit random token, encoded as URL-safe Base64.

@@ -202,6 +202,14 @@ impl ClientArgs {
 
     /// Returns a client builder configured from these flags.
     pub fn builder(&self) -> Result<ClientBuilder, Failure> {
+        let builder = self.builder_without_token()?;
+        Ok(match self.token()? {
+            Some(token) => builder.bearer(token),
+            None => builder,
+        })
+    }
+
+    pub fn builder_without_token(&self) -> Result<ClientBuilder, Failure> {
         let Trust {
             authorities,
             identity,
@@ -218,10 +226,7 @@ impl ClientArgs {
         if !self.patient {
             builder = builder.connect_patience(CONNECT_RETRY_WINDOW);
         }
-        Ok(match self.token()? {
-            Some(token) => builder.bearer(token),
-            None => builder,
-        })
+        Ok(builder)
     }
 
     /// Returns whether calls carry an access token or a client certificate.

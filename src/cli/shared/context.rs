@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use refrain_domain::Namespace;
 use serde_json::json;
 
 use super::{
@@ -11,6 +12,7 @@ use super::{
     context_store::{Context, SavedContexts, path, unknown},
     output::Output,
     paint::Tone::Plain,
+    token,
 };
 
 #[derive(Debug, Subcommand)]
@@ -76,6 +78,14 @@ impl Context {
         let token_file = absolute_existing("token", client.token_file.as_deref())?;
         let ca_file = absolute_existing("CA", client.ca_file.as_deref())?;
         let cert_file = absolute_existing("certificate", client.cert_file.as_deref())?;
+        // Reject the settings that would make every later command fail.
+        client.builder_without_token()?.build()?;
+        if let Some(file) = token_file.as_deref().filter(|file| file.is_file()) {
+            token::find(Some(file))?;
+        }
+        if let Some(name) = client.namespace.as_deref().filter(|name| !name.is_empty()) {
+            Namespace::parse(name).map_err(|error| Failure::usage(error.to_string()))?;
+        }
         Ok(Self {
             endpoints: client.endpoints().into_iter().map(str::to_owned).collect(),
             token_file,

@@ -4,9 +4,10 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    time::Duration,
 };
 
-use rustls::{ServerConfig, server::WebPkiClientVerifier};
+use rustls::{ServerConfig, pki_types::UnixTime, server::WebPkiClientVerifier};
 use tokio_rustls::TlsAcceptor;
 use x509_parser::{extensions::GeneralName, prelude::FromDer as _, prelude::X509Certificate};
 
@@ -162,6 +163,21 @@ fn client_verifier(
         .allow_unauthenticated()
         .build()
         .map_err(|error| Unusable::Other(error.to_string()))
+}
+
+/// Checks that a peer that trusts `ca_pem` accepts the certificate in `pem` at `now_ms`, in
+/// milliseconds since the Unix epoch.
+pub fn check_issued(pem: &[u8], ca_pem: &[u8], now_ms: u64) -> Result<(), Unusable> {
+    // Rustls ignores the validity and the constraints of a trusted CA, but OpenSSL and Go do not.
+    let authorities = certificates(ca_pem)?;
+    let is_ca = X509Certificate::from_der(&authorities[0]).is_ok_and(|(_, ca)| ca.is_ca());
+    if !is_ca || expiry(&authorities[0])? <= now_ms {
+        let problem = "the CA certificate has expired or is not valid for a CA";
+        return Err(Unusable::Other(problem.to_owned()));
+    }
+    let now = UnixTime::since_unix_epoch(Duration::from_millis(now_ms));
+    client_verifier(ca_pem)?.verify_client_cert(&certificates(pem)?[0], &[], now)?;
+    Ok(())
 }
 
 fn expiry(certificate: &[u8]) -> Result<u64, Unusable> {
