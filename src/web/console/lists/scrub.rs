@@ -157,7 +157,9 @@ fn render(form: &Form, scrub: Scrub) -> Markup {
             }
         }
         (chart::bars("Rows", &parts.map(|(name, count)| (name.to_owned(), count))))
-        @for note in people.notes() { p { (with_code_spans(&capitalize(&without_flags(note)))) "." } }
+        @for note in people.notes() {
+            p { (with_code_spans(&capitalize(&without_flags(note)))) "." }
+        }
         (rejections.show("these rows are omitted from both the file of allowed rows and the file \
             of denied rows"))
     }
