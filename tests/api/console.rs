@@ -39,7 +39,7 @@ const PAGES: [&str; 12] = [
 /// A minimal browser that keeps the session cookie.
 pub struct Browser<'a> {
     node: &'a Node,
-    cookie: String,
+    pub cookie: String,
 }
 
 impl<'a> Browser<'a> {
