@@ -32,9 +32,7 @@ mod view;
 use std::{sync::Arc, time::Duration};
 
 use axum::http::{Extensions, HeaderMap};
-use refrain_admission::{
-    AuthenticationError, Caller, Permission, PrincipalStore, RateLimiter, Requirements,
-};
+use refrain_admission::{AuthenticationError, Caller, PrincipalStore, RateLimiter, Requirements};
 use refrain_authority::Authority;
 use refrain_base::clock::{Clock, Entropy};
 use refrain_config::{Deadlines, pages::Pages, proxies::Rules};
@@ -135,17 +133,6 @@ impl Call {
 
     pub fn rate_limiter(&self) -> Option<&RateLimiter> {
         self.rate_limiter.as_ref()
-    }
-
-    /// Rejects a caller that has none of `permissions` in the namespace called `name`. See
-    /// [`Caller::authorize_namespace`].
-    pub fn authorize_namespace(
-        &self,
-        permissions: &[Permission],
-        name: &str,
-    ) -> Result<(), Failure> {
-        let namespace = convert::namespace(name)?;
-        Ok(self.caller.authorize_namespace(permissions, &namespace)?)
     }
 
     /// Counts one call against the caller's rate limit.

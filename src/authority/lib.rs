@@ -18,8 +18,8 @@ use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
-    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, SharedTable, State,
-    SubjectToken, Token, TokenSettings, Violations,
+    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, SharedTable,
+    State, SubjectToken, Token, TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};

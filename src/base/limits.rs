@@ -132,8 +132,9 @@ pub const MAX_LISTED_IMPORTS: usize = 5;
 /// Maximum interval between a data broker's downloads of the deletion lists from California's DROP
 /// platform, in days. The interval is set by law.
 pub const DROP_CYCLE_DAYS: i64 = 45;
-/// Maximum number of imported opt-out lists in a namespace, including those of its parent. From
-/// feature level 13, a list without entries or links does not count. Error: `REGISTRY_FULL`.
+/// Maximum number of imported opt-out lists in a namespace. A list without entries or links does
+/// not count. Below feature level 13 it does, and so do the lists of the parent and the children.
+/// Error: `REGISTRY_FULL`.
 pub const MAX_LISTS_PER_NAMESPACE: usize = 256;
 /// Maximum number of imports tracked for each imported list. Further imports into the list cannot
 /// be undone.

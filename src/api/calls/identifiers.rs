@@ -25,7 +25,7 @@ impl Api {
         let subject = RawSubject {
             namespace,
             identifiers,
-            permission: Permission::OptOut,
+            permissions: &[Permission::OptOut],
         };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {

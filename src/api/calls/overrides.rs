@@ -26,7 +26,6 @@ impl Api {
         request: ProposeOverrideRequest,
     ) -> Result<ProposeOverrideResponse, Failure> {
         let scope = request.scope.ok_or(Input::ScopeRequired)?;
-        call.authorize_namespace(&[Permission::Override], &scope.namespace)?;
         let expires_at = request.expires_at.ok_or(Input::ExpiryRequired)?;
         let expires_at = convert::time(&expires_at)?;
         let namespace = convert::namespace(&scope.namespace)?;

@@ -80,7 +80,6 @@ impl Api {
         call: Call,
         request: ListEventsRequest,
     ) -> Result<ListEventsResponse, Failure> {
-        call.authorize_namespace(&[Permission::Audit], &request.namespace)?;
         let limit = page_size(request.page_size)?;
         let service = ServiceName::parse(&request.service)?;
         let identifiers = RawIdentifiers(request.identifiers);

@@ -92,11 +92,7 @@ impl Api {
         let subject = RawSubject {
             namespace: &convert::namespace(&request.namespace)?,
             identifiers: &identifiers,
-            permission: if request.opt_out.is_empty() {
-                Permission::OptIn
-            } else {
-                Permission::OptOut
-            },
+            permissions: &[Permission::OptOut, Permission::OptIn],
         };
         let deadline = call.deadline.step();
         let written = self.with_converter(&call, subject, deadline, |converter| {
@@ -118,7 +114,6 @@ impl Api {
         converter: Converter<'_>,
         deadline: Instant,
     ) -> Result<SetPreferencesResponse, Failure> {
-        call.authorize_namespace(&[Permission::OptOut, Permission::OptIn], &request.namespace)?;
         if request.confirm && !request.list.is_empty() {
             return Err(Rejection::ConsentInvalid {
                 why: "`confirm` cannot be combined with `list`, because confirmation applies only \

@@ -109,7 +109,7 @@ impl Api {
         let subject = RawSubject {
             namespace: &signal.namespace,
             identifiers: &signal.identifiers,
-            permission: Permission::OptOut,
+            permissions: &[Permission::OptOut],
         };
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let body = self.signal_command(call, signal, &converter).await?;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use refrain_admission::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
     Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, SubjectToken,
@@ -43,7 +42,6 @@ impl Api {
         call: Call,
         request: VerifyStampRequest,
     ) -> Result<VerifyStampResponse, Failure> {
-        call.authorize_namespace(&[Permission::Check], &request.namespace)?;
         let service = ServiceName::parse(&request.service)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let namespace = convert::namespace(&request.namespace)?;

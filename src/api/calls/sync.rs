@@ -84,7 +84,6 @@ impl Api {
         call: Call,
         request: v1::AppendOptOutsRequest,
     ) -> Result<v1::AppendOptOutsResponse, Failure> {
-        call.authorize_namespace(&[Permission::Import], &request.namespace)?;
         match request.rows.len() {
             0 => return Err(Rejection::ImportRowsRequired.into()),
             1..=limits::MAX_IMPORT_CHUNK_ROWS => call.charge_items(request.rows.len())?,

@@ -203,8 +203,8 @@ impl Converter<'_> {
 pub struct RawSubject<'a> {
     pub namespace: &'a Namespace,
     pub identifiers: &'a RawIdentifiers,
-    /// A permission that the write requires in the namespace.
-    pub permission: Permission,
+    /// The caller needs one of these permissions in the namespace.
+    pub permissions: &'static [Permission],
 }
 
 impl Api {
@@ -292,6 +292,7 @@ impl Api {
         F: Future<Output = Result<T, Failure>>,
     {
         let namespace = subject.namespace;
+        (call.caller).authorize_namespace(subject.permissions, namespace)?;
         let mut converter = self.write_converter(namespace, deadline).await?;
         loop {
             let country = converter.settings.country;
@@ -308,8 +309,7 @@ impl Api {
                 }
                 _ => return Err(rejection.into()),
             };
-            let current = self.authorized_converter(call, subject.permission, namespace, deadline);
-            converter = current.await?;
+            converter = self.current_converter(namespace, deadline).await?;
             if !is_outdated && converter.settings.country == country {
                 return Err(rejection.into());
             }

@@ -7,7 +7,7 @@ use super::company::{Company, histories};
 use super::encodings::bodies;
 use super::player::Player;
 use super::script::scripts;
-use crate::{fixtures::*, limits::MAX_LISTS_PER_NAMESPACE, state::tests::slots::fill, *};
+use crate::{fixtures::*, *};
 
 /// Returns the command that must have the same effect as `command`, which got `reply`. Returns
 /// `None` if nothing was rejected.
@@ -90,15 +90,8 @@ fn check(mut state: State, commands: &[Command]) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-/// Returns a company with room for at most `room` more lists in the namespace `full`.
-fn crowded(full: &str, room: usize) -> Company {
-    let mut company = Company::at_level(FEATURE_LEVEL);
-    fill(&mut company.driven, full, MAX_LISTS_PER_NAMESPACE - room);
-    company
-}
-
 proptest! {
-    #![proptest_config(super::cases(64))]
+    #![proptest_config(super::cases(128))]
 
     #[test]
     fn rejected_command_has_no_effect(script in scripts(), arbitrary in vec(bodies(), 0..16)) {
@@ -115,20 +108,21 @@ proptest! {
     }
 
     #[test]
-    fn rejected_command_has_no_effect_when_lists_are_full(
+    fn rejected_command_has_no_effect_when_slots_run_out(
         history in histories(),
-        full in prop::sample::select(&["co", "b1", "b2"]),
-        room in 0..2_usize,
+        unused_slots in 0..4_usize,
     ) {
-        let mut company = crowded(full, room);
+        let mut company = Company::at_level(FEATURE_LEVEL);
+        company.driven.state.withhold_slots(unused_slots);
         let start = company.driven.state.clone();
         company.driven.log = Some(Vec::new());
         for step in &history {
             company.play(step);
         }
-        check(start, &company.driven.log.unwrap())?;
-        let mut folded = State::default();
-        for event in &company.driven.events {
+        check(start.clone(), &company.driven.log.unwrap())?;
+        // The events must lead to the same choice of slots.
+        let (mut folded, after) = (start.clone(), start.revision());
+        for event in company.driven.events.iter().filter(|event| event.revision > after) {
             folded.fold(event).unwrap();
         }
         prop_assert_eq!(folded.hash(), company.driven.state.hash());

@@ -31,7 +31,7 @@ mod shared_map;
 mod shares;
 mod snapshot;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod usage;
 
 use std::collections::{BTreeMap, VecDeque};

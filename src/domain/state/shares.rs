@@ -220,6 +220,9 @@ mod tests {
             harness.state.fold_namespace(Some(&namespace)).unwrap();
             harness.state.fold_removed(Some(&namespace)).unwrap();
         }
-        assert_eq!(harness.state.namespaces.slot_count(), SLOTS / 4 * 3);
+        assert_eq!(
+            harness.state.namespaces.slot_count(),
+            limits::MAX_SLOTS / 4 * 3
+        );
     }
 }

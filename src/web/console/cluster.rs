@@ -102,7 +102,7 @@ async fn probe(visitor: &Visitor) -> Markup {
         }],
         namespace: name,
         page_size: 1,
-        schema_version: visitor.schema_version(),
+        schema_version: visitor.web.authority().registry().schema_version(),
         service: SERVICE.to_owned(),
         ..Default::default()
     };

@@ -44,7 +44,9 @@ impl Visitor {
     /// Returns whether the visitor has any of these permissions in `namespace`, for at least one
     /// purpose.
     pub fn has_permission_in(&self, permissions: &[Permission], namespace: &str) -> bool {
-        (self.call.authorize_namespace(permissions, namespace)).is_ok()
+        let caller = self.call.caller();
+        convert::namespace(namespace)
+            .is_ok_and(|namespace| caller.authorize_namespace(permissions, &namespace).is_ok())
     }
 
     /// Checks that the visitor has `permission` for all purposes in `namespace`.
@@ -92,8 +94,10 @@ impl Visitor {
 
     /// Returns the current schema version. Pages are built from the live registry, so they always
     /// satisfy schema floors.
-    pub fn schema_version(&self) -> u32 {
-        self.web.authority().registry().schema_version()
+    pub async fn schema_version(&self) -> Result<u32, Failure> {
+        let authority = self.web.authority();
+        authority.catch_up(self.call.deadline().step()).await?;
+        Ok(authority.registry().schema_version())
     }
 
     /// Returns the current time in seconds since the Unix epoch.

@@ -88,7 +88,6 @@ impl Api {
         call: Call,
         request: CreateLinkRequest,
     ) -> Result<CreateLinkResponse, Failure> {
-        call.authorize_namespace(&[Permission::OptOut], &request.namespace)?;
         if request.identifiers.len() > limits::MAX_LINK_IDENTIFIERS
             || request.purposes.len() > limits::MAX_LINK_PURPOSES
         {

@@ -211,7 +211,8 @@ impl Apply<'_> {
         let partition = namespaces.list(parent, &list.name);
         // If the parent namespace has reached its limit on lists, store the identifier link in that
         // namespace itself instead of in a list. Undoing the import does not remove such a link.
-        let has_partition = partition.is_some() || self.state.slot_for_list(parent).is_ok();
+        let has_partition =
+            partition.is_some() || self.state.slot_for_list(parent, &list.name).is_ok();
         if self
             .state
             .would_link(partition.unwrap_or(parent), &parent_tokens)

@@ -27,7 +27,7 @@ mod repeats;
 mod requests;
 mod restored;
 mod signals;
-pub(crate) mod slots;
+mod slots;
 mod snapshots;
 mod speed;
 mod stale_opt_ins;

@@ -42,7 +42,7 @@ fn append(
 }
 
 /// Adds `count` lists with one entry each.
-pub(crate) fn fill(harness: &mut StateHarness, owner: &str, count: usize) {
+fn fill(harness: &mut StateHarness, owner: &str, count: usize) {
     for _ in 0..count {
         let number = usize::try_from(harness.commands).unwrap();
         assert_eq!(
@@ -88,6 +88,16 @@ fn empty_list_frees_its_slot_and_keeps_its_history() {
     let rejection = append(&mut harness, "default", "newer", subject(4)).unwrap();
     assert!(rejection.contains("256 lists"), "{rejection}");
     assert_rebuilds(&harness);
+}
+
+#[test]
+fn point_in_time_restore_keeps_more_lists_than_the_limit() {
+    let (mut harness, _) = with_vacant_list(FEATURE_LEVEL);
+    assert_eq!(append(&mut harness, "default", "new", subject(3)), None);
+    harness.state = restored(&rewound(&harness, 1).unwrap().0);
+    for number in [1, 3] {
+        assert_eq!(harness.reason(&[number], "sale"), Reason::OptedOut);
+    }
 }
 
 #[test]
@@ -160,14 +170,24 @@ fn report_is_evaluated_against_a_list_that_has_lost_its_slot() {
 }
 
 #[test]
-fn row_is_rejected_without_effect_if_a_child_is_full() {
+fn full_child_does_not_block_the_lists_of_its_parent() {
     let mut harness = StateHarness::new();
     harness.add_namespace("group").unwrap();
     fill(&mut harness, "default", MAX_LISTS_PER_NAMESPACE);
     adopt(&mut harness, "default", "group");
+    assert_eq!(append(&mut harness, "group", "new", subject(1)), None);
+    assert_rebuilds(&harness);
+}
+
+#[test]
+fn row_is_rejected_without_effect_if_a_child_gets_no_slot() {
+    let mut harness = StateHarness::new();
+    harness.add_namespace("group").unwrap();
+    adopt(&mut harness, "default", "group");
+    harness.state.withhold_slots(1);
     let before = harness.state.hash();
     let rejection = append(&mut harness, "group", "new", subject(1)).unwrap();
-    assert!(rejection.contains("256 lists per child"), "{rejection}");
+    assert!(rejection.contains("65536 slots"), "{rejection}");
     assert_eq!(harness.state.hash(), before);
 }
 
@@ -195,7 +215,7 @@ fn full_table_passes_vacant_slots_to_other_namespaces() {
     };
     harness.send(Body::RemoveNamespace(remove)).unwrap();
     harness.add_namespace("late").unwrap();
-    std::sync::Arc::make_mut(&mut harness.state.namespaces).exhaust_slots();
+    harness.state.withhold_slots(0);
     let rejection = append(&mut harness, "late", "first", subject(3)).unwrap();
     assert!(rejection.contains("65536 slots"), "{rejection}");
     let rejection = harness.add_namespace("later").unwrap_err().to_string();

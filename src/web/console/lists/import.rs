@@ -238,7 +238,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
     let header = ImportHeader {
         import_id: web.request_id("")?.to_string(),
         namespace: upload.namespace.to_string(),
-        schema_version: upload.visitor.schema_version(),
+        schema_version: upload.visitor.schema_version().await?,
         list: match form.fields.get("list") {
             "" => list_name(form.file.stem()),
             named => named.to_owned(),

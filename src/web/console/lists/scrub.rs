@@ -4,7 +4,12 @@
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
 use refrain_admission::Permission;
-use refrain_api::{calls::check::{Decided, RawChecks}, convert, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    calls::check::{Decided, RawChecks},
+    convert,
+    middleware::access::CallPolicy,
+    status::Failure,
+};
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_proto::v1::{CheckRequest, Decision};
@@ -40,7 +45,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         purpose: fields.get("purpose").to_owned(),
         region: fields.get("region").to_uppercase(),
         service: SERVICE.to_owned(),
-        schema_version: upload.visitor.schema_version(),
+        schema_version: upload.visitor.schema_version().await?,
         ..CheckRequest::default()
     };
     // Every request contains a copy of the region, so reject an invalid one first.

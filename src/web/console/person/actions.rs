@@ -227,7 +227,7 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
             channel: channel.into(),
             reference: fields.get("reference").to_owned(),
             expressed_at: requested_at(&fields, visitor.now())?,
-            schema_version: visitor.schema_version(),
+            schema_version: visitor.schema_version().await?,
             service: SERVICE.to_owned(),
             receipt: true,
             ..Default::default()
@@ -271,7 +271,7 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
             namespace: person.namespace.clone(),
             identifiers: person.identifiers(),
             purposes: purposes.clone(),
-            schema_version: visitor.schema_version(),
+            schema_version: visitor.schema_version().await?,
             service: SERVICE.to_owned(),
             receipt: true,
             evidence: Some(Evidence {

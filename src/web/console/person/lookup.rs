@@ -59,7 +59,7 @@ impl PersonQuery {
     pub async fn linked(&self, visitor: &Visitor) -> Result<Vec<Identifier>, Failure> {
         let request = GetPreferencesRequest {
             linked: true,
-            ..self.preferences_request(visitor)
+            ..self.preferences_request(visitor).await?
         };
         let response = async {
             visitor
@@ -82,20 +82,26 @@ impl PersonQuery {
         &self,
         visitor: &Visitor,
     ) -> Result<(GetPreferencesResponse, Vec<Choice>), Failure> {
-        let (call, request) = (visitor.call(LOOK_UP)?, self.preferences_request(visitor));
+        let (call, request) = (
+            visitor.call(LOOK_UP)?,
+            self.preferences_request(visitor).await?,
+        );
         let (preferences, by_descendant) = visitor.web.explain_preferences(call, request).await?;
         let choices = choices(&preferences, &by_descendant);
         Ok((preferences, choices))
     }
 
-    fn preferences_request(&self, visitor: &Visitor) -> GetPreferencesRequest {
-        GetPreferencesRequest {
+    async fn preferences_request(
+        &self,
+        visitor: &Visitor,
+    ) -> Result<GetPreferencesRequest, Failure> {
+        Ok(GetPreferencesRequest {
             namespace: self.namespace.clone(),
             identifiers: self.identifiers(),
-            schema_version: visitor.schema_version(),
+            schema_version: visitor.schema_version().await?,
             service: SERVICE.to_owned(),
             ..Default::default()
-        }
+        })
     }
 
     /// Renders hidden inputs that carry the identifier into the other forms on the page.

@@ -13,7 +13,10 @@ use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
 
 pub use self::lookup::PersonQuery;
-use refrain_admission::{Permission::{Check, Erase}, Requirement};
+use refrain_admission::{
+    Permission::{Check, Erase},
+    Requirement,
+};
 use refrain_api::{
     convert::{self, responses},
     middleware::access::CallPolicy,

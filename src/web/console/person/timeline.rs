@@ -42,7 +42,7 @@ pub async fn list_events(
         page_size: u32::try_from(limit).unwrap_or(u32::MAX),
         before_revision: before,
         linked: true,
-        schema_version: visitor.schema_version(),
+        schema_version: visitor.schema_version().await?,
         service: SERVICE.to_owned(),
         ..Default::default()
     };

@@ -94,6 +94,8 @@ pub struct Namespaces {
     rows: Vec<NamespaceRow>,
     /// Counts the changes of a slot's occupant since the table was loaded.
     assignments: u64,
+    /// The number of slots that may not be used. Always 0 outside of tests.
+    withheld_slots: usize,
     by_name: HashMap<Namespace, NamespaceId>,
     /// Child namespaces, keyed by parent.
     children: BTreeMap<NamespaceId, Vec<NamespaceId>>,
@@ -382,7 +384,7 @@ impl Namespaces {
                     .id(&Stored::load(&owner.to_owned())?)
                     .or(Err(invalid))?;
                 let name = Stored::load(&name.to_owned())?;
-                if self.is_at_list_limit(owner) || self.list(owner, &name).is_some() {
+                if self.list(owner, &name).is_some() {
                     return Err(invalid);
                 }
                 self.put_list(slot, ListInfo::new(owner, name, 0));

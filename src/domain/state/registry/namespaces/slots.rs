@@ -33,11 +33,6 @@ const LISTS_FULL: Rejection = Rejection::RegistryFull {
     limit: limits::MAX_LISTS_PER_NAMESPACE,
 };
 
-const CHILD_LISTS_FULL: Rejection = Rejection::RegistryFull {
-    what: "lists per child namespace, counting the lists of its parent,",
-    limit: limits::MAX_LISTS_PER_NAMESPACE,
-};
-
 const SLOTS_FULL: Rejection = Rejection::RegistryFull {
     what: "slots for namespaces and lists per cluster",
     limit: limits::MAX_SLOTS,
@@ -76,10 +71,6 @@ impl Namespaces {
         let former = history.map_or(&[][..], |history| &history.former_owners);
         let former = former.get(former.partition_point(|(until, _)| *until <= revision));
         former.map_or_else(|| self.owner(slot), |(_, owner)| *owner)
-    }
-
-    pub(super) fn is_at_list_limit(&self, owner: NamespaceId) -> bool {
-        (self.row(owner)).is_some_and(|row| row.lists.len() >= limits::MAX_LISTS_PER_NAMESPACE)
     }
 
     pub(super) fn check_new_namespace(&self, name: &Namespace) -> Result<(), Rejection> {
@@ -124,14 +115,13 @@ impl Namespaces {
         self.row_mut(slot).history.get_or_insert_default()
     }
 
-    fn unused_slot(&self) -> Option<NamespaceId> {
-        u16::try_from(self.rows.len()).ok().map(NamespaceId)
+    fn unused_slots(&self) -> usize {
+        limits::MAX_SLOTS - self.withheld_slots - self.rows.len()
     }
 
-    /// Fills the table with the slots of removed namespaces.
-    #[cfg(test)]
-    pub fn exhaust_slots(&mut self) {
-        self.row_mut(NamespaceId(u16::MAX));
+    fn unused_slot(&self) -> Option<NamespaceId> {
+        let next = u16::try_from(self.rows.len()).ok().map(NamespaceId);
+        next.filter(|_| self.unused_slots() > 0)
     }
 
     pub fn history_sections(&self) -> impl Iterator<Item = RuleSection> + '_ {
@@ -167,6 +157,13 @@ impl Namespaces {
 }
 
 impl State {
+    /// Leaves only `unused` slots in the table, so that a test can fill it quickly.
+    #[cfg(test)]
+    pub(crate) fn withhold_slots(&mut self, unused: usize) {
+        let namespaces = Arc::make_mut(&mut self.namespaces);
+        namespaces.withheld_slots = limits::MAX_SLOTS - namespaces.rows.len() - unused;
+    }
+
     pub fn reuses_slots(&self) -> bool {
         self.feature_level() >= SLOT_REUSE_LEVEL
     }
@@ -184,20 +181,43 @@ impl State {
 
     /// Adds a list and returns its slot. The state is unchanged on error.
     pub fn add_list(&mut self, list: ListInfo) -> Result<NamespaceId, Rejection> {
-        let slot = self.slot_for_list(list.owner)?;
+        let slot = self.slot_for_list(list.owner, &list.name)?;
         self.evict_list(slot, list.owner);
         Arc::make_mut(&mut self.namespaces).put_list(slot, list);
         Ok(slot)
     }
 
     /// Returns the slot that a new list of `owner` would get.
-    pub fn slot_for_list(&self, owner: NamespaceId) -> Result<NamespaceId, Rejection> {
-        let lists = self.namespaces.lists(owner);
-        let own_vacant = || lists.filter(|slot| self.is_vacant(*slot)).min();
-        if self.namespaces.is_at_list_limit(owner) {
-            return own_vacant().ok_or(LISTS_FULL);
+    pub fn slot_for_list(
+        &self,
+        owner: NamespaceId,
+        name: &ListName,
+    ) -> Result<NamespaceId, Rejection> {
+        let lists = self
+            .namespaces
+            .row(owner)
+            .into_iter()
+            .flat_map(|row| &row.lists);
+        let first_vacant = |lists: &mut dyn Iterator<Item = (&ListName, &NamespaceId)>| {
+            lists
+                .map(|(_, slot)| *slot)
+                .filter(|slot| self.is_vacant(*slot))
+                .min()
+        };
+        let mut counted = lists.clone().filter(|(other, _)| {
+            !self.reuses_slots() || other.is_qualified() == name.is_qualified()
+        });
+        if counted.clone().count() >= limits::MAX_LISTS_PER_NAMESPACE {
+            match first_vacant(&mut counted) {
+                Some(slot) => return Ok(slot),
+                // The limit is enforced for commands, not for events. A point-in-time restore
+                // exceeds it, because it keeps lists that the original cluster emptied.
+                None if self.reuses_slots() => {}
+                None => return Err(LISTS_FULL),
+            }
         }
-        let slot = self.namespaces.unused_slot().or_else(own_vacant);
+        let slot = self.namespaces.unused_slot();
+        let slot = slot.or_else(|| first_vacant(&mut lists.clone()));
         slot.or_else(|| self.vacant_slots().next())
             .ok_or(SLOTS_FULL)
     }
@@ -205,6 +225,9 @@ impl State {
     /// Checks that there is a slot for `list` in the namespace, and in every child namespace for
     /// which a row has tokens. Otherwise, a row could be rejected after it had changed some of
     /// them.
+    ///
+    /// The lists of a parent or child do not count toward a namespace's limit, so that related
+    /// namespaces cannot block each other's imports.
     pub fn check_list_capacity(
         &self,
         namespace: &Namespace,
@@ -222,22 +245,26 @@ impl State {
         let children = children.filter_map(|(child, _)| self.child(id, child));
         let children: BTreeSet<NamespaceId> = children.collect();
         let qualified = list.qualified(namespace);
-        let children = children.into_iter().map(|child| (child, &qualified));
-        let mut needed = 0;
-        for (owner, name) in iter::once((id, list)).chain(children) {
-            // An existing list that is vacant could lose its slot to one of the others.
-            let existing = self.namespaces.list(owner, name);
-            needed += usize::from(existing.is_none_or(|slot| self.is_vacant(slot)));
-            if existing.is_none() && self.namespaces.is_at_list_limit(owner) {
-                let full = if owner == id {
-                    LISTS_FULL
-                } else {
-                    CHILD_LISTS_FULL
-                };
-                self.slot_for_list(owner).or(Err(full))?;
-            }
+        let own = self.namespaces.list(id, list);
+        let lists = self
+            .namespaces
+            .row(id)
+            .into_iter()
+            .flat_map(|row| &row.lists);
+        let in_use = lists.filter(|(name, slot)| !name.is_qualified() && !self.is_vacant(**slot));
+        if own.is_none_or(|slot| self.is_vacant(slot))
+            && in_use.count() >= limits::MAX_LISTS_PER_NAMESPACE
+        {
+            return Err(LISTS_FULL);
         }
-        let missing = needed.saturating_sub(limits::MAX_SLOTS - self.namespaces.slot_count());
+        let in_children =
+            (children.into_iter()).map(|child| self.namespaces.list(child, &qualified));
+        // An existing list that is vacant could lose its slot to one of the others.
+        let slots = iter::once(own).chain(in_children);
+        let needed = slots.filter(|slot| slot.is_none_or(|slot| self.is_vacant(slot)));
+        let missing = needed
+            .count()
+            .saturating_sub(self.namespaces.unused_slots());
         if self.vacant_slots().take(missing).count() < missing {
             return Err(SLOTS_FULL);
         }
