@@ -54,6 +54,12 @@ impl Journal {
         self.finish_bundle(bundle)
     }
 
+    /// Returns whether a previous run wrote a bundle beyond the current end of the journal.
+    pub fn has_leftovers(&self) -> Result<bool, JournalError> {
+        let next = self.view().tree.bundles();
+        Ok(self.files.size(&path::entries(next))?.is_some())
+    }
+
     /// Removes bundle files that a previous run wrote beyond the current end of the journal. Call
     /// this after Raft log entries have been replaced, because the new entries will produce
     /// different events at the same revisions.

@@ -25,6 +25,12 @@ const PURGED: Envelope = Envelope {
     kind: b"RFPG",
     format: 1,
 };
+/// Key of the ring's head at the last checkpoint, in sled's default tree.
+const RING_HEAD_KEY: &str = "ring_head";
+const RING_HEAD: Envelope = Envelope {
+    kind: b"RFRH",
+    format: 1,
+};
 /// Maximum total size of the records removed between two syncs, in bytes. Removals are limited
 /// because sled rewrites about as much page data as is removed.
 const MAX_REMOVED_BYTES: usize = 1 << 20;
@@ -104,6 +110,23 @@ impl Database {
     pub fn put_purged(&self, purged: Position) -> io::Result<()> {
         let bytes = encode_purged(purged);
         catch_panic(|| Ok(self.db.insert(PURGED_KEY, bytes).map(drop)?))
+    }
+
+    /// Returns a position up to which the write-ahead ring was durable, if one was stored.
+    pub fn ring_head(&self) -> io::Result<Option<u64>> {
+        let Some(bytes) = self.db.get(RING_HEAD_KEY)? else {
+            return Ok(None);
+        };
+        let head = RING_HEAD.unwrap(&bytes).ok();
+        let head = head.and_then(|body| body.try_into().ok());
+        let head = head.ok_or_else(|| damaged("the ring position is malformed"))?;
+        Ok(Some(u64::from_be_bytes(head)))
+    }
+
+    /// Stores the position up to which the write-ahead ring is durable, without syncing.
+    pub fn put_ring_head(&self, head: u64) -> io::Result<()> {
+        let bytes = RING_HEAD.wrap(&head.to_be_bytes());
+        catch_panic(|| Ok(self.db.insert(RING_HEAD_KEY, bytes).map(drop)?))
     }
 
     /// Stores a record without syncing.

@@ -14,6 +14,7 @@
 //! tail copy  length of the records (4)  CRC32C of the above and the records (4)
 //!            for each record: key (10)  value length (4)  value
 //! flags      1: last is set, 2: committed is set, 4: the log is still being created
+//!            the upper 12 bits: number of durable blocks in the ring, from its start position
 //! ```
 //!
 //! Integers are big-endian. Writes alternate between the two slots, and a slot is overwritten only
@@ -76,6 +77,8 @@ const FILE_BYTES: usize = SLOTS * (BLOCK + OVERFLOW_BYTES);
 const HAS_LAST: u16 = 1;
 const HAS_COMMITTED: u16 = 2;
 const CREATING: u16 = 4;
+/// Offset of `Mark::ring_blocks` in the flags. Older versions ignore these bits and write zeros.
+const RING_BLOCKS_SHIFT: u16 = 4;
 
 /// The contents of one slot. The high-water mark file has two slots, which are written alternately.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -89,6 +92,8 @@ pub(super) struct Mark {
     pub creating: bool,
     /// The position from which the write-ahead ring is replayed, if the log uses the ring.
     pub ring_start: Option<u64>,
+    /// The number of blocks from `ring_start` that were durable when the slot was written.
+    pub ring_blocks: u16,
     pub tail_copy: TailCopy,
 }
 
@@ -98,7 +103,8 @@ impl Mark {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(self.last.is_some(), HAS_LAST)
             | flag(self.committed.is_some(), HAS_COMMITTED)
-            | flag(self.creating, CREATING);
+            | flag(self.creating, CREATING)
+            | (self.ring_blocks << RING_BLOCKS_SHIFT);
         let (last, committed) = (
             self.last.unwrap_or_default(),
             self.committed.unwrap_or_default(),
@@ -163,6 +169,7 @@ impl Mark {
             committed: position(HAS_COMMITTED),
             creating: flags & CREATING != 0,
             ring_start,
+            ring_blocks: flags >> RING_BLOCKS_SHIFT,
             tail_copy: TailCopy::in_slot(slot, header_bytes).unwrap_or_default(),
         };
         Ok(Some((sequence, mark)))

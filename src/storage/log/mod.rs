@@ -36,6 +36,7 @@ mod open;
 mod queue;
 mod record;
 mod ring;
+mod rollback;
 mod scan;
 mod sled_log;
 mod view;

@@ -13,7 +13,7 @@ use super::record::{Packer, Record};
 use super::ring::{RING_FILE, Ring};
 use super::scan::Scan;
 use super::view::View;
-use super::{LogEntry, LogOptions, Position};
+use super::{LogEntry, LogOptions, Position, rollback};
 use crate::{
     data_dir::{if_present, sync},
     files::Files,
@@ -60,6 +60,12 @@ pub(super) fn open(
         .transpose()
         .map_err(|error| OpenError::io(RING_FILE, error))?;
     let (ring, ring_entries) = ring.unzip();
+    // Recovery skips one position after the last frame.
+    let replayed_to = ring.as_ref().map(|ring| ring.head() - 1);
+    rollback::check_ring_and_mark(dir, replayed_to, &stored_mark)?;
+    let (committed, hint) =
+        CommittedFile::open(dir, is_new).map_err(|error| OpenError::io(COMMITTED_FILE, error))?;
+    let (hint, last_committed) = (hint.committed, hint.last);
     let (database, mut scan) = {
         let (dir, options, voted) = (dir.to_owned(), options.clone(), vote.is_some());
         with_watchdog(LOG_DIR, options.open_timeout, move |heartbeat| {
@@ -68,6 +74,8 @@ pub(super) fn open(
             let io = |error| OpenError::io(LOG_DIR, error);
             let unsaved = scan.replay(ring_entries.unwrap_or_default()).map_err(io)?;
             check(&scan.view, stored_mark.end(), voted)?;
+            rollback::check_ring_and_database(replayed_to, &database)?;
+            rollback::check_committed(&scan.view, last_committed)?;
             let next = unsaved
                 .first()
                 .map_or(scan.view.next(), |entry| entry.index);
@@ -76,19 +84,19 @@ pub(super) fn open(
             Ok((database, scan))
         })?
     };
-    let (committed, hint) =
-        CommittedFile::open(dir, is_new).map_err(|error| OpenError::io(COMMITTED_FILE, error))?;
     // The commit index hint is stored in two files, and either may be stale after a power failure.
     // Use the later value.
     let hints = [hint, mark_committed].into_iter().flatten();
     scan.view
         .recover_committed(hints.max_by_key(|(_, index)| *index));
     let ends = scan.view.ends();
+    committed.set_durable(ends.last);
     let mark = Mark {
         last: ends.last,
         committed: scan.view.committed,
         creating: false,
         ring_start: ring.as_ref().map(Ring::start),
+        ring_blocks: 0,
         tail_copy: scan.tail_copy,
     };
     mark_file.share_sync(&dir.join(MARK_FILE), &log_dir.join("db"));

@@ -6,12 +6,14 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use super::committed::CommittedFile;
 use super::database::Database;
 use super::view::View;
 use super::{Change, Done, FatalHook, LogEntry, MAX_QUEUED_BYTES, Position};
 
 pub(super) struct Shared {
     pub database: Arc<Database>,
+    pub committed: CommittedFile,
     fatal: FatalHook,
     state: Mutex<State>,
     wake: Condvar,
@@ -59,9 +61,15 @@ impl Change {
 }
 
 impl Shared {
-    pub fn new(database: Arc<Database>, view: View, fatal: FatalHook) -> Self {
+    pub fn new(
+        database: Arc<Database>,
+        committed: CommittedFile,
+        view: View,
+        fatal: FatalHook,
+    ) -> Self {
         Self {
             database,
+            committed,
             fatal,
             state: Mutex::new(State {
                 view,

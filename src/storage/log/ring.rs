@@ -15,6 +15,9 @@
 //! atomically. Recovery can therefore tell an interrupted write, which leaves sectors of an older
 //! frame behind, from damage, which leaves invalid sectors. Only an interrupted write may end the
 //! replay.
+//!
+//! An older copy of the file also looks like an interrupted write. The high-water mark and sled
+//! therefore record a position that was durable, and the replay must reach that position.
 
 use std::fs::{self, File};
 use std::io;
@@ -28,7 +31,7 @@ use refrain_telemetry::metrics::Timer;
 use super::direct::{self, AlignedBuffer, BLOCK};
 use super::record::{self, Header, Packer, Record};
 use super::{LogEntry, LogOptions, LogStep, Probe, damaged};
-use crate::files::Files;
+use crate::{data_dir::if_present, files::Files};
 
 pub(super) const RING_FILE: &str = "log.ring";
 
@@ -101,6 +104,14 @@ impl Ring {
         Ok((Self::open(dir, position + 1, options)?, entries))
     }
 
+    /// Returns whether the data directory contains a ring to which a frame has been written.
+    pub fn was_written(dir: &Path) -> io::Result<bool> {
+        let bytes = if_present(fs::read(dir.join(RING_FILE)))?.unwrap_or_default();
+        let sectors = bytes.chunks_exact(SECTOR).enumerate();
+        let mut sectors = sectors.filter_map(|(index, bytes)| parse(bytes, index));
+        Ok(sectors.any(|sector| sector.frame >= FIRST_POSITION))
+    }
+
     fn open(dir: &Path, head: u64, options: &LogOptions) -> io::Result<Self> {
         let (path, size) = (dir.join(RING_FILE), options.sizes.ring);
         let file = direct::open(&path, &path);
@@ -119,6 +130,17 @@ impl Ring {
     /// Returns the position to store in the high-water mark.
     pub fn start(&self) -> u64 {
         self.start
+    }
+
+    /// Returns the position of the next frame. All earlier frames are durable.
+    pub fn head(&self) -> u64 {
+        self.head
+    }
+
+    /// Returns the number of durable blocks from [`Self::start`].
+    pub fn blocks(&self) -> u16 {
+        // They fill at most half of the ring, so the conversion cannot fail.
+        u16::try_from(self.head - self.start).unwrap_or_default()
     }
 
     /// Returns whether a batch of approximately `bytes` bytes is small enough for the ring.

@@ -8,7 +8,6 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 
-use super::committed::CommittedFile;
 use super::mark_writer::MarkWriter;
 use super::open::{LOG_DIR, open};
 use super::queue::Shared;
@@ -19,7 +18,6 @@ use crate::{files::Files, open_error::OpenError};
 /// A durable Raft log backed by sled. Dropping the log waits for all queued writes to complete.
 pub struct SledLog {
     shared: Arc<Shared>,
-    committed: CommittedFile,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -37,7 +35,12 @@ impl SledLog {
         let io = |error| OpenError::io(LOG_DIR, error).with_data_dir(dir);
         let marks = MarkWriter::start(opened.mark_file, options.probe.clone()).map_err(io)?;
         let synced = opened.view.ends().last;
-        let shared = Shared::new(Arc::new(opened.database), opened.view, fatal);
+        let shared = Shared::new(
+            Arc::new(opened.database),
+            opened.committed,
+            opened.view,
+            fatal,
+        );
         let shared = Arc::new(shared);
         let mut writer = Writer::new(Arc::clone(&shared), files, dir, marks, options);
         writer.ring = opened.ring;
@@ -47,7 +50,6 @@ impl SledLog {
         let thread = thread::Builder::new().name("refrain-storage".to_owned());
         Ok(Self {
             shared,
-            committed: opened.committed,
             thread: Some(thread.spawn(move || writer.run()).map_err(io)?),
         })
     }
@@ -105,7 +107,7 @@ impl Log for SledLog {
 
     fn save_committed(&self, committed: Option<Position>) {
         self.shared.lock().view.committed = committed;
-        self.committed.write(committed);
+        self.shared.committed.write(committed);
     }
 
     fn committed(&self) -> Option<Position> {

@@ -212,6 +212,9 @@ impl Writer {
         // Release only the previous checkpoint's frames. Recovery needs the newer ones if this
         // checkpoint is interrupted or the end of sled's data file is damaged.
         self.ring.iter_mut().for_each(Ring::release);
+        if let Some(ring) = &self.ring {
+            self.shared.database.put_ring_head(ring.head())?;
+        }
         let entries = std::mem::take(&mut self.unsaved);
         self.save(&entries, self.options.sizes.checkpoint_record())?;
         self.ring.iter_mut().for_each(Ring::finish_checkpoint);
@@ -269,6 +272,7 @@ impl Writer {
 
     fn acknowledge(&mut self) {
         let durable = self.unsaved.last().map(LogEntry::position).or(self.synced);
+        self.shared.committed.set_durable(durable);
         let synced = durable.map(|(_, index)| index);
         let ready = self.pending.iter().take_while(|ack| ack.upto <= synced);
         let ready = ready.count();
@@ -294,6 +298,7 @@ impl Writer {
             committed: self.shared.lock().view.committed,
             creating: false,
             ring_start: self.ring.as_ref().map(Ring::start),
+            ring_blocks: self.ring.as_ref().map_or(0, Ring::blocks),
             tail_copy: self.tail_copy.clone(),
         };
         self.marks.begin(mark, with_log_sync)
@@ -318,6 +323,7 @@ impl Writer {
         if self.synced.is_none_or(|(_, last)| last < next) {
             return Ok(());
         }
+        self.shared.committed.lower(end)?;
         self.synced = end;
         self.tail_copy = TailCopy::default();
         // Recovery must not restore the truncated entries from the ring.

@@ -8,5 +8,6 @@ mod last_record;
 mod memory;
 mod model;
 mod order;
+mod rollback;
 mod store;
 mod support;

@@ -55,13 +55,13 @@ impl TestDir {
         self.try_open(&small()).unwrap()
     }
 
-    /// Copies the directory. The high-water mark is copied first so that it is never ahead of the
-    /// copied log.
+    /// Copies the directory. The commit hint and the high-water mark are copied first so that
+    /// they are never ahead of the copied log.
     pub fn copy(&self) -> Self {
         let copy = Self::new();
         let (from, to) = (self.path(), copy.path());
         std::fs::create_dir_all(to.join("log/blobs")).unwrap();
-        for name in ["log.mark", "log.ring", "log.committed", "vote", "identity"] {
+        for name in ["log.committed", "log.mark", "log.ring", "vote", "identity"] {
             if from.join(name).exists() {
                 std::fs::copy(from.join(name), to.join(name)).unwrap();
             }
