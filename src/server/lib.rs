@@ -12,6 +12,7 @@ mod reload;
 mod restore;
 mod run;
 mod stored_state;
+mod thread_exit;
 mod traces;
 
 use std::{

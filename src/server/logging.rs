@@ -6,11 +6,16 @@ use std::panic;
 use anyhow::Context as _;
 use refrain_config::{DEFAULT_FILTER, LogFormat, LogSettings};
 use refrain_telemetry::traces::TARGET;
+use tracing::Dispatch;
 use tracing_subscriber::{
     EnvFilter, Layer as _, fmt, layer::SubscriberExt as _, util::SubscriberInitExt as _,
 };
 
-use super::{log_sink::LogSink, traces};
+use super::{
+    log_sink::LogSink,
+    thread_exit::{self, UnlessExiting},
+    traces,
+};
 use crate::limits::{LOG_FLUSH_TIMEOUT, LOG_QUEUE_CAPACITY};
 
 /// Filter directives that silence the warning that openraft logs on every attempt to reach a node
@@ -162,35 +167,24 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGu
         // non-geographic region code, 001.
         .add_directive("rlibphonenumber=off".parse()?);
     let sink = LogSink::spawn(std::io::stderr(), LOG_QUEUE_CAPACITY)?;
-    let colors = std::io::stderr().is_terminal();
-    let installed = if traced {
-        let log = fmt::layer().with_ansi(colors).with_writer(sink.clone());
-        let log = match settings.format {
-            LogFormat::Text => log.boxed(),
-            LogFormat::Json => log.json().boxed(),
-        };
-        tracing_subscriber::registry()
-            .with(log.with_filter(filter))
-            .with(traces::layer())
-            .try_init()
-            .map_err(anyhow::Error::from)
-    } else {
-        let log = tracing_subscriber::fmt()
-            .with_env_filter(filter)
-            .with_ansi(colors)
-            .with_writer(sink.clone());
-        match settings.format {
-            LogFormat::Text => log.try_init(),
-            LogFormat::Json => log.json().try_init(),
-        }
-        .map_err(|error| anyhow::anyhow!(error))
-    };
-    installed.context("cannot initialize logging")?;
-    panic::set_hook(Box::new(|info| {
+    subscriber(filter, settings.format, traced, sink.clone())
+        .try_init()
+        .context("cannot initialize logging")?;
+    let panic_sink = sink.clone();
+    panic::set_hook(Box::new(move |info| {
         // Log only the location and backtrace, because a panic message may contain personal data
         // such as an identifier.
         let location = info.location().map(ToString::to_string);
         let backtrace = std::backtrace::Backtrace::capture();
+        if thread_exit::is_exiting() {
+            // The process is about to abort, and the subscriber discards this thread's events.
+            let place = location.unwrap_or_default();
+            let line = format!("the process panicked at {place}; please report this as a bug\n");
+            // Writing to the sink never fails.
+            let _ = panic_sink.clone().write_all(line.as_bytes());
+            panic_sink.flush(LOG_FLUSH_TIMEOUT);
+            return;
+        }
         tracing::error!(
             place = location,
             %backtrace,
@@ -200,12 +194,57 @@ pub fn install(settings: &LogSettings, traced: bool) -> anyhow::Result<LoggingGu
     Ok(LoggingGuard(sink))
 }
 
+fn subscriber(filter: EnvFilter, format: LogFormat, traced: bool, sink: LogSink) -> Dispatch {
+    let colors = std::io::stderr().is_terminal();
+    let log = fmt::layer().with_ansi(colors).with_writer(sink);
+    let log = UnlessExiting(match format {
+        LogFormat::Text => log.boxed(),
+        LogFormat::Json => log.json().boxed(),
+    });
+    let registry = tracing_subscriber::registry();
+    if traced {
+        let logged = registry.with(log.with_filter(filter));
+        logged.with(traces::layer()).into()
+    } else {
+        registry.with(log).with(filter).into()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tracing::Level;
     use tracing_subscriber::filter::Targets;
 
     use super::*;
+
+    /// A failure aborts the test process.
+    #[test]
+    fn event_from_thread_local_destructor_does_not_panic() {
+        struct LogsOnDrop;
+        impl Drop for LogsOnDrop {
+            fn drop(&mut self) {
+                tracing::error!("too late");
+            }
+        }
+        thread_local!(static LATE: LogsOnDrop = const { LogsOnDrop });
+
+        for (format, traced) in [(LogFormat::Text, false), (LogFormat::Json, true)] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let sink = LogSink::spawn(file.reopen().unwrap(), 16).unwrap();
+            let dispatch = subscriber(EnvFilter::new("trace"), format, traced, sink.clone());
+            let thread = std::thread::spawn(move || {
+                // Keep the subscriber installed while the thread exits.
+                std::mem::forget(tracing::dispatcher::set_default(&dispatch));
+                LATE.with(|_| {});
+                tracing::error_span!("work", step = 7).in_scope(|| tracing::error!("in time"));
+            });
+            thread.join().unwrap();
+            sink.flush(std::time::Duration::from_secs(60));
+            let text = std::fs::read_to_string(file.path()).unwrap();
+            assert!(text.contains("in time") && text.contains("step"), "{text}");
+            assert!(!text.contains("too late"), "{text}");
+        }
+    }
 
     #[test]
     fn filter_accepts_module_paths_and_crate_names() {
