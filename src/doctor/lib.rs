@@ -1,6 +1,8 @@
 //! Cluster diagnostics for the CLI and the console. Detects unhealthy nodes, differences between
 //! nodes, and deviations from a configuration template, and suggests fixes.
 
+mod serving;
+
 use std::collections::BTreeMap;
 
 use refrain_config::{PROXIED, WITHOUT_SERVICES};
@@ -8,6 +10,8 @@ use refrain_consensus::{NodeSettings, Setting, drift};
 use refrain_formats::labels::size;
 use refrain_proto::v1::{Member, StatusResponse};
 use refrain_storage::space::ACCEPT_FROM;
+
+pub use self::serving::{TrialCheck, unready};
 
 /// Clock skew above this many milliseconds is reported, because IDs and expiry times depend on the
 /// clock.
@@ -41,6 +45,7 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
     let note = |message: String| (Severity::Note, message);
     let mut findings: Vec<Finding> = Vec::new();
     findings.extend(status.alarms.iter().cloned().map(fix));
+    findings.extend(unready(status).into_iter().map(fix));
     let nodes: Vec<&Member> = status
         .members
         .iter()
@@ -101,6 +106,13 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
         findings.push(note(
             "the nodes use the token key to authenticate each other, so anyone with that key can \
              impersonate a node and decrypt consent evidence: set `peer_key_file` on every node"
+                .to_owned(),
+        ));
+    }
+    if !nodes.is_empty() && nodes.iter().all(|node| node.journal_events < node.revision) {
+        findings.push(fix(
+            "no reachable node has the complete journal, so older events cannot be read: start the \
+             nodes that are down, or restore a backup if the journal was lost"
                 .to_owned(),
         ));
     }
@@ -216,6 +228,10 @@ mod tests {
         Member {
             node_id: format!("{id:016x}"),
             reachable: true,
+            health: Some(refrain_proto::v1::Health {
+                ready: true,
+                reason: "ok".to_owned(),
+            }),
             version: "0.1.0".to_owned(),
             key_fingerprint: "ab".repeat(16),
             disk_free_bytes: 1 << 40,
@@ -274,6 +290,37 @@ mod tests {
         assert_eq!(full.0, Severity::Fix);
         let filling = finding_after(&|node| node.disk_free_bytes = 1 << 30);
         assert_eq!(filling.0, Severity::Note);
+    }
+
+    #[test]
+    fn unready_nodes_need_a_fix_even_if_all_are_identical() {
+        for count in [1, 3] {
+            let mut nodes = [1, 2, 3].map(|id| node(id, "64"));
+            for node in &mut nodes[..count] {
+                node.health = Some(refrain_proto::v1::Health {
+                    ready: false,
+                    reason: "token_key_mismatch".to_owned(),
+                });
+            }
+            let found = found(&nodes, None);
+            assert_eq!(found.len(), count, "{found:?}");
+            let is_expected = |(severity, text): &Finding| {
+                *severity == Severity::Fix && text.contains("cluster's token key")
+            };
+            assert!(found.iter().all(is_expected), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn journal_must_be_complete_on_some_node() {
+        let mut nodes = [1, 2, 3].map(|id| Member {
+            revision: 900,
+            journal_events: 132,
+            ..node(id, "64")
+        });
+        assert!(found(&nodes, None)[0].1.contains("complete journal"));
+        nodes[2].journal_events = 900;
+        assert_eq!(found(&nodes, None), []);
     }
 
     #[test]

@@ -2,10 +2,16 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
-use refrain::node::{admission::TokenHash, config::Config};
+use refrain::node::{
+    admission::{Permission, TokenHash},
+    config::Config,
+};
 use tokio::process::Command;
 
-use super::{principals::mailer_and_root, support::Node};
+use super::{
+    principals::{grant, mailer_and_root, with_principals},
+    support::Node,
+};
 
 /// Returns a `refrain` command that does not inherit `REFRAIN_*` environment variables.
 fn refrain_command(arguments: &str) -> Command {
@@ -290,6 +296,37 @@ async fn link_warns_about_dkim_and_header_folding() {
         stderr.contains("DKIM") && stderr.contains("exceeds 78"),
         "{stderr}"
     );
+}
+
+#[tokio::test]
+async fn status_and_doctor_fail_until_cluster_is_initialized() {
+    let node = Node::start_with(|config| config.join = true).await;
+    for line in ["cluster status", "doctor"] {
+        let (status, text, _) = run(&mut command_for(&node, line)).await;
+        assert_eq!(status, 2, "{text}");
+        assert!(
+            text.contains("cluster init") && !text.contains("healthy"),
+            "{text}"
+        );
+        assert!(text.contains("a trial check failed"), "{text}");
+    }
+    assert_eq!(run(&mut command_for(&node, "cluster init")).await.0, 0);
+    let (status, text, _) = run(&mut command_for(&node, "cluster status -o json")).await;
+    assert!(status == 0 && text.contains("\"passed\""), "{text}");
+}
+
+#[tokio::test]
+async fn doctor_claims_no_health_without_permission_to_check() {
+    let operator = vec![grant(&[Permission::Cluster], None, None)];
+    let node = with_principals([("operator".to_owned(), operator)]).await;
+    for line in ["cluster status", "doctor"] {
+        let (_, text, _) = run(command_for(&node, line).env("REFRAIN_TOKEN", "operator")).await;
+        assert!(text.contains("no trial check was possible"), "{text}");
+        assert!(
+            !text.contains("healthy") && !text.contains("ALARM"),
+            "{text}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -140,6 +140,23 @@ async fn pages_require_session() {
 }
 
 #[tokio::test]
+async fn cluster_page_reports_unready_node_and_skipped_check() {
+    let node = Node::start_with(|config| config.join = true).await;
+    let page = Browser::new(&node).get("/console/cluster").await.body;
+    assert!(page.contains("cannot answer checks"), "{page}");
+    assert!(!page.contains("No other problems"), "{page}");
+
+    let operator = vec![grant(&[Permission::Cluster], None, None)];
+    let names = [("ida", all_grants()), ("operator", operator)];
+    let node = with_principals(names.map(|(name, grants)| (name.to_owned(), grants))).await;
+    for (name, is_skipped) in [("ida", false), ("operator", true)] {
+        let browser = Browser::signed_in(&node, name).await;
+        let page = browser.get("/console/cluster").await.body;
+        assert_eq!(page.contains("trial check"), is_skipped, "{page}");
+    }
+}
+
+#[tokio::test]
 async fn menu_shows_only_permitted_pages() {
     let node = with_two_admins().await;
     let ida = Browser::signed_in(&node, "ida").await;

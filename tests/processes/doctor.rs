@@ -1,7 +1,7 @@
 //! `refrain doctor` against a three-node cluster.
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
-use crate::support::{Cluster, eventually, expect};
+use crate::support::{Cluster, Node, eventually, expect, write_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_reports_config_drift_and_unreachable_node() {
@@ -88,4 +88,20 @@ async fn doctor_and_log_raise_no_false_alarms() {
     })
     .await;
     assert!(!log.contains("replication"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_and_doctor_report_wrong_token_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = Node::start_single(&dir).await;
+    write_key(&dir.path().join("token.key"), "6c");
+    node.restart().await;
+    for command in [&["cluster", "status"][..], &["doctor"]] {
+        eventually("the wrong key is reported", || async {
+            let printed = expect(&node.run(command), 2);
+            assert!(!printed.contains("healthy"), "{printed}");
+            printed.contains("(token_key_mismatch)").then_some(())
+        })
+        .await;
+    }
 }

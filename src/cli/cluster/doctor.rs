@@ -6,9 +6,10 @@ use clap::Args;
 use refrain::proto::v1::StatusResponse;
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
-use refrain_doctor::{Finding, Severity, examine};
+use refrain_doctor::{Finding, Severity, TrialCheck, examine};
 use serde_json::{Value, json};
 
+use super::verified;
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
 };
@@ -16,7 +17,8 @@ use crate::cli::shared::{
 /// Diagnose problems with node settings, versions, keys, clocks and disks
 ///
 /// Compares the nodes with each other and, optionally, with a template. Unreachable nodes are
-/// skipped. Exits with 0 if nothing needs fixing, and with 2 otherwise.
+/// skipped. Also tries a check, which requires the `check` permission. Exits with 0 if nothing
+/// needs fixing, and with 2 otherwise.
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
     /// Configuration file that every node should match
@@ -29,16 +31,18 @@ pub struct DoctorArgs {
 impl DoctorArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
         let template = self.template.map(template).transpose()?;
-        let status = session.client.cluster_status().await?;
-        let findings = examine(&status, template.as_deref());
+        let (status, trial) = verified::status(session).await?;
+        let mut findings = examine(&status, template.as_deref());
+        findings.extend(trial.caveat().map(|caveat| (Severity::Note, caveat)));
         let json = json!({
             "nodes": status.members.len(),
+            "trial_check": trial.as_str(),
             "findings": findings.iter().map(|(severity, finding)| json!({
                 "severity": severity.as_str(),
                 "finding": finding,
             })).collect::<Vec<Value>>(),
         });
-        let text = as_text(&status, &findings, session.output.paint);
+        let text = as_text(&status, &findings, &trial, session.output.paint);
         session.output.show(text, json)?;
         let fix = findings.iter().any(|finding| finding.0 == Severity::Fix);
         Ok(if fix { exit::ALARM } else { exit::OK })
@@ -64,7 +68,12 @@ fn template(path: PathBuf) -> Result<Vec<Setting>, Failure> {
     Ok(settings)
 }
 
-fn as_text(status: &StatusResponse, findings: &[Finding], paint: Paint) -> String {
+fn as_text(
+    status: &StatusResponse,
+    findings: &[Finding],
+    trial: &TrialCheck,
+    paint: Paint,
+) -> String {
     let members = status.members.len();
     let lines = findings.iter().map(|(severity, message)| {
         let mark = match severity {
@@ -80,7 +89,7 @@ fn as_text(status: &StatusResponse, findings: &[Finding], paint: Paint) -> Strin
         .count();
     let lines = lines.collect::<String>();
     let is_note = |(severity, _): &Finding| matches!(severity, Severity::Note);
-    if reachable == members && findings.iter().all(is_note) {
+    if reachable == members && findings.iter().all(is_note) && *trial == TrialCheck::Passed {
         let healthy = paint.text(Good, "healthy");
         let nodes = pluralize(members as u64, "node");
         return format!("{lines}{healthy}  no problems found on {nodes}");

@@ -27,7 +27,8 @@ pub enum ClusterCommand {
     Remove(RemoveArgs),
     /// Show the cluster's members and alarms
     ///
-    /// Exits with 2 if an alarm is active.
+    /// Also tries a check, which requires the `check` permission. Exits with 2 if an alarm is
+    /// active, a node is not ready or the check fails.
     Status,
     /// Transfer leadership to another voter
     TransferLeader {

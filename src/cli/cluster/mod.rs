@@ -9,5 +9,6 @@ pub mod principal;
 mod replaced;
 pub mod serve;
 mod status;
+mod verified;
 
 pub use members::ClusterCommand;

@@ -3,6 +3,7 @@
 use refrain::proto::v1::{Member, StatusResponse};
 use serde_json::{Value, json};
 
+use super::verified;
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
     pluralize, size, with, without,
@@ -12,9 +13,11 @@ const HASH_PREFIX_LEN: usize = 12;
 
 /// Prints the cluster status. Exits with 2 if an alarm is active.
 pub async fn run(session: &Session) -> CommandResult {
-    let status = session.client.cluster_status().await?;
-    let text = as_text(&status, session.output.paint);
-    session.output.show(text, as_json(&status))?;
+    let (status, trial) = verified::status(session).await?;
+    let lines = [as_text(&status, session.output.paint)].into_iter();
+    let text = lines.chain(trial.caveat()).collect::<Vec<_>>().join("\n");
+    let json = with(as_json(&status), json!({ "trial_check": trial.as_str() }));
+    session.output.show(text, json)?;
     Ok(if status.alarms.is_empty() {
         exit::OK
     } else {

@@ -4,12 +4,12 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_admission::Permission::Cluster;
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
-use refrain_doctor::{Severity, examine};
+use refrain_doctor::{Severity, TrialCheck, examine, unready};
 use refrain_domain::{Namespace, Rejection};
 use refrain_formats::labels::size;
 use refrain_proto::v1::{
-    EventKind, Identifier, ListEventsRequest, Member, StatusRequest, StatusResponse,
-    identifier::Form,
+    EventKind, Identifier, ListEventsRequest, ListPurposesRequest, Member, StatusRequest,
+    StatusResponse, identifier::Form,
 };
 
 use super::{
@@ -31,25 +31,52 @@ pub const NAV_ITEM: NavItem = NavItem {
 
 const STATUS: CallPolicy = CallPolicy::of("ClusterService/Status");
 const EVENTS: CallPolicy = CallPolicy::of("PreferenceService/ListEvents");
+const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
+const CHECK: CallPolicy = CallPolicy::of("DecisionService/Check");
 
 pub async fn show(visitor: Visitor) -> Response {
-    let (status, probe) = tokio::join!(status(&visitor), probe(&visitor));
-    let content = status.map(|response| html! { (content(&response)) (probe) });
+    let (status, trial, probe) =
+        tokio::join!(status(&visitor), try_check(&visitor), probe(&visitor));
+    let trial = trial.unwrap_or_else(|failure| match failure {
+        Failure::Unavailable(_) => TrialCheck::Failed(failure.to_string()),
+        _ => TrialCheck::Skipped(failure.to_string()),
+    });
+    let content = status.map(|mut response| {
+        trial.raise_alarm(&mut response);
+        html! { (content(&response, &trial)) (probe) }
+    });
     visitor.page(&NAV_ITEM, &Notice::None, content)
 }
 
 pub async fn status(visitor: &Visitor) -> Result<StatusResponse, Failure> {
     let call = visitor.call(STATUS)?;
-    visitor.web.status(call, StatusRequest {}).await
+    let mut status = visitor.web.status(call, StatusRequest {}).await?;
+    status.alarms.extend(unready(&status));
+    Ok(status)
 }
 
-fn content(response: &StatusResponse) -> Markup {
+async fn try_check(visitor: &Visitor) -> Result<TrialCheck, Failure> {
+    // Without a quorum, the check would delay the page until its deadline.
+    if !visitor.web.authority().health().borrow().ready {
+        return Ok(TrialCheck::Skipped("this node is not ready".to_owned()));
+    }
+    let purposes = (visitor.web).list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
+    let request = match TrialCheck::request(&purposes.await?) {
+        Ok(request) => request,
+        Err(skipped) => return Ok(skipped),
+    };
+    visitor.web.check(visitor.call(CHECK)?, request).await?;
+    Ok(TrialCheck::Passed)
+}
+
+fn content(response: &StatusResponse, trial: &TrialCheck) -> Markup {
     let rows = response
         .members
         .iter()
         .map(|node| member_row(node, &response.leader_id));
     let mut findings = examine(response, None);
     findings.retain(|(_, finding)| !response.alarms.contains(finding));
+    findings.extend(trial.caveat().map(|caveat| (Severity::Note, caveat)));
     let columns = [
         "Node",
         "Ready",

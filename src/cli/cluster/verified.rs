@@ -1,0 +1,71 @@
+//! Fetches the cluster status and verifies that the cluster answers checks.
+
+use std::time::Duration;
+
+use refrain::{
+    client::{Client, Error},
+    proto::v1::StatusResponse,
+};
+use refrain_doctor::{TrialCheck, unready};
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use crate::cli::{
+    preferences::check::split_decision,
+    shared::{Failure, Session},
+};
+
+/// Time to wait for a node that has just started or joined. A node updates its readiness
+/// periodically, so the status can lag behind a command that has just succeeded.
+const READINESS_GRACE: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout for the trial check if the status already shows that it may fail.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the status, with alarms for unready nodes and for a failed trial check.
+pub async fn status(session: &Session) -> Result<(StatusResponse, TrialCheck), Failure> {
+    let grace = Instant::now() + READINESS_GRACE.min(session.flags.timeout);
+    let mut status = session.client.cluster_status().await?;
+    while status.alarms.is_empty()
+        && !status.cluster_id.is_empty()
+        && !unready(&status).is_empty()
+        && Instant::now() < grace
+    {
+        sleep(POLL_INTERVAL).await;
+        status = session.client.cluster_status().await?;
+    }
+    let unready = unready(&status);
+    let mut client = session.client.clone();
+    if !unready.is_empty() {
+        let timeout = OUTAGE_TIMEOUT.min(session.flags.timeout);
+        client = session.flags.builder()?.deadline(timeout).build()?;
+    }
+    let trial = match try_check(&client).await {
+        Ok(trial) => trial,
+        Err(error) => from_error(&error),
+    };
+    status.alarms.extend(unready);
+    trial.raise_alarm(&mut status);
+    Ok((status, trial))
+}
+
+async fn try_check(client: &Client) -> Result<TrialCheck, Error> {
+    match TrialCheck::request(&client.purposes().await?) {
+        Ok(request) => split_decision(client.check(request).await).map(|_| TrialCheck::Passed),
+        Err(skipped) => Ok(skipped),
+    }
+}
+
+/// Distinguishes errors that concern only this caller from errors of the cluster.
+fn from_error(error: &Error) -> TrialCheck {
+    let text = format!("{} ({})", error.message(), error.reason());
+    match error.code() {
+        Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::NotFound
+        | Code::InvalidArgument
+        | Code::FailedPrecondition => TrialCheck::Skipped(text),
+        Code::ResourceExhausted if error.reason() != "OVERLOADED" => TrialCheck::Skipped(text),
+        _ => TrialCheck::Failed(text),
+    }
+}
