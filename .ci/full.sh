@@ -4,7 +4,7 @@
 sections=(upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
-baselines=(50119b6 d311e2d)
+baselines=(50119b6 d311e2d 8638c31e)
 
 # Builds the binary of an earlier commit, unless it is cached, and exports its path as TEST_PREVIOUS_BIN.
 use_previous() {

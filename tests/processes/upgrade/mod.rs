@@ -89,19 +89,15 @@ impl Upgrade {
     /// Reverts a node to the previous release and returns whether the node started. Call this only
     /// before the feature level is raised.
     ///
-    /// The previous release is allowed to reject the data directory. In that case, the current
-    /// build must still be able to open the directory.
+    /// A release before feature level 12 is allowed to reject the data directory. In that case, the
+    /// current build must still be able to open the directory.
     async fn downgrade(&mut self, index: usize) -> bool {
         assert_eq!(self.status().await.feature_level, self.level);
         let previous = self.previous.clone();
         let serves = self.restart_with(index, &previous).await;
         if !serves {
-            assert_ne!(
-                previous,
-                Path::new(REFRAIN),
-                "the current build rejected its own data directory"
-            );
             let node = &mut self.cluster.nodes[index];
+            assert!(self.level < 12, "the downgrade failed:\n{}", node.log());
             eprintln!("the previous release failed to start:\n{}", node.log());
             node.program = REFRAIN.into();
             node.restart().await;
