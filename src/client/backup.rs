@@ -14,15 +14,20 @@ impl Client {
     /// of the state, and a final message with `complete` set.
     ///
     /// An interrupted stream restarts from the beginning. If you receive another `head` message,
-    /// discard all earlier messages.
+    /// discard all earlier messages. The stream fails after ten restarts.
     pub fn stored_state(&self) -> BoxStream<'static, Result<v1::GetStateResponse, Error>> {
         let client = self.clone();
         let timeouts = self.backup_timeouts();
         Box::pin(async_stream::try_stream! {
             let mut parts = ResumableStream::new(&client, Effect::Read, timeouts);
+            let mut heads = 0;
             loop {
                 let request = v1::GetStateRequest {};
                 let part = parts.next(&request, BackupServiceClient::get_state).await?;
+                heads += u32::from(part.head.is_some());
+                if heads > 1 + super::limits::MAX_STATE_RESTARTS {
+                    Err(Error::broken("the download of the state keeps being interrupted"))?;
+                }
                 let complete = part.complete;
                 yield part;
                 if complete {

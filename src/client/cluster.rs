@@ -9,6 +9,7 @@ use refrain_proto::{
         self, cluster_service_client::ClusterServiceClient, gate_service_client::GateServiceClient,
     },
 };
+use tokio::time::Instant;
 
 use super::{
     Client,
@@ -48,13 +49,23 @@ impl Client {
         };
         Box::pin(async_stream::try_stream! {
             let mut progress = ResumableStream::new(&client, Effect::Write, timeouts);
+            let mut update = progress.next(&request, ClusterServiceClient::add).await?;
+            let mut deadline = Instant::now() + import_deadline;
             loop {
-                let update = progress.next(&request, ClusterServiceClient::add).await?;
-                let done = update.done;
+                // Every reconnect repeats the other stages. Older servers keep reporting the
+                // maximum lag while the node is unreachable.
+                let progressed = update.stage == "catching_up" && update.lag != u64::MAX;
+                let (done, received_at) = (update.done, Instant::now());
                 yield update;
                 if done {
                     return;
                 }
+                deadline = if progressed {
+                    Instant::now() + import_deadline
+                } else {
+                    deadline + received_at.elapsed()
+                };
+                update = progress.next_before(deadline, &request, ClusterServiceClient::add).await?;
             }
         })
     }

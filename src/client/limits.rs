@@ -9,6 +9,11 @@ pub use refrain_base::limits::*;
 /// Interval at which the access token file is reloaded.
 pub const TOKEN_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
+// Backups
+
+/// Maximum number of times that a download of the state restarts from the beginning.
+pub const MAX_STATE_RESTARTS: u32 = 10;
+
 // Stamps
 
 /// Default heartbeat interval of the watch behind `LiveStamps`, in milliseconds.

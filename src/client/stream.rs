@@ -74,6 +74,31 @@ impl<'a, T> ResumableStream<'a, T> {
             // Time that the caller spent on the previous item does not count against the deadline.
             self.deadline = Instant::now() + self.timeouts.progress;
         }
+        self.retry(request, method).await
+    }
+
+    /// Like [`Self::next`], but with an explicit deadline. Use this if some items are not progress.
+    pub(super) async fn next_before<S: Service, M: Clone>(
+        &mut self,
+        deadline: Instant,
+        request: &M,
+        method: impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
+    ) -> Result<T, Error> {
+        if Instant::now() >= deadline {
+            let error = Error::timed_out(self.timeouts.progress);
+            self.attempts
+                .record(self.client.0.endpoints.uri(self.endpoint_index), &error);
+            return Err(self.attempts.failed(error));
+        }
+        self.deadline = deadline;
+        self.retry(request, method).await
+    }
+
+    async fn retry<S: Service, M: Clone>(
+        &mut self,
+        request: &M,
+        method: impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
+    ) -> Result<T, Error> {
         loop {
             match self.attempt(request, &method).await {
                 Ok(item) => return Ok(item),

@@ -167,8 +167,8 @@ pub enum AdminError {
     NotAVoter { id: String },
     /// The learner is too far behind. Promoting it could stall the cluster.
     #[error(
-        "the node `{id}` has not caught up yet and remains a learner: run `refrain cluster \
-        add` again later to promote it"
+        "the node `{id}` is not catching up and remains a learner: check it with `refrain cluster \
+         status`, then run `refrain cluster add` again or remove the node"
     )]
     NotCaughtUp { id: String },
     #[error(

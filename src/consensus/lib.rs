@@ -126,7 +126,8 @@ impl Consensus {
             std::mem::take(&mut *tasks)
         };
         tasks.shutdown().await;
-        if let Err(error) = self.core.write_reports().await {
+        let written = self.core.write_reports().await;
+        if let Err(error) = written.and_then(|()| self.core.report_store.close()) {
             tracing::warn!(%error, "cannot store the latest processing reports");
         }
     }

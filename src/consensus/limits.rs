@@ -52,8 +52,29 @@ pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(3);
 pub const MAX_APPENDS_PER_STREAM: u32 = 128;
 /// Interval at which a node checks whether a member that lacks the `Pipe` call has been upgraded.
 pub const PIPE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Timeout for sending a snapshot, after which the transfer starts over.
-pub const SNAPSHOT_SEND_TIMEOUT: Duration = Duration::from_secs(600);
+/// Timeout for the reply to a keepalive ping, after which the connection is closed.
+pub const PING_TIMEOUT: Duration = Duration::from_secs(2);
+/// Upper bound on the ping timeout of a dedicated connection over a slow link.
+pub const MAX_PING_TIMEOUT: Duration = Duration::from_secs(54);
+/// Size from which a Raft request counts as a large transfer, in bytes.
+pub const BULK_BYTES: usize = 32 << 10;
+/// Duration of a large transfer above which the link counts as slow. It exceeds the connect
+/// timeout.
+pub const SLOW_TRANSFER: Duration = Duration::from_millis(1_500);
+/// Duration of a large transfer below which the link counts as fast again.
+pub const FAST_TRANSFER: Duration = Duration::from_millis(100);
+/// Maximum size of a message in a snapshot transfer, in bytes.
+pub const SNAPSHOT_CHUNK_BYTES: usize = 128 << 10;
+/// Time without progress after which a snapshot transfer starts over.
+pub const SNAPSHOT_STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout for a follower to install a snapshot after its last chunk was sent.
+pub const SNAPSHOT_INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// Time for which the leader keeps log entries for a follower after its last progress. It exceeds
+/// the timeout of an append on a slow link.
+pub const LOG_HOLD_TIMEOUT: Duration = Duration::from_secs(90);
+/// Log size in bytes up to which the leader keeps entries for a follower. If twice the size of the
+/// snapshot is larger, that size applies instead.
+pub const LOG_HOLD_BYTES: u64 = 512 << 20;
 /// Timeout for fetching one journal bundle from a peer.
 pub const BACKFILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a `Describe` request.
@@ -69,7 +90,10 @@ pub const CLOCK_BEHIND_MS: u64 = 5_000;
 
 /// Timeout on the leader for each step of adding a node.
 pub const ADD_STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Interval between progress reports while a node is being added.
+/// Time without progress after which adding a node fails. It is shorter than the client's default
+/// timeout, so that the caller receives the more specific error.
+pub const ADD_STALL_TIMEOUT: Duration = Duration::from_secs(45);
+/// Interval at which the progress of a node that is being added is polled.
 pub const ADD_REPORT_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of revisions that a node may lag behind and still be considered caught up. Some
 /// lag must be allowed, because the cluster keeps accepting writes.

@@ -85,6 +85,7 @@ impl Core {
             .await
             .ok()?;
         let (store, now) = (Arc::clone(&self.report_store), self.now());
+        store.observe_members(self.member_ids(), now);
         let found = off_thread(move || {
             let _permit = permit;
             store.find(&request.namespace, &tokens, limit, now)

@@ -1,6 +1,6 @@
 //! The server side of the peer protocol, which only other nodes of the cluster may call.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream::BoxStream};
@@ -24,7 +24,7 @@ use refrain_proto::{
 use refrain_storage::{off_thread, space::is_disk_full};
 use refrain_telemetry::traces;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument as _;
 
@@ -38,7 +38,7 @@ use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::status;
 use super::tasks::recovery;
 use super::writes::AckLevel;
-use crate::limits::DESCRIBE_TIMEOUT;
+use crate::limits::{DESCRIBE_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
 
 /// The gRPC service that handles requests from other nodes.
 pub struct PeerService(pub Arc<Core>);
@@ -275,8 +275,17 @@ impl Peer for PeerService {
             Status::data_loss(error.to_string())
         };
         let mut receiver = self.0.snapshots.receive(&meta).map_err(failed)?;
-        while let Some(chunk) = chunks.next().await {
+        let stalled = |_| Status::deadline_exceeded("the snapshot transfer has stalled");
+        let mut received = 0;
+        while let Some(chunk) = timeout(SNAPSHOT_STALL_TIMEOUT, chunks.next())
+            .await
+            .map_err(stalled)?
+        {
             let chunk = chunk?;
+            received += chunk.data.len() as u64;
+            self.0
+                .snapshot_bytes_received
+                .store(received, Ordering::Relaxed);
             if crc32c::crc32c(&chunk.data) != chunk.crc32c {
                 return Err(Status::data_loss("a snapshot chunk failed its checksum"));
             }

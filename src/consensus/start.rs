@@ -1,6 +1,6 @@
 //! Node startup. Missing or damaged data is detected before the node sends any message.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, atomic::AtomicU64};
 use std::{io, panic::resume_unwind, thread};
 
 use futures::future::BoxFuture;
@@ -34,7 +34,7 @@ use super::raft::{
     log_store::LogStore,
     replaced::ReplacedStore,
     replica::Replica,
-    runtime, settings,
+    rollback, runtime, settings,
     snapshots::{self, Snapshots},
     state_machine::StateMachine,
 };
@@ -107,6 +107,7 @@ impl Consensus {
             .map_err(open_error("snapshots"))?;
         let covered = content.meta.last_log_id.map(|id| id.index);
         snapshots::check_covers(purged, covered)?;
+        rollback::check(&*log, &content.meta, node_id)?;
         let first_start = ends.last.is_none() && ends.purged.is_none() && covered.is_none();
         if wrapping_keys.is_empty() {
             if !first_start {
@@ -133,7 +134,8 @@ impl Consensus {
             let logged = log.committed().map_or(0, |(_, index)| index);
             Replica::new(content.state, journal.clone(), index, logged)
         });
-        let machine = StateMachine::new(replica.clone(), snapshots.clone(), content.meta);
+        let mut machine = StateMachine::new(replica.clone(), snapshots.clone(), content.meta);
+        machine.verify_replay(node_id, ends.last.map_or(0, |(_, index)| index));
         let loss_detector = LossDetector::begin(
             files.clone(),
             log.clone(),
@@ -202,6 +204,7 @@ impl Consensus {
             violations: ViolationBuffer::new(incarnation),
             connectors: ConnectorTable::default(),
             report_store: Arc::new(report_store),
+            snapshot_bytes_received: AtomicU64::new(0),
             report_lookups: Arc::new(Semaphore::new(crate::limits::MAX_REPORT_LOOKUPS)),
             stamp_keys: SigningKeys::new(SigningKind::Stamps, STAMPS, stamp_keys),
             journal_keys: SigningKeys::new(SigningKind::Checkpoints, JOURNAL, journal_keys),

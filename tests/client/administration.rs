@@ -1,15 +1,17 @@
 //! Client calls for signals, links, schema floors, two-person approval, overrides and stamps.
 
+use std::time::Duration;
+
 use futures::StreamExt as _;
 use refrain::{
     client::{Client, Outcome, identifier, reason},
     proto::v1::{
-        ApproveChangeRequest, ApproveOverrideRequest, ConfigureNamespaceRequest, CreateLinkRequest,
-        EraseEvidenceRequest, GetTokensRequest, LinkIdentifiersRequest, NamespaceSettings,
-        OverrideScope, OverrideState, PendingChange, ProposeChangeRequest, ProposeOverrideRequest,
-        Purpose, ReportSignalRequest, RevokeOverrideRequest, SchemaFloor, SetPreferencesRequest,
-        SetSchemaFloorRequest, Signal, VerifyStampRequest, WatchRequest, WithdrawChangeRequest,
-        identifier::Form, pending_change,
+        AddRequest, ApproveChangeRequest, ApproveOverrideRequest, ConfigureNamespaceRequest,
+        CreateLinkRequest, EraseEvidenceRequest, GetTokensRequest, LinkIdentifiersRequest,
+        NamespaceSettings, OverrideScope, OverrideState, PendingChange, ProposeChangeRequest,
+        ProposeOverrideRequest, Purpose, ReportSignalRequest, RevokeOverrideRequest, SchemaFloor,
+        SetPreferencesRequest, SetSchemaFloorRequest, Signal, VerifyStampRequest, WatchRequest,
+        WithdrawChangeRequest, identifier::Form, pending_change,
     },
     stamp::{Claims, Stamped},
 };
@@ -381,4 +383,20 @@ async fn verify_stamp_requires_fresh_valid_decision() {
     let denied = client.verify_stamp(stamp(1)).await.unwrap_err();
     assert_eq!(denied.error().unwrap().reason(), "STAMP_INVALID");
     assert!(client.stamp_keys().await.unwrap().keys.is_empty());
+}
+
+#[tokio::test]
+async fn cluster_add_fails_when_updates_show_no_progress() {
+    let node = Fake::start();
+    let builder = Fake::client_builder(&[&node]).import_deadline(Duration::from_millis(300));
+    let client = builder.build().unwrap();
+    for address in ["unreachable:7401", "never-promoted:7401"] {
+        let updates = client.cluster_add(AddRequest {
+            peer_address: address.to_owned(),
+            learner: false,
+        });
+        let last = updates.fold(None, |_, update| async { Some(update) });
+        let last = tokio::time::timeout(Duration::from_secs(30), last).await;
+        assert!(matches!(last, Ok(Some(Err(_)))), "{address}: {last:?}");
+    }
 }

@@ -98,6 +98,8 @@ pub struct Core {
     pub(super) raft: Raft<Types, StateMachine>,
     pub(super) replica: Arc<Replica>,
     pub(super) snapshots: Arc<Snapshots>,
+    /// The number of bytes received in the latest snapshot transfer.
+    pub(super) snapshot_bytes_received: std::sync::atomic::AtomicU64,
     pub(super) peers: Peers,
     pub(super) loss_detector: LossDetector,
     pub(super) replaced: ReplacedStore,

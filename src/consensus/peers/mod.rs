@@ -1,6 +1,8 @@
 //! The client side of the peer protocol: one lazily opened connection per address, and the envelope
 //! that every request carries.
 
+pub mod bulk;
+mod holds;
 pub mod log_loss;
 pub mod network;
 pub mod pipe;
@@ -19,8 +21,8 @@ use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 use tracing::Span;
 
-use self::log_loss::LossDetector;
-use crate::limits::{MAX_PEER_MESSAGE_BYTES, PEER_CONNECT_TIMEOUT};
+use self::{holds::LogHolds, log_loss::LossDetector};
+use crate::limits::{MAX_PEER_MESSAGE_BYTES, PEER_CONNECT_TIMEOUT, PING_TIMEOUT};
 
 /// A client for another node's peer service.
 pub type Client = PeerClient<Channel>;
@@ -44,6 +46,7 @@ struct Inner {
     loss_detector: LossDetector,
     channels: Mutex<HashMap<String, Channel>>,
     commit_requests: Mutex<HashMap<u64, Arc<Notify>>>,
+    log_holds: LogHolds,
     meters: Meters,
 }
 
@@ -62,6 +65,7 @@ impl Peers {
             loss_detector,
             channels: Mutex::default(),
             commit_requests: Mutex::default(),
+            log_holds: LogHolds::default(),
             meters,
         }))
     }
@@ -78,6 +82,10 @@ impl Peers {
 
     pub fn loss_detector(&self) -> &LossDetector {
         &self.0.loss_detector
+    }
+
+    pub fn log_holds(&self) -> &LogHolds {
+        &self.0.log_holds
     }
 
     pub fn count_exchange(&self) {
@@ -118,16 +126,19 @@ impl Peers {
         let channel = if let Some(channel) = channels.get(address) {
             channel.clone()
         } else {
-            let channel = self.open(address)?;
+            let channel = self.open(address, PING_TIMEOUT)?;
             channels.insert(address.to_owned(), channel.clone());
             channel
         };
-        Ok(PeerClient::new(channel)
-            .max_decoding_message_size(MAX_PEER_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_PEER_MESSAGE_BYTES))
+        Ok(client_for(channel))
     }
 
-    fn open(&self, address: &str) -> io::Result<Channel> {
+    /// Returns a client with its own connection, which closes when the last clone is dropped.
+    fn dedicated_client(&self, address: &str, ping_timeout: Duration) -> io::Result<Client> {
+        self.open(address, ping_timeout).map(client_for)
+    }
+
+    fn open(&self, address: &str, ping_timeout: Duration) -> io::Result<Channel> {
         let invalid = |e: &dyn std::fmt::Display| {
             let message = format!("invalid peer address `{address}`, expected `host:port`: {e}");
             io::Error::new(io::ErrorKind::InvalidInput, message)
@@ -136,7 +147,7 @@ impl Peers {
             .map_err(|e| invalid(&e))?
             .connect_timeout(PEER_CONNECT_TIMEOUT)
             .http2_keep_alive_interval(Duration::from_secs(2))
-            .keep_alive_timeout(Duration::from_secs(2))
+            .keep_alive_timeout(ping_timeout)
             .keep_alive_while_idle(true);
         let (connector, target) = (self.0.connector.clone(), address.to_owned());
         Ok(
@@ -146,4 +157,10 @@ impl Peers {
             })),
         )
     }
+}
+
+fn client_for(channel: Channel) -> Client {
+    PeerClient::new(channel)
+        .max_decoding_message_size(MAX_PEER_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_PEER_MESSAGE_BYTES)
 }

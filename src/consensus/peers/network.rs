@@ -20,19 +20,20 @@ use openraft::{
     type_config::alias::SnapshotOf,
 };
 use refrain_proto::peer::{LogPosition, RaftKind, RaftMessage, SnapshotChunk, SnapshotHeader};
-use refrain_storage::log::Position;
+use refrain_storage::{log::Position, snapshot::SnapshotPieces};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
-    sync::Notify,
-    time::{sleep, timeout},
+    sync::{Notify, watch},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Status};
 
-use super::{Peers, pipe::Pipe};
+use super::{Peers, bulk::BulkLink, pipe::Pipe};
 use crate::{
     limits::{
-        APPEND_TIMEOUT, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM, MAX_PEER_MESSAGE_BYTES,
-        READ_ROUND_TIMEOUT, SNAPSHOT_SEND_TIMEOUT,
+        APPEND_TIMEOUT, BULK_BYTES, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM,
+        MAX_PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_TIMEOUT,
+        SNAPSHOT_STALL_TIMEOUT,
     },
     raft::{
         snapshots::{SnapshotData, Snapshots},
@@ -50,6 +51,7 @@ pub struct PeerLink {
     peers: Peers,
     target: u64,
     pipe: Pipe,
+    bulk: BulkLink,
     commit_request: Arc<Notify>,
 }
 
@@ -90,12 +92,39 @@ async fn await_reply<A: DeserializeOwned>(
     }
 }
 
+/// Splits a snapshot into messages, and extends `deadline` whenever the connection accepts one.
+///
+/// A read error ends the stream early, which makes the receiver reject the incomplete snapshot.
+fn snapshot_chunks(
+    mut pieces: SnapshotPieces,
+    deadline: watch::Sender<Instant>,
+) -> impl Iterator<Item = SnapshotChunk> {
+    let mut piece = Bytes::new();
+    std::iter::from_fn(move || {
+        if piece.is_empty() {
+            deadline.send_replace(Instant::now() + SNAPSHOT_INSTALL_TIMEOUT);
+            let next = pieces.next_piece().inspect_err(|error| {
+                tracing::error!(%error, "cannot read the snapshot that is being sent");
+            });
+            piece = next.ok()??;
+        }
+        deadline.send_replace(Instant::now() + SNAPSHOT_STALL_TIMEOUT);
+        let data = piece.split_to(piece.len().min(SNAPSHOT_CHUNK_BYTES));
+        Some(SnapshotChunk {
+            header: None,
+            crc32c: crc32c::crc32c(&data),
+            data,
+        })
+    })
+}
+
 impl PeerLink {
     pub fn new(peers: &Peers, target: u64, node: &Peer) -> Self {
         Self {
             peers: peers.clone(),
             target,
             pipe: Pipe::new(peers, &node.peer_address),
+            bulk: BulkLink::default(),
             commit_request: peers.commit_request(target),
         }
     }
@@ -143,6 +172,9 @@ impl PeerLink {
             payload: payload.into(),
             acknowledged,
         };
+        if message.payload.len() >= BULK_BYTES {
+            return Box::pin(self.call_large(message, time_limit)).await;
+        }
         if matches!(kind, RaftKind::Append | RaftKind::Confirm) {
             return await_reply(time_limit, self.pipe.raft(message)).await;
         }
@@ -150,6 +182,26 @@ impl PeerLink {
         let mut client = self.pipe.client().map_err(unreachable)?;
         let call = Box::pin(async { Ok(client.raft(message).await?.into_inner().payload) });
         await_reply(time_limit, call).await
+    }
+
+    /// Sends a large append, on a dedicated connection if the link is slow.
+    async fn call_large<A: DeserializeOwned>(
+        &mut self,
+        message: RaftMessage,
+        time_limit: Duration,
+    ) -> Result<A, RPCError<Types>> {
+        let started = Instant::now();
+        let reply = if self.bulk.is_slow() {
+            self.peers.count_exchange();
+            let client = self.bulk.client(&self.peers, self.pipe.address());
+            let mut client = client.map_err(unreachable)?;
+            let call = async { Ok(client.raft(message).await?.into_inner().payload) };
+            await_reply(time_limit + self.bulk.extra_time(), call).await
+        } else {
+            await_reply(time_limit, self.pipe.raft(message)).await
+        };
+        self.bulk.record(started.elapsed(), reply.is_ok());
+        reply
     }
 
     /// Delays a request that carries only the commit index. Returns the request to send, which
@@ -197,10 +249,18 @@ impl RaftNetworkV2<Types> for PeerLink {
         // whether it has lost those entries.
         let term = rpc.vote.leader_id.term;
         let acknowledged = self.peers.loss_detector().acknowledged(self.target, term);
-        let response: AppendEntriesResponse<Types> = self
+        let response: Result<AppendEntriesResponse<Types>, _> = self
             .call(RaftKind::Append, &rpc, time_limit, acknowledged)
-            .await?;
+            .await;
         let last = rpc.entries.last().map(|entry| entry.log_id);
+        match (&response, last) {
+            (Ok(response), Some(last)) if response.is_success() => {
+                self.peers.log_holds().renew(self.target, last.index);
+            }
+            (Err(_), Some(_)) => self.peers.log_holds().release(self.target),
+            _ => {}
+        }
+        let response = response?;
         if response.is_success()
             && let Some(last) = last.or(rpc.prev_log_id)
         {
@@ -279,7 +339,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let meta = postcard::to_stdvec(&(vote, &snapshot.meta)).map_err(network)?;
-        let mut pieces = Snapshots::pieces(&snapshot.snapshot).map_err(network)?;
+        let pieces = Snapshots::pieces(&snapshot.snapshot).map_err(network)?;
         let header = SnapshotChunk {
             header: Some(SnapshotHeader {
                 envelope: self.peers.envelope(self.target),
@@ -288,27 +348,29 @@ impl RaftNetworkV2<Types> for PeerLink {
             }),
             ..SnapshotChunk::default()
         };
-        // A read error ends the stream early, which makes the receiver reject the incomplete
-        // snapshot.
-        let pieces = std::iter::from_fn(move || match pieces.next_piece() {
-            Ok(data) => data.map(|data| SnapshotChunk {
-                header: None,
-                crc32c: crc32c::crc32c(&data),
-                data,
-            }),
-            Err(error) => {
-                tracing::error!(%error, "cannot read the snapshot that is being sent");
-                None
+        let (progress, deadline) = watch::channel(Instant::now() + SNAPSHOT_STALL_TIMEOUT);
+        let chunks = std::iter::once(header).chain(snapshot_chunks(pieces, progress));
+        let client = self.bulk.client(&self.peers, self.pipe.address());
+        let mut client = client.map_err(network)?;
+        let call = client.install_snapshot(stream::iter(chunks));
+        let (holds, target) = (self.peers.log_holds(), self.target);
+        let index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let hold_until_stalled = async {
+            while Instant::now() < *deadline.borrow() {
+                holds.renew(target, index);
+                sleep(Duration::from_secs(1)).await;
             }
-        });
-        let chunks = stream::iter(std::iter::once(header).chain(pieces));
-        let mut client = self.pipe.client().map_err(network)?;
-        let call = async { Ok(client.install_snapshot(chunks).await?.into_inner().payload) };
-        let reply = tokio::select! {
-            closed = cancel => return Err(StreamingError::Closed(closed)),
-            reply = await_reply(SNAPSHOT_SEND_TIMEOUT, call) => reply?,
         };
-        Ok(reply)
+        let started = Instant::now();
+        let reply = tokio::select! {
+            biased;
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            () = hold_until_stalled => Err(network("the snapshot transfer has stalled")),
+            reply = call => reply.map_err(|status| to_rpc_error(&status)),
+        };
+        self.bulk.record(started.elapsed(), reply.is_ok());
+        let reply = reply.inspect_err(|_| holds.release(target))?;
+        Ok(postcard::from_bytes(&reply.into_inner().payload).map_err(network)?)
     }
 
     async fn transfer_leader(

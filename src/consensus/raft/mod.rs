@@ -3,6 +3,7 @@
 pub mod log_store;
 pub mod replaced;
 pub mod replica;
+pub mod rollback;
 pub mod runtime;
 pub mod settings;
 pub mod snapshot_space;

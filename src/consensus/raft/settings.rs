@@ -35,8 +35,9 @@ pub fn settings(timing: &Timing) -> Result<openraft::Config, openraft::ConfigErr
         // Disable openraft's automatic snapshots. A background task triggers them instead, based on
         // the total size of the applied commands.
         snapshot_policy: openraft::SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: timing.log_entries_kept,
-        purge_batch_size: timing.log_entries_kept.max(1),
+        // The same task purges the log, because openraft would purge the entries that follow a
+        // snapshot in transit.
+        max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: APPEND_ENTRIES,
         // Do not let a restarted leader resume its old term, because it would serve reads based on
         // a commit index that may be stale. In a new term, the leader must commit a new entry

@@ -14,6 +14,7 @@ use refrain_storage::{off_thread, space::is_disk_full};
 use tokio::time::Instant;
 
 use super::replica::Replica;
+use super::rollback;
 use super::snapshot_space::SnapshotOperation;
 use super::snapshots::{SnapshotContent, SnapshotData, Snapshots};
 use super::types::{EncodedReply, LogId, SnapshotMeta, StoredMembership, Types};
@@ -28,6 +29,9 @@ pub struct StateMachine {
     snapshots: Arc<Snapshots>,
     applied: Option<LogId>,
     membership: StoredMembership,
+    /// This node's ID and the last index of its log at startup, until the journal has been compared
+    /// with the replayed log.
+    unverified: Option<(u64, u64)>,
 }
 
 impl StateMachine {
@@ -38,7 +42,14 @@ impl StateMachine {
             snapshots,
             applied: meta.last_log_id,
             membership: meta.last_membership,
+            unverified: None,
         }
+    }
+
+    /// Enables [`rollback::check_replayed`] at the first new term after `last_index`. No read or
+    /// write can succeed before that term's first entry is applied.
+    pub fn verify_replay(&mut self, node_id: u64, last_index: u64) {
+        self.unverified = Some((node_id, last_index));
     }
 
     fn meta(&self) -> SnapshotMeta {
@@ -68,6 +79,11 @@ impl RaftStateMachine<Types> for StateMachine {
             let reply = match entry.payload {
                 EntryPayload::Normal(command) => self.replica.apply(index, &command.0)?,
                 EntryPayload::Blank => {
+                    if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
+                        && rollback::is_sole_voter(&self.membership, node_id)
+                    {
+                        rollback::check_replayed(self.replica.journal())?;
+                    }
                     self.replica.skip(index);
                     Bytes::new()
                 }

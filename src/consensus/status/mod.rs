@@ -4,6 +4,8 @@ mod alarms;
 mod evidence;
 mod stats;
 
+use std::sync::atomic::Ordering;
+
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, timeout_at};
@@ -146,6 +148,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         last_index,
         log_bytes: core.parts.log.bytes(),
         snapshot_bytes: core.snapshots.bytes(),
+        snapshot_bytes_received: core.snapshot_bytes_received.load(Ordering::Relaxed),
         journal_events: (journal.size() + 1).saturating_sub(journal.earliest()),
         hashes,
         journal_root: journal_root.to_vec().into(),

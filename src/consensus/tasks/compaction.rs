@@ -1,5 +1,6 @@
 //! Size-based log compaction, and backfill of the journal after a snapshot is installed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,13 +13,14 @@ use super::ticks;
 use crate::{
     core::Core,
     limits::{
-        BACKFILL_TIMEOUT, SNAPSHOT_COOLDOWN_FACTOR, SNAPSHOT_MIN_LOG_BYTES, STATUS_POLL_INTERVAL,
-        TASK_INTERVAL,
+        BACKFILL_TIMEOUT, LOG_HOLD_BYTES, SNAPSHOT_COOLDOWN_FACTOR, SNAPSHOT_MIN_LOG_BYTES,
+        STATUS_POLL_INTERVAL, TASK_INTERVAL,
     },
+    peers::bulk::BulkLink,
     raft::snapshot_space::SnapshotOperation,
 };
 
-/// Triggers snapshots, which keep the log short and make restarts faster.
+/// Triggers snapshots and purges, which keep the log short and make restarts faster.
 ///
 /// A snapshot is taken when the total size of the commands applied since the last snapshot reaches
 /// a threshold. The threshold is `snapshot_log_bytes` or a quarter of the last snapshot's size,
@@ -35,6 +37,11 @@ pub async fn compact(core: Arc<Core>) {
     let (mut seen, mut last_write_at) = (0, Instant::now());
     loop {
         ticks.tick().await;
+        if let Some(index) = purge_target(&core)
+            && core.raft.trigger().purge_log(index).await.is_err()
+        {
+            return;
+        }
         if core.snapshots.position() != position {
             position = core.snapshots.position();
             took = started_at.take().map_or(took, |start| start.elapsed());
@@ -66,34 +73,66 @@ pub async fn compact(core: Arc<Core>) {
     }
 }
 
+/// Returns the index up to which the log should be purged, if a purge is due.
+fn purge_target(core: &Core) -> Option<u64> {
+    let kept = core.parts.timing.log_entries_kept;
+    let first = (core.parts.log.ends().purged).map_or(0, |(_, index)| index + 1);
+    // Purge in batches, because each purge syncs the log.
+    let is_due = |index: &u64| *index > 0 && index + 1 >= first.saturating_add(kept.max(1));
+    let covered = core.snapshots.position().checked_sub(kept).filter(is_due)?;
+    let held = core.peers.log_holds().purgeable(&core.member_ids());
+    match held {
+        Some(held) if held < covered && core.is_leader() && may_hold_log(core) => {
+            Some(held).filter(is_due)
+        }
+        _ => Some(covered),
+    }
+}
+
+/// Returns whether the log is small enough to keep entries for a follower. The log must also leave
+/// at least its own size free on the disk.
+fn may_hold_log(core: &Core) -> bool {
+    let limit = LOG_HOLD_BYTES.max(2 * core.snapshots.bytes());
+    core.parts.log.bytes() < limit.min(core.parts.files.free_bytes().unwrap_or(0))
+}
+
 /// Fetches and verifies the journal bundles that are missing after a snapshot was installed.
 pub async fn backfill_journal(core: Arc<Core>) {
     let mut ticks = ticks(TASK_INTERVAL);
     loop {
         ticks.tick().await;
+        let mut links = BTreeMap::new();
         while let Some(bundle) = core.replica.journal().missing_bundles(1).first().copied() {
-            if !fetch(&core, bundle).await {
+            if !fetch(&core, bundle, &mut links).await {
                 sleep(Duration::from_secs(1)).await;
-                break;
             }
         }
     }
 }
 
-async fn fetch(core: &Core, bundle: u64) -> bool {
+async fn fetch(core: &Core, bundle: u64, links: &mut BTreeMap<u64, BulkLink>) -> bool {
     let leader = core.leader().map(|(leader, _)| leader);
     let mut others = core.other_members();
     // Try the leader first, because it is known to be up and has the most complete journal.
     others.sort_by_key(|(id, ..)| Some(*id) != leader);
     for (id, peer, _) in others {
-        let Ok(mut client) = core.peers.client(&peer.peer_address) else {
+        let link = links.entry(id).or_default();
+        let client = if link.is_slow() {
+            link.client(&core.peers, &peer.peer_address)
+        } else {
+            core.peers.client(&peer.peer_address)
+        };
+        let Ok(mut client) = client else {
             continue;
         };
         let request = FetchJournalRequest {
             envelope: core.peers.envelope(id),
             bundle,
         };
-        let Ok(Ok(reply)) = timeout(BACKFILL_TIMEOUT, client.fetch_journal(request)).await else {
+        let (started, time_limit) = (Instant::now(), BACKFILL_TIMEOUT + link.extra_time());
+        let reply = timeout(time_limit, client.fetch_journal(request)).await;
+        link.record(started.elapsed(), matches!(reply, Ok(Ok(_))));
+        let Ok(Ok(reply)) = reply else {
             continue;
         };
         let (reply, journal) = (reply.into_inner(), core.journal());

@@ -48,6 +48,8 @@ impl Core {
 
     /// Writes the queued processing reports to disk.
     pub(crate) async fn write_reports(&self) -> io::Result<()> {
+        self.report_store
+            .observe_members(self.member_ids(), self.now());
         let (store, clock) = (
             Arc::clone(&self.report_store),
             Arc::clone(&self.parts.clock),

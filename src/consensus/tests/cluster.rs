@@ -20,7 +20,7 @@ use tonic::transport::Server;
 
 use super::clocks::OffsetClock;
 use super::proposals::{opt_out, token};
-use crate::{AdminError, Consensus, Parts, Peer, Timing, Unavailable, WriteError};
+use crate::{AdminError, Consensus, Parts, Peer, StartError, Timing, Unavailable, WriteError};
 
 /// Upper bound on any wait, so that a hang fails the test.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
@@ -108,10 +108,22 @@ impl Node {
         address: &str,
         log: MemoryLog,
         files: MemoryFiles,
-        (token_key, sealing_key): (u8, u8),
+        keys: (u8, u8),
         snapshot_log_bytes: u64,
         connector: Connector,
     ) -> Self {
+        let started = Self::try_start(address, log, files, keys, snapshot_log_bytes, connector);
+        started.await.unwrap()
+    }
+
+    pub async fn try_start(
+        address: &str,
+        log: MemoryLog,
+        files: MemoryFiles,
+        (token_key, sealing_key): (u8, u8),
+        snapshot_log_bytes: u64,
+        connector: Connector,
+    ) -> Result<Self, StartError> {
         let (listener, clock) = (address.parse().unwrap(), OffsetClock::default());
         let identity = Identity::load(&files).unwrap().unwrap_or_else(|| {
             let identity = Identity::random(&SystemEntropy);
@@ -156,22 +168,27 @@ impl Node {
                 advertised: own,
                 ..parts
             })
-            .await
-            .unwrap();
+            .await?;
             let server = Server::builder().add_service(consensus.peer_service());
             tokio::spawn(server.serve_with_incoming(listener.incoming()));
-            consensus
+            Ok::<_, StartError>(consensus)
         };
-        let consensus = runtime.spawn(start).await.unwrap();
+        let consensus = match runtime.spawn(start).await.unwrap() {
+            Ok(consensus) => consensus,
+            Err(error) => {
+                runtime.shutdown_background();
+                return Err(error);
+            }
+        };
         let peer = consensus.parts.advertised.peer_address.clone();
-        Self {
+        Ok(Self {
             consensus,
             peer,
             clock,
             log,
             files,
             runtime: Some(runtime),
-        }
+        })
     }
 
     /// Simulates a crash that discards unsynced writes, then restarts the node at the same address.

@@ -11,6 +11,7 @@ mod network;
 mod pipe;
 mod proposals;
 mod quorum;
+mod rollback;
 mod slow_link;
 mod snapshots;
 mod spool;

@@ -2,6 +2,8 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -11,12 +13,17 @@ use refrain_domain::{
     Token,
 };
 use refrain_net::{Connection, Connector};
-use refrain_storage::{log::MemoryLog, memory::MemoryFiles};
+use refrain_storage::{
+    log::{Log as _, MemoryLog},
+    memory::MemoryFiles,
+};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::cluster::{Node, TIMEOUT, default_deadline, operator};
 use super::proposals::{proposal, request_id};
+use super::rollback::snapshot;
+use crate::limits::RETAINED_LOG_ENTRIES;
 
 /// Maximum number of bytes accepted per write.
 const MAX_WRITE_BYTES: usize = 16 << 10;
@@ -24,7 +31,7 @@ const MAX_WRITE_BYTES: usize = 16 << 10;
 /// A connection whose writes are throttled to `bytes_per_second`.
 struct Throttled<T> {
     io: T,
-    bytes_per_second: u32,
+    bytes_per_second: Arc<AtomicU32>,
     busy: Option<Pin<Box<Sleep>>>,
 }
 
@@ -40,7 +47,8 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Throttled<T> {
         }
         let piece = &bytes[..bytes.len().min(MAX_WRITE_BYTES)];
         let written = ready!(Pin::new(&mut self.io).poll_write(cx, piece))?;
-        let delay = Duration::from_secs(written as u64) / self.bytes_per_second;
+        let delay =
+            Duration::from_secs(written as u64) / self.bytes_per_second.load(Ordering::Relaxed);
         self.busy = Some(Box::pin(sleep(delay)));
         Poll::Ready(Ok(written))
     }
@@ -64,8 +72,9 @@ impl<T: AsyncRead + Unpin> AsyncRead for Throttled<T> {
     }
 }
 
-fn slow(bytes_per_second: u32) -> Connector {
+fn slow(bytes_per_second: Arc<AtomicU32>) -> Connector {
     Connector::new(move |address| {
+        let bytes_per_second = Arc::clone(&bytes_per_second);
         Box::pin(async move {
             let io = Connector::tcp().connect(address).await?;
             let slow = Throttled {
@@ -97,11 +106,10 @@ fn rows(chunk: u64) -> Vec<ImportRow> {
     (0..1_000).map(row).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
-async fn lagging_follower_catches_up_over_slow_link() {
-    // At this rate, sending one full replication message takes longer than the heartbeat interval.
-    let connector = slow(2 << 20);
+/// Starts a single-node cluster whose outgoing connections are throttled, and imports `chunks`
+/// commands.
+async fn slow_leader(bytes_per_second: Arc<AtomicU32>, chunks: u64) -> Node {
+    let connector = slow(bytes_per_second);
     let leader = Node::start_with_connector(
         "127.0.0.1:0",
         MemoryLog::new(),
@@ -114,7 +122,7 @@ async fn lagging_follower_catches_up_over_slow_link() {
     leader.consensus.init(default_deadline()).await.unwrap();
     leader.ready().await;
     let import_id = request_id();
-    for chunk in 0..40 {
+    for chunk in 0..chunks {
         let chunk = ImportChunk {
             import_id,
             namespace: Namespace::default_namespace(),
@@ -130,6 +138,60 @@ async fn lagging_follower_catches_up_over_slow_link() {
             .await
             .unwrap();
     }
+    leader
+}
+
+/// Commits enough entries for a purge, and builds a snapshot.
+async fn outgrow_log(leader: &Node) {
+    let writes = (0..=2 * RETAINED_LOG_ENTRIES).map(|_| leader.write(1));
+    let mut writes = futures::stream::iter(writes).buffer_unordered(64);
+    while let Some(written) = writes.next().await {
+        written.unwrap();
+    }
+    snapshot(leader).await;
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let deadline = default_deadline();
+    while !condition() {
+        assert!(tokio::time::Instant::now() < deadline, "timed out");
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_after_a_snapshot_in_transit_are_not_purged() {
+    let rate = Arc::new(AtomicU32::new(32 << 10));
+    let leader = slow_leader(Arc::clone(&rate), 10).await;
+    let purged = || leader.log.ends().purged.map_or(0, |(_, index)| index);
+    outgrow_log(&leader).await;
+    until(|| purged() > 0).await;
+    let sent = leader.consensus.snapshots.position();
+    let follower = Node::start(7).await;
+    let mut adding = leader
+        .consensus
+        .add(follower.peer.clone(), true, operator());
+    adding.next().await.unwrap().unwrap();
+    let members = [follower.consensus.node_id()];
+    let holds = leader.consensus.peers.log_holds();
+    until(|| holds.purgeable(&members).is_some()).await;
+    outgrow_log(&leader).await;
+    until(|| purged() >= sent).await;
+    assert_eq!(purged(), sent);
+    rate.store(u32::MAX, Ordering::Relaxed);
+    while let Some(step) = adding.next().await {
+        step.unwrap();
+    }
+    assert_eq!(follower.decide(1).await, Ok(Decision::Deny));
+    // The entries are purged once the follower has them.
+    until(|| purged() > sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run"]
+async fn lagging_follower_catches_up_over_slow_link() {
+    // At this rate, sending one full replication message takes longer than the heartbeat interval.
+    let leader = slow_leader(Arc::new(AtomicU32::new(2 << 20)), 40).await;
     let log = leader.consensus.status(default_deadline()).await.members[0]
         .report
         .as_ref()

@@ -1,5 +1,6 @@
 //! Fake `ClusterService`.
 
+use futures::{StreamExt as _, stream};
 use refrain::proto::v1::{cluster_service_server::*, *};
 use tonic::{Code, Request, Response};
 
@@ -7,6 +8,33 @@ use super::{
     error_status,
     services::{Api, Feed, Reply},
 };
+
+/// Returns updates that never complete, for the addresses that simulate a stalled operation.
+fn without_progress(address: &str) -> Option<Feed<AddProgress>> {
+    let update = |stage: &str, lag| AddProgress {
+        stage: stage.to_owned(),
+        lag,
+        ..AddProgress::default()
+    };
+    let updates = match address {
+        "unreachable:7401" => stream::repeat(Ok(update("catching_up", u64::MAX))).boxed(),
+        "never-promoted:7401" => {
+            let error = error_status(Code::Unavailable, "NO_QUORUM", "not_applied");
+            let stages = [
+                Ok(update("invited", 0)),
+                Ok(update("promoting", 0)),
+                Err(error),
+            ];
+            stream::iter(stages).boxed()
+        }
+        _ => return None,
+    };
+    Some(Box::pin(updates.then(|update| async {
+        // Each message must be sent before the next one can fail the call.
+        tokio::task::yield_now().await;
+        update
+    })))
+}
 
 #[tonic::async_trait]
 impl ClusterService for Api {
@@ -33,6 +61,9 @@ impl ClusterService for Api {
 
     async fn add(&self, request: Request<AddRequest>) -> Reply<Self::AddStream> {
         let request = request.into_inner();
+        if let Some(updates) = without_progress(&request.peer_address) {
+            return Ok(Response::new(updates));
+        }
         let progress = self
             .response(|model| {
                 let known = |existing: &Member| existing.peer_address == request.peer_address;

@@ -5,7 +5,8 @@
 //! deleted as a whole. A lookup reads only the segments whose Bloom filter matches.
 //!
 //! The store is best effort: an I/O error or a damaged file never stops the node. It advances the
-//! time since which the reports are complete instead.
+//! time since which the reports are complete instead. So does a crash, which loses the queue, and
+//! the removal of a member, whose reports leave the cluster with it.
 
 mod segment;
 #[cfg(test)]
@@ -31,6 +32,9 @@ const SINCE: Envelope = Envelope {
     kind: b"RFRS",
     format: 1,
 };
+
+/// An empty file that exists only between a clean shutdown and the next startup.
+const CLOSED_FILE: &str = "reports/closed";
 
 /// The limits on stored processing reports.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +64,10 @@ struct Inner {
     active: Option<u64>,
     /// The store has every report that was received after this time.
     since: u64,
+    /// The cluster's members at the last call of `observe_members`.
+    members: Vec<u64>,
+    /// Whether `CLOSED_FILE` may have been written.
+    closed: bool,
 }
 
 #[derive(Clone, Default)]
@@ -71,6 +79,22 @@ struct Segment {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Durably removes `CLOSED_FILE`, and returns whether it existed and was removed.
+fn take_closed_marker(files: &dyn Files) -> bool {
+    let take = || -> io::Result<bool> {
+        if files.size(Path::new(CLOSED_FILE))?.is_none() {
+            return Ok(false);
+        }
+        files.remove(Path::new(CLOSED_FILE))?;
+        // This also syncs the directory, and with it the removal.
+        files.sync(&[SINCE_FILE.into()]).map(|()| true)
+    };
+    take().unwrap_or_else(|error| {
+        tracing::warn!(%error, "cannot remove {CLOSED_FILE}");
+        false
+    })
 }
 
 impl Inner {
@@ -103,6 +127,9 @@ impl ReportStore {
         });
         let stored = stored.and_then(|body| Some(u64::from_be_bytes(body.try_into().ok()?)));
         inner.since = stored.unwrap_or(now.0);
+        if !take_closed_marker(&*files) {
+            inner.note_loss(now.0);
+        }
         Ok(Self {
             files,
             retention,
@@ -111,7 +138,7 @@ impl ReportStore {
         })
     }
 
-    /// Queues evaluated reports. Does no I/O.
+    /// Queues evaluated reports. Does no I/O, unless the store has been closed.
     pub fn insert<'a>(
         &self,
         principal: &Principal,
@@ -142,6 +169,33 @@ impl ReportStore {
                 inner.note_loss(now.0);
             }
         }
+        // A call can outlast the drain timeout. Its reports will never be written.
+        if std::mem::take(&mut lock(&self.inner).closed) {
+            let _writing = lock(&self.writing);
+            take_closed_marker(&*self.files);
+        }
+    }
+
+    /// Records a gap if a node has left the cluster since the last call.
+    pub fn observe_members(&self, members: Vec<u64>, now: Millis) {
+        let mut inner = lock(&self.inner);
+        if inner.members.iter().any(|id| !members.contains(id)) {
+            inner.note_loss(now.0);
+        }
+        inner.members = members;
+    }
+
+    /// Records a clean shutdown, provided that everything has been flushed.
+    pub fn close(&self) -> io::Result<()> {
+        let stored_since = lock(&self.writing);
+        {
+            let mut inner = lock(&self.inner);
+            if !inner.queue.is_empty() || *stored_since != Some(inner.since) {
+                return Ok(());
+            }
+            inner.closed = true;
+        }
+        self.files.write_durably(Path::new(CLOSED_FILE), &[])
     }
 
     /// Writes the queued reports and enforces the retention limits. If the write fails, the queued

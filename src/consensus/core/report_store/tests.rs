@@ -12,6 +12,12 @@ fn open(files: &MemoryFiles, retention: Retention, now: u64) -> ReportStore {
     ReportStore::open(Arc::new(files.clone()), retention, Millis(now)).unwrap()
 }
 
+/// Shuts the store down cleanly and opens it again.
+fn restart(store: &ReportStore, files: &MemoryFiles, now: u64) -> ReportStore {
+    store.close().unwrap();
+    open(files, store.retention, now)
+}
+
 fn insert(store: &ReportStore, people: &[u8], at: u64) {
     let report = ProcessingReport {
         namespace: Namespace::default_namespace(),
@@ -75,7 +81,49 @@ fn flushed_reports_survive_a_crash() {
     files.crash();
     let store = open(&files, RETENTION, 30);
     write(&store, 40).unwrap();
-    assert_eq!(found(&store, 50), (vec![40, 20, 10], 1));
+    assert_eq!(found(&store, 50), (vec![40, 20, 10], 30));
+}
+
+#[test]
+fn crash_is_a_gap_but_a_clean_shutdown_is_not() {
+    let files = MemoryFiles::new();
+    let store = open(&files, RETENTION, 1);
+    write(&store, 10).unwrap();
+    let store = restart(&store, &files, 20);
+    assert_eq!(found(&store, 25), (vec![10], 1));
+    insert(&store, &[1], 30);
+    files.crash();
+    let store = open(&files, RETENTION, 40);
+    assert_eq!(found(&store, 45), (vec![10], 40));
+    store.flush(|| Millis(46)).unwrap();
+    assert_eq!(found(&restart(&store, &files, 50), 55), (vec![10], 40));
+}
+
+#[test]
+fn report_that_arrives_during_shutdown_is_a_gap() {
+    for is_before_close in [true, false] {
+        let files = MemoryFiles::new();
+        let store = open(&files, RETENTION, 1);
+        write(&store, 10).unwrap();
+        if is_before_close {
+            insert(&store, &[1], 20);
+            store.close().unwrap();
+        } else {
+            store.close().unwrap();
+            insert(&store, &[1], 20);
+        }
+        assert_eq!(found(&open(&files, RETENTION, 30), 35), (vec![10], 30));
+    }
+}
+
+#[test]
+fn removed_member_is_a_gap_but_an_added_one_is_not() {
+    let store = open(&MemoryFiles::new(), RETENTION, 1);
+    store.observe_members(vec![1], Millis(10));
+    store.observe_members(vec![1, 2], Millis(20));
+    assert_eq!(found(&store, 25).1, 1);
+    store.observe_members(vec![1, 3], Millis(30));
+    assert_eq!(found(&store, 35).1, 30);
 }
 
 #[test]
@@ -108,7 +156,7 @@ fn size_limit_drops_the_oldest_reports_and_is_remembered() {
         assert!(sizes.sum::<u64>() <= 400);
     }
     let now = 9 * DAY_MS;
-    let (times, since) = found(&open(&files, retention, now), now);
+    let (times, since) = found(&restart(&store, &files, now), now);
     assert!((1..9).contains(&times.len()) && times[0] == now);
     assert_eq!(times.last(), Some(&since));
 }
@@ -134,7 +182,7 @@ fn failed_write_is_reported_as_a_gap() {
     assert!(write(&store, 20).is_err());
     files.heal();
     write(&store, 30).unwrap();
-    assert_eq!(found(&open(&files, RETENTION, 40), 40), (vec![30, 10], 20));
+    assert_eq!(found(&restart(&store, &files, 40), 40), (vec![30, 10], 20));
 }
 
 #[test]
@@ -159,10 +207,10 @@ fn damaged_frame_is_a_gap_but_a_torn_tail_is_not() {
     files
         .write_durably(&path, &bytes[..bytes.len() - 3])
         .unwrap();
-    assert_eq!(found(&open(&files, RETENTION, 30), 30), (vec![10], 0));
+    assert_eq!(found(&restart(&store, &files, 30), 30), (vec![10], 0));
     bytes[30] ^= 1;
     files.write_durably(&path, &bytes).unwrap();
-    assert_eq!(found(&open(&files, RETENTION, 30), 30), (vec![20], 30));
+    assert_eq!(found(&restart(&store, &files, 30), 30), (vec![20], 30));
 }
 
 /// The data directory fixtures cannot cover segments, because their reports would expire.
