@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::limits::LOG_HOLD_TIMEOUT;
 
-/// For each follower that is receiving data, the last index that it has or is about to have, and
+/// For each follower that is catching up, the last index that it has or is about to have, and
 /// the time of that update.
 #[derive(Default)]
 pub struct LogHolds(Mutex<BTreeMap<u64, (u64, Instant)>>);
@@ -21,7 +21,7 @@ impl LogHolds {
         self.lock().insert(member, (index, Instant::now()));
     }
 
-    /// Releases the entries after a failed transfer, so that a member that is down holds none.
+    /// Releases the entries once `member` has caught up, or after a failed transfer.
     pub fn release(&self, member: u64) {
         self.lock().remove(&member);
     }

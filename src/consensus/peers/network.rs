@@ -10,7 +10,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use openraft::{
-    OptionalSend,
+    EntryPayload, OptionalSend,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
@@ -37,7 +37,7 @@ use crate::{
     },
     raft::{
         snapshots::{SnapshotData, Snapshots},
-        types::{Peer, Types, Vote, term_and_index},
+        types::{Entry, Peer, Types, Vote, term_and_index},
     },
 };
 
@@ -89,6 +89,13 @@ async fn await_reply<A: DeserializeOwned>(
         Err(_) => Err(network(format_args!("no response within {time_limit:?}"))),
         Ok(Err(status)) => Err(to_rpc_error(&status)),
         Ok(Ok(payload)) => postcard::from_bytes(&payload).map_err(network),
+    }
+}
+
+fn command_bytes(entry: &Entry) -> usize {
+    match &entry.payload {
+        EntryPayload::Normal(command) => command.0.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
 }
 
@@ -253,12 +260,14 @@ impl RaftNetworkV2<Types> for PeerLink {
             .call(RaftKind::Append, &rpc, time_limit, acknowledged)
             .await;
         let last = rpc.entries.last().map(|entry| entry.log_id);
+        // A small request carries the end of the log, so the follower is not behind.
+        let is_behind = rpc.entries.iter().map(command_bytes).sum::<usize>() >= BULK_BYTES;
         match (&response, last) {
-            (Ok(response), Some(last)) if response.is_success() => {
+            (Ok(response), Some(last)) if is_behind && response.is_success() => {
                 self.peers.log_holds().renew(self.target, last.index);
             }
-            (Err(_), Some(_)) => self.peers.log_holds().release(self.target),
-            _ => {}
+            (_, Some(_)) => self.peers.log_holds().release(self.target),
+            (_, None) => {}
         }
         let response = response?;
         if response.is_success()

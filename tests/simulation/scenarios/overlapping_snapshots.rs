@@ -1,5 +1,4 @@
-//! The leader takes a new snapshot and purges its log while the previous snapshot is still being
-//! sent to a follower.
+//! The leader takes a new snapshot while the previous one is still being sent to a follower.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use crate::operator::form;
 use crate::world::{LATENCY, name};
 
 #[test]
-fn outdated_snapshot_is_followed_by_newer_one() {
+fn outdated_snapshot_is_followed_by_log_entries() {
     run_scenario(141, 3, Some((300, 0)), |control| async move {
         form(3).await;
         let initial_leader = find_leader(0).await;
@@ -33,16 +32,28 @@ fn outdated_snapshot_is_followed_by_newer_one() {
             .await;
         control.restart(behind).await;
         let mut subject = 130;
-        while control.log_count(SNAPSHOT_INSTALLED) < before + 2 {
-            opt_out(initial_leader, &format!("s{subject}")).await;
-            subject += 1;
-            // Crash the follower again partway through.
-            if subject == 160 {
-                control.crash(behind).await;
-                sleep(Duration::from_millis(100)).await;
-                control.restart(behind).await;
+        for installed in [before + 1, before + 2] {
+            while control.log_count(SNAPSHOT_INSTALLED) < installed {
+                opt_out(initial_leader, &format!("s{subject}")).await;
+                subject += 1;
+                assert!(subject < 600, "no snapshot was installed");
             }
-            assert!(subject < 600, "no second snapshot was installed");
+            // The follower continues from the log, although the leader has newer snapshots.
+            let newest = format!("s{}", subject - 1);
+            control.with_sim(move |sim, _| slow(sim, LATENCY.1)).await;
+            assert_eq!(wait_for_decision(behind, &newest).await, Decision::Deny);
+            assert_eq!(control.log_count(SNAPSHOT_INSTALLED), installed);
+            // The leader keeps no entries for a follower that is down.
+            control.crash(behind).await;
+            for _ in 0..60 {
+                opt_out(initial_leader, &format!("s{subject}")).await;
+                subject += 1;
+            }
+            sleep(Duration::from_secs(1)).await;
+            control
+                .with_sim(move |sim, _| slow(sim, Duration::from_millis(400)))
+                .await;
+            control.restart(behind).await;
         }
         control.with_sim(move |sim, _| slow(sim, LATENCY.1)).await;
         for subject in [100, 130, subject - 1] {
