@@ -110,6 +110,7 @@ fn rejections() -> Vec<Rejection> {
             text: name(),
         },
         Rejection::TokenIncomplete { parent: name() },
+        Rejection::SettingsChanged,
         Rejection::ListInvalid,
         Rejection::ImportUnknown,
         Rejection::ReasonRequired,
@@ -126,6 +127,7 @@ fn rejections() -> Vec<Rejection> {
             | Rejection::NamespaceSettingsInvalid { .. }
             | Rejection::ConsentTextDiffers { .. }
             | Rejection::TokenIncomplete { .. }
+            | Rejection::SettingsChanged
             | Rejection::ListInvalid
             | Rejection::ImportUnknown
             | Rejection::ReasonRequired
