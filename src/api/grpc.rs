@@ -130,7 +130,14 @@ async fn batch_check(
     let api = &api;
     let handler = tower::service_fn(move |request: Request<Bytes>| async move {
         let (call, request) = api.open(request)?;
-        Ok(Response::new(api.batch_check_encoded(call, request).await?))
+        let encoded = if request.len() <= limits::INLINE_BATCH_BYTES {
+            api.batch_check_encoded(call, request).await
+        } else {
+            let (api, offload) = (api.clone(), api.0.large_batches.clone());
+            let check = Box::pin(async move { api.batch_check_encoded(call, request).await });
+            offload.run(check).await.map_err(|_| Failure::Panicked)?
+        };
+        encoded.map(Response::new)
     });
     let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
     Ok(grpc.unary(handler, request).await)
@@ -352,7 +359,7 @@ service! { GateService {
     ) -> Result<Response<Self::GetGateSnapshotStream>, Status> {
         let (call, request) = self.open(request)?;
         let chunks = Self::get_gate_snapshot(self, call, request).await?;
-        Ok(Response::new(chunks.map(Ok).boxed()))
+        Ok(Response::new(chunks.err_into().boxed()))
     }
 } }
 

@@ -20,12 +20,16 @@ mod grpc;
 mod health;
 mod ingress;
 mod limits;
+mod long_reads;
 pub mod middleware;
+mod offload;
 mod proxy;
 mod rest;
 mod server;
 pub mod sidecar;
 pub mod signed;
+mod slots;
+mod snapshots;
 pub mod status;
 mod view;
 
@@ -53,6 +57,9 @@ use self::{
         deadline::Deadline,
         trace,
     },
+    offload::Offload,
+    slots::Slots,
+    snapshots::SnapshotReads,
     status::{Failure, input},
 };
 
@@ -96,8 +103,12 @@ pub struct Api(Arc<Shared>);
 
 struct Shared {
     parts: ApiParts,
-    /// Limits the number of concurrent snapshot reads.
-    snapshots: Arc<Semaphore>,
+    watch_snapshots: SnapshotReads,
+    backup_snapshots: SnapshotReads,
+    gate_snapshots: SnapshotReads,
+    /// Limits audit exports. The middleware cannot attribute the console's exports to a principal.
+    exports: Slots,
+    large_batches: Offload,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
@@ -167,7 +178,11 @@ impl Api {
     fn new(parts: ApiParts) -> Self {
         Self(Arc::new(Shared {
             parts,
-            snapshots: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SNAPSHOT_READS)),
+            watch_snapshots: SnapshotReads::default(),
+            backup_snapshots: SnapshotReads::default(),
+            gate_snapshots: SnapshotReads::default(),
+            exports: Slots::new(limits::MAX_CONCURRENT_EXPORTS),
+            large_batches: Offload::new(limits::OFFLOAD_THREADS),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
         }))

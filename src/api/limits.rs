@@ -60,6 +60,19 @@ pub const EARLIER_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to wait for more import rows before the buffered rows are written as one command.
 pub const IMPORT_LINGER: Duration = Duration::from_millis(100);
 
+// Work on the runtime thread
+
+/// Maximum number of calls that run on the blocking pool at the same time. A call that is waiting
+/// for I/O does not count.
+pub const OFFLOAD_THREADS: usize = 4;
+/// Maximum size of a REST check or write that is handled on the runtime thread, in bytes.
+pub const INLINE_JSON_BYTES: u64 = 16 << 10;
+/// Maximum size of a gRPC batch check that is handled on the runtime thread, in bytes.
+pub const INLINE_BATCH_BYTES: usize = 64 << 10;
+/// Maximum product of purposes and subject tokens that a preference query evaluates under the state
+/// lock.
+pub const VERDICTS_PER_LOCK: usize = 64;
+
 // Journal search
 
 /// Maximum number of events scanned for one page of search results.
@@ -82,6 +95,8 @@ pub const CENSUS_MAX_AGE: Duration = Duration::from_secs(600);
 
 /// Maximum number of processing reports evaluated per acquisition of the state lock.
 pub const REPORTS_PER_LOCK: usize = 100;
+/// Number of subject tokens after which no more reports are added to such a group.
+pub const REPORT_TOKENS_PER_LOCK: usize = 256;
 /// Length of the pause after evaluating reports, as a multiple of the evaluation time. The pause
 /// leaves capacity for other requests.
 pub const REPORT_PAUSE_FACTOR: u32 = 19;

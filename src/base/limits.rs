@@ -337,9 +337,14 @@ pub const DEFAULT_WATCH_HEARTBEAT_MS: u32 = 5_000;
 /// Maximum number of namespaces in a watch filter. The same limit applies to purposes. Error:
 /// `TOO_MANY_FILTERS`.
 pub const MAX_WATCH_FILTERS: usize = 64;
-/// Maximum number of concurrent snapshot reads per node. Each read can keep an entire old state in
-/// memory. Error: `TOO_MANY_SNAPSHOTS`.
+/// Maximum number of concurrent snapshot reads per node. Watches, backups and gates each have this
+/// many. Each read can keep an entire old state in memory. Error: `TOO_MANY_SNAPSHOTS`.
 pub const MAX_CONCURRENT_SNAPSHOT_READS: usize = 4;
+/// Time after which the server ends a snapshot read if the client accepts no more data. Error:
+/// `READER_IDLE`.
+pub const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum number of concurrent audit exports per node. Error: `OVERLOADED`.
+pub const MAX_CONCURRENT_EXPORTS: usize = 256;
 
 // Permits
 
@@ -418,6 +423,12 @@ pub const MAX_CALLS_PER_CONNECTION: u32 = 2_048;
 /// Maximum number of open watches and check streams per node. They do not count toward `max_calls`,
 /// so idle streams cannot crowd out checks. Error: `OVERLOADED`.
 pub const MAX_LONG_LIVED_CALLS: usize = 1_024;
+/// Maximum number of open backup and gate snapshot streams per node. They do not count toward
+/// [`MAX_LONG_LIVED_CALLS`], so watches cannot crowd them out. Error: `OVERLOADED`.
+pub const MAX_TRANSFER_STREAMS: usize = 64;
+/// Share of a node's calls, streams, exports or snapshot reads that one principal can occupy, as a
+/// percentage of those that other principals do not occupy. Error: that of the shared limit.
+pub const PRINCIPAL_SHARE_PERCENT: usize = 75;
 /// Maximum number of reads waiting for a quorum check on one node. Error: `OVERLOADED`.
 pub const MAX_PENDING_READS: usize = 65_536;
 /// Maximum time by which the leader's clock may be ahead of the median of the members' clocks, in

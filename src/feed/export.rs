@@ -163,10 +163,15 @@ impl Feed {
                     Err(FeedError::Stopping)?;
                 }
                 let batch_filter = filter.clone();
-                let batch =
+                let mut batch =
                     feed.read(move |journal| scan_batch(journal, next, to, &batch_filter)).await?;
                 next = batch.next;
                 let complete = batch.complete;
+                while let Some((first, _)) = batch.events.get(limits::MAX_EXPORT_BATCH_EVENTS) {
+                    let next = first.revision;
+                    let events = batch.events.drain(..limits::MAX_EXPORT_BATCH_EVENTS).collect();
+                    yield ExportBatch { events, next, complete: false };
+                }
                 yield batch;
                 if complete {
                     break;

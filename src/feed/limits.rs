@@ -4,8 +4,17 @@ use std::time::Duration;
 
 pub use refrain_base::limits::*;
 
+// Watches
+
+/// Maximum number of preferences in one batch of a watch snapshot.
+pub const SNAPSHOT_BATCH_ITEMS: usize = 256;
+/// Maximum number of records scanned for one such batch.
+pub const SNAPSHOT_BATCH_SCAN: usize = 16_384;
+
 // Exports
 
+/// Maximum number of events in one export batch, which the runtime thread formats in one step.
+pub const MAX_EXPORT_BATCH_EVENTS: usize = 512;
 /// Maximum number of journal reads for one export batch. If no event matches by then, an empty
 /// batch is returned.
 pub const MAX_READS_PER_EXPORT_BATCH: usize = 64;

@@ -11,6 +11,7 @@ pub mod log;
 pub mod memory;
 mod off_thread;
 pub mod open_error;
+mod pacer;
 pub mod replaced;
 pub mod secrets;
 pub mod snapshot;
@@ -18,6 +19,7 @@ pub mod space;
 
 pub use off_thread::{always_use_blocking_pool, off_thread};
 pub use open_error::OpenError;
+pub use pacer::{Pacer, TIME_SLICE};
 
 #[cfg(test)]
 mod tests;

@@ -38,6 +38,7 @@ mod registry;
 mod reload;
 mod renamed;
 mod rest;
+mod shared_limits;
 mod slow_reader;
 mod spellings;
 mod sso;

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_admission::{Permission, Requirement};
+use refrain_authority::Unavailable;
 use refrain_domain::{Namespace, Rejection, Revision};
 use refrain_feed::ExportFilter;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
@@ -38,10 +39,14 @@ impl Api {
     ) -> Result<impl Stream<Item = Result<ExportResponse, Failure>> + Send + use<>, Failure> {
         let from = request.from_revision;
         let (selection, newest) = self.resolve_selection(&call, request, for_person).await?;
+        let slot = self.0.exports.acquire(Some(&call.caller));
+        let slot = slot.ok_or(Unavailable::Overloaded)?;
         let person_tokens =
             Some(selection.tokens.clone()).filter(|tokens| for_person && !tokens.is_empty());
         let batches = self.parts().feed.export(from, newest, selection);
         Ok(batches.map(move |batch| {
+            // The stream owns the slot.
+            let _ = &slot;
             let mut batch = batch?;
             if let Some(person_tokens) = &person_tokens {
                 for (event, _) in &mut batch.events {

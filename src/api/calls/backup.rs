@@ -1,6 +1,6 @@
 //! `BackupService`: exports the state and the journal in their storage format.
 
-use std::{pin::pin, sync::Arc};
+use std::pin::pin;
 
 use futures::{Stream, StreamExt as _};
 use refrain_admission::{Permission, Requirement};
@@ -19,25 +19,23 @@ impl Api {
         &self,
         call: &Call,
     ) -> Result<impl Stream<Item = Result<GetStateResponse, Failure>> + Send + use<>, Failure> {
-        let permit = Arc::clone(&self.0.snapshots).try_acquire_owned();
-        let permit = permit.map_err(|_| Failure::TooManySnapshots)?;
         // The deadline applies only to starting the stream.
         let deadline = call.deadline.long_call_step();
         let need = Requirement::everywhere(Permission::Backup);
         // Cloning is cheap because the state uses structural sharing.
         let state = self.read_with_deadline(call, deadline, need, |state, _| Ok(state.clone()));
         let state = state.await?;
-        Ok(async_stream::stream! {
-            let _permit = permit;
-            yield Ok(GetStateResponse {
+        let scan = async_stream::stream! {
+            yield GetStateResponse {
                 head: Some(state_head(&state)),
                 ..GetStateResponse::default()
-            });
+            };
             for chunk in state.chunks() {
-                yield Ok(GetStateResponse { chunk, ..GetStateResponse::default() });
+                yield GetStateResponse { chunk, ..GetStateResponse::default() };
             }
-            yield Ok(GetStateResponse { complete: true, ..GetStateResponse::default() });
-        })
+            yield GetStateResponse { complete: true, ..GetStateResponse::default() };
+        };
+        self.0.backup_snapshots.start(call, scan)
     }
 
     pub async fn export_evidence_keys(

@@ -1,7 +1,6 @@
 //! `GateService`: gate registration, snapshots, lease renewal and administration.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use futures::Stream;
 use refrain_admission::{Permission, Requirement};
@@ -54,24 +53,21 @@ impl Api {
         &self,
         call: Call,
         request: v1::GetGateSnapshotRequest,
-    ) -> Result<impl Stream<Item = v1::GetGateSnapshotResponse> + Send + use<>, Failure> {
+    ) -> Result<
+        impl Stream<Item = Result<v1::GetGateSnapshotResponse, Failure>> + Send + use<>,
+        Failure,
+    > {
         let subscription = Subscription::parse(request.subscription.as_ref())?;
         let (state, position) = self
             .authority()
             .state_for_gate(&call.caller, &subscription, call.deadline.long_call_step())
             .await?;
-        let permit = Arc::clone(&self.0.snapshots)
-            .try_acquire_owned()
-            .map_err(|_| Failure::TooManySnapshots)?;
-        Ok(async_stream::stream! {
-            let _permit = permit;
+        let scan = async_stream::stream! {
             for chunk in state.gate_snapshot(&subscription, request.exact_up_to, position) {
                 yield chunk;
-                // Yield to the runtime explicitly. Empty chunks do not fill the send buffer, so
-                // backpressure alone might never pause this loop.
-                tokio::task::yield_now().await;
             }
-        })
+        };
+        self.0.gate_snapshots.start(&call, scan)
     }
 
     pub async fn renew_lease(

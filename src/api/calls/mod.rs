@@ -77,9 +77,5 @@ impl Api {
 }
 
 fn check_namespace(state: &State, namespace: &Namespace) -> Result<(), Rejection> {
-    if state.namespaces().any(|known| known == namespace) {
-        return Ok(());
-    }
-    let namespace = namespace.to_string();
-    Err(Rejection::NamespaceUnknown { namespace })
+    state.namespace_settings(namespace).map(drop)
 }

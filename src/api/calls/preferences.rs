@@ -14,6 +14,7 @@ use refrain_proto::v1::{
 use crate::{
     Api, Call,
     convert::{self, Subject, page_size, responses},
+    limits,
     status::Failure,
 };
 
@@ -42,7 +43,13 @@ impl Api {
         let need = |permission| Requirement::within(permission, &namespace, AccessScope::All);
         let linked = request.linked.then(|| need(Permission::Audit));
         let needs = Requirements::from(need(Permission::Check)).and(linked);
-        let found = self.read(&call, needs, |state, at| {
+        let tokens_per_named = if request.linked {
+            limits::MAX_LINKED_TOKENS
+        } else {
+            1
+        };
+        let (deadline, max_tokens) = (call.deadline.step(), tokens.len() * tokens_per_named);
+        let found = self.read_all_purposes(&call, deadline, needs, max_tokens, |state, at| {
             check_not_ahead(state, schema_version, min_revision)?;
             let query = DecisionQuery {
                 namespace: &namespace,

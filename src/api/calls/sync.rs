@@ -52,7 +52,8 @@ impl Api {
 
         // Overrides never apply to a check without a service.
         let no_service = ServiceName::none();
-        let read = self.read(&call, need, |state, at| {
+        let mut results = Vec::with_capacity(subjects.len());
+        let read = self.read_in_steps(&call, call.deadline.step(), need, |state, at, pacer| {
             check_not_ahead(state, request.schema_version, 0)?;
             let plan = state.plan_check(&DecisionQuery {
                 namespace: &namespace,
@@ -64,13 +65,17 @@ impl Api {
                 at,
                 region,
             })?;
-            let results = subjects.iter().map(|tokens| decide(&plan, tokens));
-            Ok(v1::CheckAudienceResponse {
-                results: results.collect(),
+            let remaining = subjects[results.len()..].iter();
+            let slice = remaining.take_while(|_| !pacer.is_due());
+            results.extend(slice.map(|tokens| decide(&plan, tokens)));
+            let is_complete = results.len() == subjects.len();
+            Ok(is_complete.then(|| v1::CheckAudienceResponse {
+                results: std::mem::take(&mut results),
                 revision: state.revision(),
                 cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
-                parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
-            })
+                parent_namespace: (parent.as_ref())
+                    .map_or_else(String::new, |(_, name)| name.to_string()),
+            }))
         });
         let read = read.await;
         self.record_usage(&service, request.schema_version, &read);

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{Rejection, Revision, ServiceName};
@@ -41,12 +41,6 @@ impl Api {
         if request.snapshot && request.from_revision != 0 {
             return Err(Input::SnapshotFromRevision.into());
         }
-        let permit = if request.snapshot {
-            let permit = Arc::clone(&self.0.snapshots).try_acquire_owned();
-            Some(permit.map_err(|_| Failure::TooManySnapshots)?)
-        } else {
-            None
-        };
         // The deadline applies only to starting the watch.
         let deadline = call.deadline.long_call_step();
         let started = self.read_with_deadline(&call, deadline, needs(&filter), |state, _| {
@@ -97,18 +91,15 @@ impl Api {
             }
             .into());
         }
-        let snapshot = state.map(|state| {
-            // Hold the permit until the snapshot stream is dropped.
-            feed::current(state, filter.clone()).inspect(move |_| {
-                let _ = &permit;
-            })
-        });
+        let scan = state.map(|state| feed::current(state, filter.clone()));
+        let snapshot = scan.map(|scan| self.0.watch_snapshots.start(&call, scan));
         let view = View::new(&call.caller, &[Permission::Watch], filter.purposes.clone());
         let shared = Arc::new((self.clone(), view));
-        let items = stream::iter(snapshot)
+        let items = stream::iter(snapshot.transpose()?)
             .flatten()
-            .map(Ok)
-            .chain(feed.follow(from, filter, heartbeat))
+            .map_ok(|batch| stream::iter(batch).map(Ok::<_, Failure>))
+            .try_flatten()
+            .chain(feed.follow(from, filter, heartbeat).err_into())
             .then(move |item| {
                 let shared = Arc::clone(&shared);
                 async move {

@@ -287,10 +287,7 @@ impl AccessControl {
     /// Returns a future that resolves when the caller's credentials expire or its principal
     /// changes, so that a long-lived call can be ended.
     pub fn caller_invalidated<T>(&self, request: &http::Request<T>) -> BoxFuture<'static, ()> {
-        let extensions = request.extensions();
-        let caller = extensions.get::<Caller>();
-        let authenticated = || Some(&extensions.get::<Authenticated>()?.0);
-        match caller.or_else(authenticated) {
+        match caller(request) {
             Some(caller) => self.principals.invalidated(caller).boxed(),
             None => future::pending().boxed(),
         }
@@ -341,6 +338,13 @@ impl AccessControl {
             }
         }
     }
+}
+
+/// Returns the caller that the access check authenticated. Public routes have none.
+pub(super) fn caller<T>(request: &http::Request<T>) -> Option<&Caller> {
+    let extensions = request.extensions();
+    let authenticated = || Some(&extensions.get::<Authenticated>()?.0);
+    extensions.get::<Caller>().or_else(authenticated)
 }
 
 /// Collects the credentials that a request presents.

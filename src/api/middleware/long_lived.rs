@@ -1,9 +1,11 @@
-//! The response body of a long-lived call. The body holds the call's concurrency permit, and ends
-//! the stream when the caller's credentials become invalid.
+//! The response body of a long-lived call. The body holds the call's concurrency permit, ends the
+//! stream when the caller's credentials become invalid, and shares the runtime thread with other
+//! tasks.
 
 use std::{
-    pin::Pin,
-    task::{Context, Poll},
+    pin::{Pin, pin},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use axum::{
@@ -12,6 +14,8 @@ use axum::{
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use http_body::Frame;
+use refrain_storage::TIME_SLICE;
+use tokio::time::Instant;
 use tonic::{Status, body::Body};
 
 use super::error_response;
@@ -23,6 +27,8 @@ pub struct LongLivedBody<P> {
     /// for that reason.
     invalidated: Option<BoxFuture<'static, ()>>,
     grpc: bool,
+    /// Time spent producing frames since the body last yielded.
+    busy: Duration,
     _permit: P,
 }
 
@@ -34,6 +40,7 @@ impl<P> LongLivedBody<P> {
             body,
             invalidated: Some(invalidated),
             grpc,
+            busy: Duration::ZERO,
             _permit: permit,
         }
     }
@@ -53,7 +60,16 @@ impl<P: Unpin> HttpBody for LongLivedBody<P> {
             return Poll::Ready(None);
         };
         if invalidated.poll_unpin(cx).is_pending() {
-            return Pin::new(&mut self.body).poll_frame(cx);
+            // A stream cannot yield by itself: if tonic has buffered a message, it turns `Pending`
+            // into a frame, and hyper polls again immediately.
+            if self.busy >= TIME_SLICE {
+                self.busy = Duration::ZERO;
+                ready!(pin!(tokio::task::yield_now()).poll(cx));
+            }
+            let started_at = Instant::now();
+            let frame = Pin::new(&mut self.body).poll_frame(cx);
+            self.busy += started_at.elapsed();
+            return frame;
         }
         self.invalidated = None;
         // Only gRPC needs a final status. An `EventSource` client reconnects automatically.
@@ -73,4 +89,30 @@ fn principal_changed_trailers() -> HeaderMap {
     let (mut head, _) = error_response(Transport::PrincipalChanged.into(), true).into_parts();
     head.headers.remove(header::CONTENT_TYPE);
     head.headers
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use futures::{future, stream};
+    use http_body_util::BodyExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stream_that_is_always_ready_lets_other_tasks_run() {
+        let frames = stream::repeat_with(|| {
+            // Stands in for the CPU time of a frame.
+            std::thread::sleep(TIME_SLICE);
+            Ok::<_, Infallible>("frame")
+        });
+        let body = Body::new(axum::body::Body::from_stream(frames));
+        let mut body = LongLivedBody::new(body, future::pending().boxed(), true, ());
+        let other = tokio::spawn(async {});
+        for _ in 0..3 {
+            body.frame().await.unwrap().unwrap();
+        }
+        assert!(other.is_finished());
+    }
 }

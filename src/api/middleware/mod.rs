@@ -5,6 +5,7 @@ mod body_deadline;
 pub mod deadline;
 mod long_lived;
 mod metrics;
+mod placement;
 pub(crate) mod read_ahead;
 pub mod trace;
 
@@ -20,17 +21,14 @@ use axum::{
     response::IntoResponse as _,
 };
 use futures::{
-    FutureExt as _,
-    future::{self, BoxFuture},
+    FutureExt as _, TryFutureExt as _,
+    future::{self, BoxFuture, Either},
 };
 use refrain_admission::{AuthenticationError, StreamKind};
 use refrain_authority::Unavailable;
 use refrain_config::Deadlines;
 use refrain_telemetry::metrics::Meters;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep_until, timeout_at},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 use tracing::Instrument as _;
@@ -44,7 +42,9 @@ use self::{
 };
 use super::{
     ingress::{Ingress, is_probe},
+    offload::Offload,
     proxy,
+    slots::Slots,
     status::{Failure, Transport},
 };
 use crate::limits;
@@ -60,15 +60,19 @@ pub const EXPORT_PATH: &str = "/console/audit/export";
 
 /// Long-lived calls. They have a separate concurrency limit, so that idle watchers cannot starve
 /// checks.
-const LONG_LIVED: [&str; 8] = [
+const LONG_LIVED: [&str; 5] = [
     WATCH,
     EXPORT_PATH,
     "/refrain.v1.MonitorService/ReportProcessing",
     "/refrain.v1.AuditService/Export",
+    "/refrain.v1.DecisionService/CheckStream",
+];
+
+/// Long-lived calls with a limit of their own, so that watchers cannot block backups and gates.
+const TRANSFERS: [&str; 3] = [
     "/refrain.v1.BackupService/GetEvents",
     "/refrain.v1.BackupService/GetState",
     "/refrain.v1.GateService/GetGateSnapshot",
-    "/refrain.v1.DecisionService/CheckStream",
 ];
 
 /// Client-streaming RPCs. Their handlers enforce their own idle timeouts.
@@ -93,9 +97,11 @@ struct Shared {
     deadlines: Deadlines,
     meters: Meters,
     /// Concurrency limit for calls other than long-lived calls and lease renewals.
-    calls: Arc<Semaphore>,
-    long_lived: Arc<Semaphore>,
-    renewals: Arc<Semaphore>,
+    calls: Slots,
+    long_lived: Slots,
+    transfers: Slots,
+    renewals: Slots,
+    offload: Offload,
     read_ahead: ReadAhead,
 }
 
@@ -111,9 +117,11 @@ impl Middleware {
             access,
             deadlines,
             meters,
-            calls: Arc::new(Semaphore::new(max_calls)),
-            long_lived: Arc::new(Semaphore::new(limits::MAX_LONG_LIVED_CALLS)),
-            renewals: Arc::new(Semaphore::new(2 * limits::MAX_GATES)),
+            calls: Slots::new(max_calls),
+            long_lived: Slots::new(limits::MAX_LONG_LIVED_CALLS),
+            transfers: Slots::new(limits::MAX_TRANSFER_STREAMS),
+            renewals: Slots::new(2 * limits::MAX_GATES),
+            offload: Offload::new(limits::OFFLOAD_THREADS),
             read_ahead: ReadAhead::new(),
         }))
     }
@@ -225,8 +233,11 @@ where
             return self.inner.call(request).boxed();
         }
         let is_watch = path == WATCH || (path.starts_with("/v1/") && path.ends_with("/changes"));
-        let long_lived = is_watch || LONG_LIVED.contains(&path);
-        let semaphore = if long_lived {
+        let is_transfer = TRANSFERS.contains(&path);
+        let long_lived = is_watch || is_transfer || LONG_LIVED.contains(&path);
+        let slots = if is_transfer {
+            &shared.transfers
+        } else if long_lived {
             &shared.long_lived
         } else if path == RENEW_LEASE {
             &shared.renewals
@@ -246,12 +257,13 @@ where
             Ok(stream_permit) => stream_permit,
             Err(exceeded) => return shared.reject(&request, grpc, exceeded.into(), started),
         };
-        let Ok(permit) = Arc::clone(semaphore).try_acquire_owned() else {
+        let Some(permit) = slots.acquire(access::caller(&request)) else {
             return shared.reject(&request, grpc, Unavailable::Overloaded.into(), started);
         };
         // Log only the HTTP method for REST, because the path may contain subject tokens or raw
         // identifiers sent by mistake.
         let (method, call) = (request.method().clone(), grpc.then(|| path.to_owned()));
+        let is_offloaded = placement::is_offloaded(&request);
         let streamed = grpc && CLIENT_STREAMING.contains(&path);
         let mut invalidated = if long_lived || streamed {
             shared.access.caller_invalidated(&request)
@@ -269,7 +281,29 @@ where
         } else {
             request
         };
-        let result = AssertUnwindSafe(self.inner.call(request)).catch_unwind();
+        let result = self.inner.call(request);
+        let result = if is_offloaded {
+            // The content type is not enough: any route can receive a request with that of gRPC.
+            let is_unary =
+                !long_lived && call.as_deref().and_then(access::known_call_name).is_some();
+            let result = if is_unary {
+                result.and_then(placement::encode).boxed()
+            } else {
+                result.boxed()
+            };
+            let panicked = move |_| Ok(error_response(Failure::Panicked, grpc));
+            Either::Left(
+                shared
+                    .offload
+                    .clone()
+                    .run(result)
+                    .unwrap_or_else(panicked)
+                    .boxed(),
+            )
+        } else {
+            Either::Right(result)
+        };
+        let result = AssertUnwindSafe(result).catch_unwind();
         let shared = Arc::clone(shared);
         async move {
             let result = tokio::select! {

@@ -375,6 +375,7 @@ fn failures() -> Vec<Failure> {
             Transport::RouteUnknown,
             Transport::MethodNotAllowed,
             Transport::PrincipalChanged,
+            Transport::ReaderIdle,
             Transport::Broken,
         ]
         .map(Failure::from),

@@ -36,6 +36,10 @@ failures! {
                  expired")
             Unavailable "reopen the stream with valid credentials and resume from the last \
                 position that you received";
+        ReaderIdle "READER_IDLE"
+            ("the snapshot was abandoned because the client read no data for {} seconds",
+                crate::limits::SNAPSHOT_IDLE_TIMEOUT.as_secs())
+            Unavailable "restart the snapshot and read it without pausing";
         Broken "OUTCOME_UNKNOWN" ("the call was interrupted") Unavailable super::table::RETRY;
     }
 }

@@ -171,17 +171,23 @@ impl Replica {
         (state.clone(), self.journal.frontier())
     }
 
-    /// Replaces the state and the journal with the contents of a snapshot.
-    pub fn install(&self, state: State, frontier: &JournalFrontier, index: u64) -> io::Result<()> {
+    /// Replaces the state and the journal with the contents of a snapshot. Returns the previous
+    /// state, which is slow to free if it is large.
+    pub fn install(
+        &self,
+        state: State,
+        frontier: &JournalFrontier,
+        index: u64,
+    ) -> io::Result<State> {
         let mut current = self.state.write().map_err(|_| poisoned_error())?;
         self.journal.install(frontier)?;
         if state.stale_evidence_keys() > 0 {
             self.stale_index.store(index, Ordering::Release);
         }
-        *current = state;
+        let previous = std::mem::replace(&mut *current, state);
         *self.change_log() = ChangeLog::default();
         self.publish_progress(index, current.revision());
-        Ok(())
+        Ok(previous)
     }
 }
 

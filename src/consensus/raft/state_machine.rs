@@ -129,12 +129,13 @@ impl RaftStateMachine<Types> for StateMachine {
         let content = off_thread(move || snapshots.adopt(&expected_meta, file)).await??;
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let revision = content.state.revision();
-        self.replica
+        let previous = self
+            .replica
             .install(content.state, &content.frontier, index)?;
         tracing::info!(revision, "installed a snapshot");
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        Ok(())
+        off_thread(move || drop(previous)).await
     }
 
     async fn get_current_snapshot(

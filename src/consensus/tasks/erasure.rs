@@ -238,6 +238,8 @@ async fn rewrap_all(core: &Core, old: &Sealer, new: &Sealer) -> Option<Vec<Revis
     while let Some(from) = next {
         let (found, rest) = core.with_state(|state| state.evidence_keys_wrapped_by(old.id(), from));
         next = rest;
+        // A batch without matching keys writes nothing, so the loop would not otherwise yield.
+        tokio::task::yield_now().await;
         let mut keys = Vec::new();
         for (revision, key) in found {
             let mut random = Zeroizing::new([0; WRAPPING_RANDOM_BYTES]);

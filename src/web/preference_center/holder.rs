@@ -30,10 +30,11 @@ impl LinkHolder {
     ) -> Result<Option<GetPreferencesResponse>, Failure> {
         let namespace = &self.subject.namespace;
         let need = Requirement::over(Permission::Check, Some(namespace));
-        let result = web.read_with_deadline(
+        let result = web.read_all_purposes(
             &self.call,
             self.call.deadline().long_call_step(),
             need,
+            tokens.len(),
             |state, at| {
                 let query = DecisionQuery {
                     namespace,

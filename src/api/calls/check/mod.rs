@@ -266,19 +266,22 @@ impl Api {
         runs.dedup_by(|check, previous| check.is_in_run_of(previous));
         let needs = Requirements::from(Requirement::anywhere(Permission::Check))
             .and(runs.into_iter().map(Check::need));
-        self.read_with_deadline(call, deadline, needs, |state, at| {
+        let mut verdicts = Vec::with_capacity(checks.len());
+        let revision = self.read_in_steps(call, deadline, needs, |state, at, pacer| {
             let mut run: Option<(&Check, CheckPlan<'_>)> = None;
-            let verdicts = checks.iter().map(|check| {
+            let remaining = checks[verdicts.len()..].iter();
+            verdicts.extend(remaining.take_while(|_| !pacer.is_due()).map(|check| {
                 let check = check.as_ref().map_err(Failure::clone)?;
                 let (_, plan) = match &run {
                     Some(run) if check.is_in_run_of(run.0) => run,
                     _ => run.insert((check, state.plan_check(&check.query(at))?)),
                 };
                 Ok(plan.decide(&check.tokens)?)
-            });
-            Ok((verdicts.collect(), state.revision()))
-        })
-        .await
+            }));
+            Ok((verdicts.len() == checks.len()).then(|| state.revision()))
+        });
+        let revision = revision.await?;
+        Ok((verdicts, revision))
     }
 }
 

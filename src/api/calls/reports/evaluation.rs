@@ -129,15 +129,17 @@ impl BatchEvaluation {
         mut self,
         reports: Vec<(usize, ProcessingReport)>,
     ) -> Result<(Vec<EvaluatedReport>, RejectedReports), Failure> {
-        let reports = reports.into_iter();
-        let mut waiting = reports.map(|(index, report)| (index, report, None));
-        loop {
-            let chunk: Vec<PendingReport> =
-                waiting.by_ref().take(limits::REPORTS_PER_LOCK).collect();
-            if chunk.is_empty() {
-                break;
+        let (mut chunk, mut tokens, last) = (Vec::new(), 0, reports.last().map(|entry| entry.0));
+        for (index, report) in reports {
+            tokens += report.tokens.len();
+            chunk.push((index, report, None));
+            if chunk.len() == limits::REPORTS_PER_LOCK
+                || tokens >= limits::REPORT_TOKENS_PER_LOCK
+                || Some(index) == last
+            {
+                self.evaluate_chunk(std::mem::take(&mut chunk)).await?;
+                tokens = 0;
             }
-            self.evaluate_chunk(chunk).await?;
         }
         // Spend at most half of the remaining time loading event histories. If a report's history
         // is not loaded in time, only that report fails, and the others are still evaluated.

@@ -15,6 +15,7 @@ use refrain_domain::{
     Namespace, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
+use refrain_storage::Pacer;
 use tokio::time::Instant as Deadline;
 use tonic::{Status, Streaming};
 
@@ -104,12 +105,13 @@ impl Api {
             Ok((cluster_id, state.stamp_keys().to_vec()))
         });
         let (cluster_id, keys) = keys.await?;
-        let started_at = Instant::now();
+        let mut pacer = Pacer::start();
         let registry = self.authority().registry();
         let verifier = ProofVerifier::new(&self.parts().decision_key, &cluster_id, &keys, registry);
         let (mut reports, mut rejected) = (Vec::new(), Vec::new());
         for (index, report) in batch.reports.into_iter().enumerate() {
-            let schema_version = batch.schema_version;
+            pacer.pace().await;
+            let (schema_version, started_at) = (batch.schema_version, Instant::now());
             match self.parse_report(
                 call,
                 &namespace,
@@ -121,8 +123,8 @@ impl Api {
                 Ok(report) => reports.push((index, report)),
                 Err(failure) => rejected.push((index, failure)),
             }
+            slot.busy_for(started_at.elapsed());
         }
-        slot.busy_for(started_at.elapsed());
         let (evaluated, more) = self.evaluate_reports(call, reports, slot, deadline).await?;
         rejected.extend(more);
         let response = build_response(&evaluated, rejected);

@@ -22,6 +22,8 @@ use crate::{
 const CAPACITY: usize = 1 << 20;
 const ENTRY_OVERHEAD: usize = 4;
 const BATCH_SIZE: usize = 1 << 13;
+/// Target size of the records in an update. A key can have a record for every purpose.
+const BATCH_BYTES: usize = 1 << 20;
 
 /// The recent changes, tracked locally by each node. The log is empty while no gate is registered.
 #[derive(Default)]
@@ -143,6 +145,7 @@ impl ChangeLog {
             changes.rules = state.rules();
         }
         while size < BATCH_SIZE
+            && changes.records.len() < BATCH_BYTES
             && let Some(entry) = later.next()
         {
             for key in &entry.touched {
