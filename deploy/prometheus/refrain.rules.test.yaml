@@ -136,6 +136,8 @@ tests:
       - {series: 'refrain_log_sync_seconds_bucket{job="refrain",instance="a",le="0.1"}', values: '0+1x300'}
       - {series: 'refrain_log_sync_seconds_bucket{job="refrain",instance="a",le="1.0"}', values: '0+50x300'}
       - {series: 'refrain_log_sync_seconds_bucket{job="refrain",instance="a",le="+Inf"}', values: '0+50x300'}
+      - {series: 'refrain_stalled_seconds_total{job="refrain",instance="a"}', values: '0+2x300'}
+      - {series: 'refrain_stalled_seconds_total{job="refrain",instance="b"}', values: '0x270 3x30'}
       - {series: 'refrain_clock_ahead_seconds{job="refrain",instance="b"}', values: '-7x300'}
       - {series: 'refrain_config_drift{job="refrain",instance="c"}', values: '2x300'}
       - {series: 'refrain_config_refused{job="refrain",instance="c"}', values: '1x300'}
@@ -148,6 +150,7 @@ tests:
         eval_time: 70m
         exp_samples:
           - {labels: '{alertname="RefrainDiskSlow",instance="a"}', value: 1}
+          - {labels: '{alertname="RefrainStalls",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainClockOff",instance="b"}', value: 1}
           - {labels: '{alertname="RefrainConfigDrift",instance="c"}', value: 1}
           - {labels: '{alertname="RefrainConfigRefused",instance="c"}', value: 1}

@@ -122,6 +122,16 @@ groups:
             leader, or two nodes are slow, every write is delayed. Move the data directory to a
             dedicated disk.
 
+      - alert: RefrainStalls
+        expr: rate(refrain_stalled_seconds_total{job="refrain"}[5m]) > 0.05
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The node {{ $labels.instance }} stalls repeatedly'
+          description: >-
+            The node is unresponsive for {{ $value | humanizePercentage }} of the time. Stalls delay
+            every call and can cause elections. Check for CPU throttling and swapping.
+
       - alert: RefrainClockOff
         expr: abs(refrain_clock_ahead_seconds{job="refrain"}) > 5
         for: 1m

@@ -11,6 +11,7 @@ mod logging;
 mod reload;
 mod restore;
 mod run;
+mod stalls;
 mod stored_state;
 mod traces;
 
@@ -200,7 +201,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         principals: active_config.roster(),
         stamp_ttl: config.stamp_life,
         insecure: config.insecure,
-        meters,
+        meters: meters.clone(),
         drain: drain.clone(),
     };
     let edge = ApiServer::new(parts, config.max_calls, config.reflection, |api| {
@@ -217,6 +218,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         consensus,
         edge,
         feed,
+        meters,
         clients: acceptor.let_in(deps.client_listener.incoming()),
         public,
         peers: Door::for_peers(peers, plain).let_in(deps.peer_listener.incoming()),
@@ -257,6 +259,7 @@ struct Node {
     consensus: Consensus,
     edge: ApiServer,
     feed: Feed,
+    meters: Meters,
     clients: Incoming,
     public: Option<Incoming>,
     peers: Incoming,
@@ -277,6 +280,7 @@ impl Node {
             AbortOnDropHandle::new(tokio::spawn(encryption::watch_certificate(certificate)))
         });
         let _statistics = AbortOnDropHandle::new(tokio::spawn(self.feed.maintain_statistics()));
+        let _stalls = AbortOnDropHandle::new(tokio::spawn(stalls::measure(self.meters)));
         let serve = self.edge.serve(
             self.clients,
             self.public,

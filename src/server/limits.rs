@@ -24,6 +24,15 @@ pub const ISSUER_KEYS_TTL: (Duration, Duration) =
 /// Timeout for forming a single-node cluster on first start.
 pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(60);
 
+// Runtime stalls
+
+/// Interval of the timer that detects stalls. A stall is underestimated by up to this much.
+pub const STALL_PROBE_INTERVAL: Duration = Duration::from_millis(20);
+/// Minimum time for which the longest stall is reported.
+pub const STALL_WINDOW: Duration = Duration::from_secs(60);
+/// Minimum length of a stall that counts toward the total stall time.
+pub const LONG_STALL: Duration = Duration::from_millis(250);
+
 // Logging and tracing
 
 /// Capacity of the log queue. Lines that do not fit are dropped, and the number of dropped lines is

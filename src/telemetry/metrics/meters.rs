@@ -1,6 +1,6 @@
 //! Counters and timers.
 
-use std::time::Duration;
+use std::{sync::atomic::AtomicU64, time::Duration};
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -95,6 +95,8 @@ pub struct Meters {
     log_sync: Timer,
     spans: SpanCounters,
     peer_messages: Counter,
+    longest_stall: Gauge<f64, AtomicU64>,
+    stalled: Counter<f64, AtomicU64>,
     /// Time from proposing a write to applying it, measured on the leader.
     pub commit: Timer,
     /// Time taken for a quorum to confirm a batch of reads.
@@ -111,6 +113,8 @@ impl Default for Meters {
             log_sync: Timer::default(),
             spans: SpanCounters::default(),
             peer_messages: Counter::default(),
+            longest_stall: Gauge::default(),
+            stalled: Counter::default(),
             commit: Timer::default(),
             read_round: Timer::default(),
         }
@@ -150,6 +154,14 @@ impl Meters {
         self.peer_messages.inc_by(2);
     }
 
+    pub fn set_longest_stall(&self, stall: Duration) {
+        self.longest_stall.set(stall.as_secs_f64());
+    }
+
+    pub fn record_long_stall(&self, stall: Duration) {
+        self.stalled.inc_by(stall.as_secs_f64());
+    }
+
     pub fn config_refused(&self, rejected: bool) {
         self.config_refused.set(rejected.into());
     }
@@ -176,6 +188,19 @@ impl Meters {
             "Number of Raft, read index and forwarded write requests sent to other nodes, plus \
              their responses",
             self.peer_messages.clone(),
+        );
+        registry.register_with_unit(
+            "longest_stall",
+            "Longest time in the last one to two minutes during which the node ran no other task, \
+             because one task was busy or the process had no CPU",
+            Unit::Seconds,
+            self.longest_stall.clone(),
+        );
+        registry.register_with_unit(
+            "stalled",
+            "Total duration of the stalls that lasted at least 250 ms",
+            Unit::Seconds,
+            self.stalled.clone(),
         );
         registry.register(
             "config_refused",
