@@ -339,7 +339,7 @@ pub const DEFAULT_WATCH_HEARTBEAT_MS: u32 = 5_000;
 pub const MAX_WATCH_FILTERS: usize = 64;
 /// Maximum number of concurrent snapshot reads per node. Watches, backups and gates each have this
 /// many. Each read can keep an entire old state in memory. Error: `TOO_MANY_SNAPSHOTS`.
-pub const MAX_CONCURRENT_SNAPSHOT_READS: usize = 4;
+pub const MAX_CONCURRENT_SNAPSHOT_READS: usize = 6;
 /// Time after which the server ends a snapshot read if the client accepts no more data. Error:
 /// `READER_IDLE`.
 pub const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(60);

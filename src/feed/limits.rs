@@ -14,7 +14,7 @@ pub const SNAPSHOT_BATCH_SCAN: usize = 16_384;
 // Exports
 
 /// Maximum number of events in one export batch, which the runtime thread formats in one step.
-pub const MAX_EXPORT_BATCH_EVENTS: usize = 512;
+pub const MAX_EXPORT_BATCH_EVENTS: usize = 256;
 /// Maximum number of journal reads for one export batch. If no event matches by then, an empty
 /// batch is returned.
 pub const MAX_READS_PER_EXPORT_BATCH: usize = 64;

@@ -16,7 +16,7 @@ use super::{
     support::{Node, assert_status, email},
 };
 
-/// Starts a node with the principals `greedy` and `other`, and opts out `thousands` × 1,000 people.
+/// Starts a node with the principals `greedy` and `other`, and imports thousands of people.
 async fn start(thousands: usize) -> Node {
     let principal = |name: &str| (name.to_owned(), vec![grant(&Permission::ALL, None, None)]);
     let node = with_principals(["greedy", "other"].map(principal)).await;
@@ -74,7 +74,7 @@ async fn stalled_watch_snapshots_block_neither_backups_nor_other_principals() {
     let (greedy, status) = exhaust_watches(&node, "greedy", true).await;
     assert_status(&status, Code::ResourceExhausted, "TOO_MANY_SNAPSHOTS");
     let (other, _) = exhaust_watches(&node, "other", true).await;
-    assert_eq!((greedy.len(), other.len()), (3, 1));
+    assert_eq!((greedy.len(), other.len()), (5, 1));
     assert_backup_completes(&node, "greedy").await;
 }
 
@@ -96,7 +96,7 @@ async fn export_batches_are_bounded_and_resumable() {
     let mut batches = batches.await.unwrap().into_inner();
     let (mut next, mut is_complete) = (1, false);
     while let Some(batch) = batches.message().await.unwrap() {
-        assert!(!is_complete && batch.events.len() <= 512);
+        assert!(!is_complete && batch.events.len() <= 256);
         let revisions = batch.events.iter().map(|event| event.revision);
         assert!(revisions.eq(next..batch.next_revision));
         (next, is_complete) = (batch.next_revision, batch.complete);

@@ -103,7 +103,7 @@ mod tests {
     #[tokio::test]
     async fn stream_that_is_always_ready_lets_other_tasks_run() {
         let frames = stream::repeat_with(|| {
-            // Stands in for the CPU time of a frame.
+            // Simulates the CPU time of a frame.
             std::thread::sleep(TIME_SLICE);
             Ok::<_, Infallible>("frame")
         });
