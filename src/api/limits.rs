@@ -60,6 +60,19 @@ pub const EARLIER_EVENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time to wait for more import rows before the buffered rows are written as one command.
 pub const IMPORT_LINGER: Duration = Duration::from_millis(100);
 
+// Work on the runtime thread
+
+/// Maximum number of calls that run on the blocking pool at the same time. A call that is waiting
+/// for I/O does not count.
+pub const OFFLOAD_THREADS: usize = 4;
+/// Maximum size of a REST check or write that is handled on the runtime thread, in bytes.
+pub const INLINE_JSON_BYTES: u64 = 16 << 10;
+/// Maximum size of a gRPC batch check that is handled on the runtime thread, in bytes.
+pub const INLINE_BATCH_BYTES: usize = 64 << 10;
+/// Maximum product of purposes and subject tokens that a preference query evaluates under the state
+/// lock.
+pub const VERDICTS_PER_LOCK: usize = 64;
+
 // Journal search
 
 /// Maximum number of events scanned for one page of search results.
@@ -82,16 +95,16 @@ pub const CENSUS_MAX_AGE: Duration = Duration::from_secs(600);
 
 /// Maximum number of processing reports evaluated per acquisition of the state lock.
 pub const REPORTS_PER_LOCK: usize = 100;
+/// Number of subject tokens after which no more reports are added to such a group.
+pub const REPORT_TOKENS_PER_LOCK: usize = 256;
 /// Length of the pause after evaluating reports, as a multiple of the evaluation time. The pause
 /// leaves capacity for other requests.
 pub const REPORT_PAUSE_FACTOR: u32 = 19;
 
-// Tokenizing. The unit is the work for one plain email address, about a microsecond.
+// Batches of checks
 
-/// Work after which a call yields to other tasks.
-pub const TOKENIZING_WORK_PER_YIELD: usize = 1_024;
-/// Maximum work of a batch that is evaluated under the state lock. A larger batch is evaluated on a
+/// Maximum size of a batch that is evaluated under the state lock. A larger batch is evaluated on a
 /// clone of the state.
-pub const TOKENIZING_WORK_PER_LOCK: usize = 256;
+pub const CHECKS_PER_LOCK: usize = 128;
 /// Maximum size of a check that waits in a stream, in bytes. Every valid check is smaller.
 pub const MAX_QUEUED_CHECK_BYTES: usize = 16 << 10;

@@ -302,9 +302,6 @@ pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub const MAX_CONCURRENT_UPLOADS: usize = 3;
 /// Maximum number of concurrent uploads of one principal to a node. Error: `OVERLOADED`.
 pub const MAX_UPLOADS_PER_PRINCIPAL: usize = 2;
-/// Maximum number of audit log exports that a node's console sends concurrently. Error:
-/// `OVERLOADED`.
-pub const MAX_CONCURRENT_EXPORTS: usize = 256;
 /// Lifetime of a console session, in milliseconds; long enough for a working day.
 pub const SESSION_TTL_MS: u64 = 12 * 60 * 60 * 1_000;
 /// Time allowed for completing an SSO login at the identity provider, in milliseconds.
@@ -363,9 +360,14 @@ pub const DEFAULT_WATCH_HEARTBEAT_MS: u32 = 5_000;
 /// Maximum number of namespaces in a watch filter. The same limit applies to purposes. Error:
 /// `TOO_MANY_FILTERS`.
 pub const MAX_WATCH_FILTERS: usize = 64;
-/// Maximum number of concurrent snapshot reads per node. Each read can keep an entire old state in
-/// memory. Error: `TOO_MANY_SNAPSHOTS`.
-pub const MAX_CONCURRENT_SNAPSHOT_READS: usize = 4;
+/// Maximum number of concurrent snapshot reads per node. Watches, backups and gates each have this
+/// many. Each read can keep an entire old state in memory. Error: `TOO_MANY_SNAPSHOTS`.
+pub const MAX_CONCURRENT_SNAPSHOT_READS: usize = 6;
+/// Time after which the server ends a snapshot read if the client accepts no more data. Error:
+/// `READER_IDLE`.
+pub const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum number of concurrent audit exports per node. Error: `OVERLOADED`.
+pub const MAX_CONCURRENT_EXPORTS: usize = 256;
 
 // Permits
 
@@ -444,6 +446,9 @@ pub const MAX_CALLS_PER_CONNECTION: u32 = 2_048;
 /// Maximum number of open watches and check streams per node. They do not count toward `max_calls`,
 /// so idle streams cannot crowd out checks. Error: `OVERLOADED`.
 pub const MAX_LONG_LIVED_CALLS: usize = 1_024;
+/// Maximum number of open backup and gate snapshot streams per node. They do not count toward
+/// [`MAX_LONG_LIVED_CALLS`], so watches cannot crowd them out. Error: `OVERLOADED`.
+pub const MAX_TRANSFER_STREAMS: usize = 64;
 /// Maximum number of reads waiting for a quorum check on one node. Error: `OVERLOADED`.
 pub const MAX_PENDING_READS: usize = 65_536;
 /// Maximum time by which the leader's clock may be ahead of the median of the members' clocks, in

@@ -2,7 +2,6 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use refrain_admission::Pool;
 use refrain_api::Api;
 use refrain_base::limits;
 use tokio::sync::Semaphore;
@@ -21,8 +20,6 @@ pub struct WebState {
 
 pub struct Shared {
     pub session: SessionKey,
-    /// Limits concurrent exports by principal. The middleware cannot identify console users.
-    pub exports: Pool,
     /// Limits concurrent SSO logins.
     pub sso_logins: Arc<Semaphore>,
     /// Limits the number of uploaded lists held in memory at once.
@@ -35,7 +32,6 @@ impl WebState {
     pub fn new(api: Api, peer_key: &[u8; 32]) -> Self {
         let shared = Arc::new(Shared {
             session: SessionKey::derive(peer_key),
-            exports: Pool::new(limits::MAX_CONCURRENT_EXPORTS),
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
             uploads: UploadSlots::default(),
             public: PublicLimits::new(),

@@ -12,6 +12,7 @@ use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
     ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
 };
+use refrain_storage::Pacer;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
@@ -20,7 +21,7 @@ use zeroize::Zeroize as _;
 
 use crate::{
     Api, Call,
-    convert::{self, Converter, Pacer, RawIdentifiers},
+    convert::{self, Converter, RawIdentifiers},
     limits,
     status::{Failure, Input, Transport},
 };
@@ -157,14 +158,10 @@ impl Api {
 pub(super) async fn convert_row(
     converter: &Converter<'_>,
     row: v1::ImportRow,
-    pacer: &mut Pacer,
 ) -> Result<ImportRow, Rejection> {
     let mut identifiers = RawIdentifiers(row.identifiers);
     if identifiers.len() > limits::MAX_IDENTIFIERS {
         return Err(Rejection::TooManyIdentifiers);
-    }
-    for _ in 0..=converter.settings.children.len() {
-        pacer.spend(&identifiers).await;
     }
     // Suffix matching is only needed if the namespace has no default country for phone numbers.
     if converter.settings.country.is_none() {
@@ -232,7 +229,6 @@ struct Import<'a> {
     namespace: Namespace,
     /// The converter of the buffered rows.
     converter: Converter<'a>,
-    pacer: Pacer,
     schema_version: u32,
     /// The list to import into. `None` if some cluster members do not yet support storing imported
     /// lists separately from other preferences.
@@ -271,7 +267,6 @@ impl<'a> Import<'a> {
             call,
             id,
             converter,
-            pacer: Pacer::default(),
             namespace,
             schema_version: header.schema_version,
             first_row: 0,
@@ -338,14 +333,16 @@ impl<'a> Import<'a> {
             self.flush().await?;
             self.first_row = message.first_row;
         }
+        let mut pacer = Pacer::start();
         for row in message.rows {
+            pacer.pace().await;
             if self.rows.is_empty() {
                 // The settings may have changed since the previous chunk.
                 let deadline = self.call.deadline.long_call_step();
                 self.converter = self.api.write_converter(&self.namespace, deadline).await?;
             }
             let number = self.first_row + self.rows.len() as u64;
-            let row = convert_row(&self.converter, row, &mut self.pacer).await;
+            let row = convert_row(&self.converter, row).await;
             let row = row.unwrap_or_else(|rejection| {
                 self.rejected.push((number, rejection));
                 ImportRow::Refused

@@ -7,10 +7,11 @@ use refrain_domain::{
     PurposeName, Rejection, ServiceName, SubjectToken, Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
+use refrain_storage::Pacer;
 
 use crate::{
     Api, Call,
-    convert::{self, Pacer, RawIdentifiers},
+    convert::{self, RawIdentifiers},
     limits,
     status::{Failure, Input},
 };
@@ -65,11 +66,11 @@ impl Api {
         });
         let plan = plan.map_err(Failure::from);
         self.record_usage(&service, request.schema_version, &plan);
-        let (plan, mut pacer) = (plan?, Pacer::default());
+        let (plan, mut pacer) = (plan?, Pacer::start());
         let mut results = Vec::with_capacity(identifiers.len());
         for identifier in identifiers.chunks(1) {
             results.push(decide(&plan, &converter.tokens(identifier)));
-            pacer.spend(identifier).await;
+            pacer.pace().await;
         }
         Ok(v1::CheckAudienceResponse {
             results,
@@ -94,9 +95,10 @@ impl Api {
         let converter =
             self.authorized_converter(&call, Permission::Import, &namespace, call.deadline.step());
         let converter = converter.await?;
-        let (mut rows, mut rejected, mut pacer) = (Vec::new(), Vec::new(), Pacer::default());
+        let (mut rows, mut rejected, mut pacer) = (Vec::new(), Vec::new(), Pacer::start());
         for (number, row) in (0..).zip(request.rows) {
-            let row = super::import::convert_row(&converter, row, &mut pacer).await;
+            pacer.pace().await;
+            let row = super::import::convert_row(&converter, row).await;
             rows.push(row.unwrap_or_else(|rejection| {
                 rejected.push((number, rejection));
                 ImportRow::Refused

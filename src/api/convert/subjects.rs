@@ -9,10 +9,11 @@ use std::{ops::Deref, slice};
 use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{
-    Body, CommandOutcome, FormRef, IdentifierRef, Namespace, Rejection, State, SubjectToken,
-    TokenKey, TokenRole, TokenSettings, Tokenizer, TokensByNamespace, check_tokens, dedup_tokens,
+    Body, CommandOutcome, IdentifierRef, Namespace, Rejection, State, SubjectToken, TokenKey,
+    TokenRole, TokenSettings, Tokenizer, TokensByNamespace, check_tokens, dedup_tokens,
 };
 use refrain_proto::v1::{Identifier, identifier::Form};
+use refrain_storage::Pacer;
 use tokio::time::Instant;
 use zeroize::Zeroize as _;
 
@@ -43,32 +44,6 @@ impl Drop for RawIdentifiers {
             if let Some(Form::Value(raw)) = &mut identifier.form {
                 raw.zeroize();
             }
-        }
-    }
-}
-
-/// Estimates the cost of deriving an identifier's tokens. A plain email address costs 1.
-pub fn tokenizing_work<'a>(identifier: impl Into<IdentifierRef<'a>>) -> usize {
-    let identifier = identifier.into();
-    match identifier.form {
-        Some(FormRef::Value(_)) if identifier.r#type == "phone" => 32,
-        Some(FormRef::Value(raw)) if !raw.is_ascii() => 16,
-        Some(FormRef::Value(raw)) => 1 + raw.len() / 64,
-        _ => 1,
-    }
-}
-
-/// Makes a long series of conversions yield to other tasks.
-#[derive(Default)]
-pub struct Pacer(usize);
-
-impl Pacer {
-    /// Counts the work of converting `identifiers`, and yields once enough has accumulated.
-    pub async fn spend(&mut self, identifiers: &[Identifier]) {
-        self.0 += identifiers.iter().map(tokenizing_work).sum::<usize>();
-        if self.0 >= limits::TOKENIZING_WORK_PER_YIELD {
-            self.0 = 0;
-            tokio::task::yield_now().await;
         }
     }
 }
@@ -157,9 +132,12 @@ impl Converter<'_> {
     /// token cannot be converted to another namespace. Opt-outs for the skipped identifiers still
     /// take effect, because a check in a child namespace also consults the parent namespace.
     pub async fn child_tokens(&self, identifiers: &[Identifier]) -> TokensByNamespace {
+        if self.settings.children.is_empty() {
+            return Vec::new();
+        }
         // A request with more than `MAX_IDENTIFIERS` identifiers is rejected anyway.
         let identifiers = &identifiers[..identifiers.len().min(limits::MAX_IDENTIFIERS)];
-        let (mut by_child, mut pacer) = (Vec::new(), Pacer::default());
+        let (mut by_child, mut pacer) = (Vec::new(), Pacer::start());
         for (namespace, country) in &self.settings.children {
             let tokenizer = Tokenizer {
                 key: self.key,
@@ -169,6 +147,7 @@ impl Converter<'_> {
             };
             let mut tokens = Vec::new();
             for identifier in identifiers {
+                pacer.pace().await;
                 if !matches!(identifier.form, Some(Form::Token(_))) {
                     tokens.extend(
                         tokenizer
@@ -181,7 +160,6 @@ impl Converter<'_> {
             if check_tokens(&tokens).is_ok() {
                 by_child.push((namespace.clone(), tokens));
             }
-            pacer.spend(identifiers).await;
         }
         by_child
     }

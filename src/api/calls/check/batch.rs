@@ -3,12 +3,13 @@
 //! Consecutive checks usually differ only in their identifiers. Such a run shares one
 //! [`CheckParams`], and is parsed, authorized, planned and counted once.
 
-use std::{mem, ops::Range, sync::Arc};
+use std::{cell::OnceCell, mem, sync::Arc};
 
 use prost::Message as _;
 use refrain_admission::{Permission, Requirement};
 use refrain_domain::{CheckPlan, Millis, Rejection, Revision, State, Tokenizer, Verdict};
 use refrain_proto::v1::CheckRequest;
+use refrain_storage::Pacer;
 use tokio::time::Instant;
 
 use super::{Check, CheckParams, request::BatchRef};
@@ -76,74 +77,64 @@ impl Api {
             verdicts: Vec::with_capacity(len),
             revision: 0,
         };
-        let is_small = batch.end_of_work(0, limits::TOKENIZING_WORK_PER_LOCK) == len;
+        let mut needs_clone = len > limits::CHECKS_PER_LOCK;
         let need = Requirement::anywhere(Permission::Check);
-        let frozen = self.read_with_deadline(call, deadline, need, |state, at| {
-            decided.revision = state.revision();
-            if is_small {
-                self.decide_items(call, (state, at), batch, 0..len, &mut decided);
+        let read = self.read_in_steps(call, deadline, need, |state, at, pacer| {
+            if !mem::take(&mut needs_clone) {
+                self.decide_until_due(call, (state, at), batch, pacer, &mut decided);
             }
-            Ok((!is_small).then(|| Box::new((state.clone(), at))))
+            Ok((decided.checks.len() == len).then(|| state.revision()))
         });
-        if let Some(frozen) = frozen.await? {
-            loop {
-                let start = decided.checks.len();
-                let end = batch.end_of_work(start, limits::TOKENIZING_WORK_PER_YIELD);
-                self.decide_items(call, (&frozen.0, frozen.1), batch, start..end, &mut decided);
-                if end == len {
-                    break;
-                }
-                tokio::task::yield_now().await;
-            }
-        }
+        decided.revision = read.await?;
         Ok(decided)
     }
 
-    fn decide_items(
+    /// Adds the next checks to `decided`, until the batch or the time slice ends.
+    fn decide_until_due(
         &self,
         call: &Call,
         (state, at): (&State, Millis),
         batch: &BatchRef<'_>,
-        items: Range<usize>,
+        pacer: &mut Pacer,
         decided: &mut Decided,
     ) {
-        for run in batch.runs(items.clone()) {
+        for run in batch.runs(decided.checks.len()) {
             let params = CheckParams::parse(call, &run[0].0).map_err(Failure::from);
             let params = params.and_then(|params| {
                 (call.caller).authorize(&params.need().into(), Some(state.registry()))?;
                 Ok(Arc::new(params))
             });
-            let params = match params {
-                Ok(params) => params,
-                Err(failure) => {
-                    decided
-                        .checks
-                        .extend(run.iter().map(|_| Err(failure.clone())));
-                    continue;
+            let namespace = params.as_ref().ok().map(|params| &params.namespace);
+            let parent = namespace.and_then(|namespace| state.parent(namespace));
+            let country = namespace.and_then(|namespace| state.phone_country(namespace));
+            // The plan is made from the first check that succeeds.
+            let first = OnceCell::new();
+            let mut plan: Option<CheckPlan<'_>> = None;
+            for item in run {
+                if pacer.is_due() {
+                    return;
                 }
-            };
-            let parent = state.parent(&params.namespace);
-            let tokenizer = Tokenizer {
-                key: &self.parts().token_key,
-                namespace: &params.namespace,
-                parent: parent.as_ref(),
-                country: state.phone_country(&params.namespace),
-            };
-            decided.checks.extend(run.iter().map(|item| {
-                let tokens = tokenizer.tokens(batch.identifiers(item))?;
-                let params = Arc::clone(&params);
-                Ok(Check { params, tokens })
-            }));
+                let check = params.clone().and_then(|params| {
+                    let tokenizer = Tokenizer {
+                        key: &self.parts().token_key,
+                        namespace: &params.namespace,
+                        parent: parent.as_ref(),
+                        country,
+                    };
+                    let tokens = tokenizer.tokens(batch.identifiers(item))?;
+                    Ok(Check { params, tokens })
+                });
+                let verdict = check.as_ref().map_err(Failure::clone).and_then(|check| {
+                    if let Some(plan) = &plan {
+                        return Ok(plan.decide(&check.tokens)?);
+                    }
+                    let verdict = check.decide(state, at)?;
+                    plan = Some(state.plan_check(&first.get_or_init(|| check.clone()).query(at))?);
+                    Ok(verdict)
+                });
+                decided.checks.push(check);
+                decided.verdicts.push(verdict);
+            }
         }
-        let mut run: Option<(&Check, CheckPlan<'_>)> = None;
-        let verdicts = decided.checks[items].iter().map(|check| {
-            let check = check.as_ref().map_err(Failure::clone)?;
-            let (_, plan) = match &run {
-                Some(run) if check.is_in_run_of(run.0) => run,
-                _ => run.insert((check, state.plan_check(&check.query(at))?)),
-            };
-            Ok(plan.decide(&check.tokens)?)
-        });
-        decided.verdicts.extend(verdicts);
     }
 }

@@ -56,6 +56,7 @@ pub struct CheckParams {
 }
 
 /// A parsed check request, with identifiers converted to subject tokens.
+#[derive(Clone)]
 pub struct Check {
     pub params: Arc<CheckParams>,
     pub tokens: Vec<SubjectToken>,

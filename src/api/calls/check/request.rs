@@ -5,7 +5,7 @@ use std::ops::Range;
 use refrain_domain::{FormRef, IdentifierRef, Revision, wire::read_fields};
 use refrain_proto::v1::CheckRequest;
 
-use crate::{convert::tokenizing_work, limits};
+use crate::limits;
 
 /// Estimated size of an encoded check in bytes, used to preallocate.
 const ITEM_BYTES: usize = 40;
@@ -149,24 +149,9 @@ impl<'a> BatchRef<'a> {
         &self.identifiers[item.1.clone()]
     }
 
-    /// Groups consecutive items that differ only in their identifiers.
-    pub fn runs(&self, items: Range<usize>) -> impl Iterator<Item = &[Item<'a>]> {
-        self.items[items].chunk_by(|one, next| one.0 == next.0)
-    }
-
-    /// Returns the end of the items from `start` whose tokenizing work reaches `budget`.
-    pub fn end_of_work(&self, start: usize, budget: usize) -> usize {
-        let mut work = 0;
-        let within = self.items[start..].iter().take_while(|item| {
-            let is_within = work < budget;
-            work += self
-                .identifiers(item)
-                .iter()
-                .map(tokenizing_work)
-                .sum::<usize>();
-            is_within
-        });
-        start + within.count()
+    /// Groups the items from `start` into runs that differ only in their identifiers.
+    pub fn runs(&self, start: usize) -> impl Iterator<Item = &[Item<'a>]> {
+        self.items[start..].chunk_by(|one, next| one.0 == next.0)
     }
 }
 

@@ -11,7 +11,6 @@ use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Transport},
 };
-use refrain_authority::Unavailable;
 use refrain_formats::json;
 use refrain_table::events::{readable_header, readable_line};
 
@@ -97,8 +96,6 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
             .rate_limiter()
             .map(|limiter| limiter.open(StreamKind::Stream))
             .transpose()?;
-        let slot = visitor.web.shared.exports.try_acquire(Some(call.caller()));
-        let slot = slot.ok_or(Unavailable::Overloaded)?;
         let mut outdated = Box::pin(
             visitor
                 .web
@@ -114,7 +111,7 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
         // Treat the export like any other stream: hold a concurrency permit until it ends, and
         // abort it if the principal's configuration changes.
         let chunks = chunks.map(move |chunk| {
-            let _ = (&permit, &slot);
+            let _ = &permit;
             match (&mut outdated).now_or_never() {
                 Some(()) => Err(Transport::PrincipalChanged.into()),
                 None => chunk,
