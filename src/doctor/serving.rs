@@ -68,7 +68,8 @@ fn unready_alarm(node: &Member) -> Option<String> {
         _ if health.ready => return None,
         "token_key_mismatch" => "restart it with the cluster's token key",
         _ if node.role == "none" => {
-            "run `refrain cluster init` for a new cluster, or `refrain cluster add` against a member"
+            "run `refrain cluster init` for a new cluster, or `refrain cluster add` against a \
+             member"
         }
         "starting" | "replaying" | "recovering" => "wait until it has caught up",
         _ => "see its log",
