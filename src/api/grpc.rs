@@ -133,7 +133,8 @@ async fn batch_check(
         let encoded = if request.len() <= limits::INLINE_BATCH_BYTES {
             api.batch_check_encoded(call, request).await
         } else {
-            let (api, offload) = (api.clone(), api.0.large_batches.clone());
+            let offload = api.0.large_batches.of(call.caller.principal().as_str());
+            let api = api.clone();
             let check = Box::pin(async move { api.batch_check_encoded(call, request).await });
             offload.run(check).await.map_err(|_| Failure::Panicked)?
         };

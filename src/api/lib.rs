@@ -57,7 +57,7 @@ use self::{
         deadline::Deadline,
         trace,
     },
-    offload::Offload,
+    offload::Offloads,
     slots::Slots,
     snapshots::SnapshotReads,
     status::{Failure, input},
@@ -108,7 +108,7 @@ struct Shared {
     gate_snapshots: SnapshotReads,
     /// Limits audit exports. The middleware cannot attribute the console's exports to a principal.
     exports: Slots,
-    large_batches: Offload,
+    large_batches: Offloads,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
@@ -182,7 +182,7 @@ impl Api {
             backup_snapshots: SnapshotReads::default(),
             gate_snapshots: SnapshotReads::default(),
             exports: Slots::new(limits::MAX_CONCURRENT_EXPORTS),
-            large_batches: Offload::new(limits::OFFLOAD_THREADS),
+            large_batches: Offloads::default(),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
         }))

@@ -62,9 +62,6 @@ pub const IMPORT_LINGER: Duration = Duration::from_millis(100);
 
 // Work on the runtime thread
 
-/// Maximum number of calls that run on the blocking pool at the same time. A call that is waiting
-/// for I/O does not count.
-pub const OFFLOAD_THREADS: usize = 4;
 /// Maximum size of a REST check or write that is handled on the runtime thread, in bytes.
 pub const INLINE_JSON_BYTES: u64 = 16 << 10;
 /// Maximum size of a gRPC batch check that is handled on the runtime thread, in bytes.

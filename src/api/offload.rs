@@ -1,13 +1,17 @@
 //! Polls futures on the blocking pool, so that their CPU time does not stall the runtime.
 
 use std::{
+    collections::BTreeMap,
     io,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll, Wake, Waker},
 };
 
 use refrain_storage::off_thread;
-use tokio::sync::{Notify, Semaphore};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, Semaphore},
+};
 use tracing::Instrument as _;
 
 /// An executor for CPU-intensive futures. A future occupies a thread only while it is being polled.
@@ -16,6 +20,24 @@ use tracing::Instrument as _;
 /// log entries.
 #[derive(Clone)]
 pub struct Offload(Arc<Semaphore>);
+
+/// One executor per owner, so that a principal's slow calls never queue ahead of another's.
+#[derive(Default)]
+pub struct Offloads(Mutex<BTreeMap<String, Offload>>);
+
+impl Offloads {
+    /// Returns the owner's executor, which has one more thread than the runtime has workers.
+    pub fn of(&self, owner: &str) -> Offload {
+        let mut executors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(executor) = executors.get(owner) {
+            return executor.clone();
+        }
+        executors.retain(|_, executor| Arc::strong_count(&executor.0) > 1);
+        let executor = Offload::new(Handle::current().metrics().num_workers() + 1);
+        executors.insert(owner.to_owned(), executor.clone());
+        executor
+    }
+}
 
 struct Wakeup(Notify);
 
@@ -68,6 +90,14 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+
+    #[tokio::test]
+    async fn busy_owner_leaves_threads_for_others() {
+        let offloads = Offloads::default();
+        let _busy = offloads.of("greedy").0.try_acquire_many_owned(2).unwrap();
+        assert_eq!(offloads.of("other").run(async { 7 }).await.unwrap(), 7);
+        assert_eq!(offloads.of("greedy").0.available_permits(), 0);
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn waiting_future_frees_its_thread_and_resumes_off_the_runtime() {

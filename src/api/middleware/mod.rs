@@ -42,7 +42,7 @@ use self::{
 };
 use super::{
     ingress::{Ingress, is_probe},
-    offload::Offload,
+    offload::Offloads,
     proxy,
     slots::Slots,
     status::{Failure, Transport},
@@ -101,7 +101,7 @@ struct Shared {
     long_lived: Slots,
     transfers: Slots,
     renewals: Slots,
-    offload: Offload,
+    offloads: Offloads,
     read_ahead: ReadAhead,
 }
 
@@ -121,7 +121,7 @@ impl Middleware {
             long_lived: Slots::new(limits::MAX_LONG_LIVED_CALLS),
             transfers: Slots::new(limits::MAX_TRANSFER_STREAMS),
             renewals: Slots::new(2 * limits::MAX_GATES),
-            offload: Offload::new(limits::OFFLOAD_THREADS),
+            offloads: Offloads::default(),
             read_ahead: ReadAhead::new(),
         }))
     }
@@ -263,7 +263,8 @@ where
         // Log only the HTTP method for REST, because the path may contain subject tokens or raw
         // identifiers sent by mistake.
         let (method, call) = (request.method().clone(), grpc.then(|| path.to_owned()));
-        let is_offloaded = placement::is_offloaded(&request);
+        let offload = placement::is_offloaded(&request)
+            .then(|| shared.offloads.of(placement::owner(&request)));
         let streamed = grpc && CLIENT_STREAMING.contains(&path);
         let mut invalidated = if long_lived || streamed {
             shared.access.caller_invalidated(&request)
@@ -282,7 +283,7 @@ where
             request
         };
         let result = self.inner.call(request);
-        let result = if is_offloaded {
+        let result = if let Some(offload) = offload {
             // The content type is not enough: any route can receive a request with that of gRPC.
             let is_unary =
                 !long_lived && call.as_deref().and_then(access::known_call_name).is_some();
@@ -292,14 +293,7 @@ where
                 result.boxed()
             };
             let panicked = move |_| Ok(error_response(Failure::Panicked, grpc));
-            Either::Left(
-                shared
-                    .offload
-                    .clone()
-                    .run(result)
-                    .unwrap_or_else(panicked)
-                    .boxed(),
-            )
+            Either::Left(offload.run(result).unwrap_or_else(panicked).boxed())
         } else {
             Either::Right(result)
         };

@@ -12,6 +12,7 @@ use axum::{
 use http_body_util::BodyExt as _;
 use tonic::body::Body;
 
+use super::access;
 use crate::limits;
 
 /// Returns whether the handler of a request runs off the runtime thread.
@@ -50,6 +51,16 @@ pub fn is_offloaded(request: &Request<Body>) -> bool {
     ["/admin/", "/console", "/docs", "/openapi.json", "/u/"]
         .iter()
         .any(|prefix| path.starts_with(prefix))
+}
+
+/// Returns the name under which an offloaded request queues: its principal, or its group of public
+/// routes. A principal's name contains no spaces.
+pub fn owner(request: &Request<Body>) -> &str {
+    match access::caller(request) {
+        Some(caller) => caller.principal().as_str(),
+        None if request.uri().path().starts_with("/u/") => "preference center",
+        None => "console and docs",
+    }
 }
 
 /// Encodes a unary gRPC response, which tonic otherwise encodes on the runtime thread when the body
