@@ -42,7 +42,7 @@ use self::{
 };
 use super::{
     ingress::{Ingress, is_probe},
-    offload::Offload,
+    offload::Offloads,
     proxy,
     status::{Failure, Transport},
 };
@@ -100,7 +100,7 @@ struct Shared {
     long_lived: Pool,
     transfers: Pool,
     renewals: Pool,
-    offload: Offload,
+    offloads: Offloads,
     read_ahead: ReadAhead,
 }
 
@@ -120,7 +120,7 @@ impl Middleware {
             long_lived: Pool::new(limits::MAX_LONG_LIVED_CALLS),
             transfers: Pool::new(limits::MAX_TRANSFER_STREAMS),
             renewals: Pool::new(2 * limits::MAX_GATES),
-            offload: Offload::new(limits::OFFLOAD_THREADS),
+            offloads: Offloads::default(),
             read_ahead: ReadAhead::new(),
         }))
     }
@@ -262,7 +262,8 @@ where
         // Log only the HTTP method for REST, because the path may contain subject tokens or raw
         // identifiers sent by mistake.
         let (method, call) = (request.method().clone(), grpc.then(|| path.to_owned()));
-        let is_offloaded = placement::is_offloaded(&request);
+        let offload = placement::is_offloaded(&request)
+            .then(|| shared.offloads.of(placement::owner(&request)));
         let streamed = grpc && CLIENT_STREAMING.contains(&path);
         let mut invalidated = if long_lived || streamed {
             shared.access.caller_invalidated(&request)
@@ -281,7 +282,7 @@ where
             request
         };
         let result = self.inner.call(request);
-        let result = if is_offloaded {
+        let result = if let Some(offload) = offload {
             // The content type is not enough: any route can receive a request with that of gRPC.
             let is_unary =
                 !long_lived && call.as_deref().and_then(access::known_call_name).is_some();
@@ -291,14 +292,7 @@ where
                 result.boxed()
             };
             let panicked = move |_| Ok(error_response(Failure::Panicked, grpc));
-            Either::Left(
-                shared
-                    .offload
-                    .clone()
-                    .run(result)
-                    .unwrap_or_else(panicked)
-                    .boxed(),
-            )
+            Either::Left(offload.run(result).unwrap_or_else(panicked).boxed())
         } else {
             Either::Right(result)
         };
