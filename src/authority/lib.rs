@@ -179,8 +179,8 @@ impl Authority {
     /// Stores an opt-out on this node's disk until it can be committed. On success, the opt-out has
     /// been fsynced. Set `maybe_applied` if an earlier attempt to write it had an unknown outcome.
     ///
-    /// The opt-out is replayed whatever the namespace's settings are by then, so its tokens must not
-    /// depend on the phone country.
+    /// The opt-out is replayed whatever the namespace's settings are by then, so its tokens must
+    /// not depend on the phone country.
     pub async fn spool(
         &self,
         caller: &Caller,

@@ -188,3 +188,7 @@ pub const REPORT_SEGMENT_BYTES: u64 = 1 << 20;
 pub const REPORT_DISK_RESERVE: u64 = 256 << 20;
 /// Maximum number of concurrent lookups in the stored processing reports.
 pub const MAX_REPORT_LOOKUPS: usize = 2;
+
+/// Work after which a command that undoes an import is complete, in records removed plus pairs of
+/// tokens unlinked. A command is applied without yielding.
+pub const MAX_UNDO_WORK: usize = 1_024;

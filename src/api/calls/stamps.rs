@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use refrain_admission::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
     Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, SubjectToken,
@@ -45,6 +46,7 @@ impl Api {
         let service = ServiceName::parse(&request.service)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let namespace = convert::namespace(&request.namespace)?;
+        (call.caller).authorize_namespace(&[Permission::Check], &namespace)?;
         let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
         let tokens = tokens(&claimed)?;

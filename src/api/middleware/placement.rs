@@ -56,7 +56,7 @@ pub fn is_offloaded(request: &Request<Body>) -> bool {
 /// Returns the name under which an offloaded request queues: its principal, or its group of public
 /// routes. A principal's name contains no spaces.
 pub fn owner(request: &Request<Body>) -> &str {
-    match access::caller(request) {
+    match access::caller_of(request) {
         Some(caller) => caller.principal().as_str(),
         None if request.uri().path().starts_with("/u/") => "preference center",
         None => "console and docs",

@@ -11,7 +11,7 @@ use refrain_storage::{journal::Journal, off_thread};
 use super::ticks;
 use crate::{
     core::Core,
-    limits::{FEED_READ_BYTES, MAX_UNDO_IDENTIFIERS, TASK_INTERVAL},
+    limits::{FEED_READ_BYTES, MAX_UNDO_IDENTIFIERS, MAX_UNDO_WORK, TASK_INTERVAL},
 };
 
 pub async fn run(core: Arc<Core>) {
@@ -68,7 +68,7 @@ fn read(
     after: Revision,
     until: Revision,
 ) -> Result<(Revision, Vec<SubjectToken>), String> {
-    let (mut to, mut tokens) = (after, Vec::new());
+    let (mut to, mut tokens, mut work) = (after, Vec::new(), 0);
     while to < until {
         let leaves = journal.read(to + 1, until, FEED_READ_BYTES);
         let leaves = leaves.map_err(|error| error.to_string())?;
@@ -77,7 +77,8 @@ fn read(
         }
         for (revision, leaf) in leaves {
             let event = Event::decode(&leaf).map_err(|error| error.to_string())?;
-            if tokens.len() + event.named_tokens().count() > MAX_UNDO_IDENTIFIERS {
+            let named = event.named_tokens().count();
+            if tokens.len() + named > MAX_UNDO_IDENTIFIERS || work >= MAX_UNDO_WORK {
                 return Ok((to, tokens));
             }
             let of_list = event
@@ -86,6 +87,7 @@ fn read(
                 .is_some_and(|source| source.name == *list);
             if of_list && event.follows.is_none() && event.namespace.as_ref() == Some(namespace) {
                 tokens.extend(event.named_tokens().cloned());
+                work += named * (named + event.purposes.len());
             }
             to = revision;
         }

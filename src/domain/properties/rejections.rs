@@ -1,4 +1,4 @@
-//! Checks that a rejection changes nothing, except for the opt-outs that the reply lists as applied.
+//! Checks that a rejection changes nothing, except for the opt-outs that the reply lists.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

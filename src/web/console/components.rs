@@ -204,7 +204,6 @@ fn console_message(reason: &str) -> Option<&'static str> {
             "Your access has changed or expired, so the action was stopped. Reload the page."
         }
         "MESSAGE_TOO_LARGE" => "The request is too large. Shorten the text or split the file.",
-        "PRINCIPAL_CHANGED" => "Your access has changed or expired. Sign in again to continue.",
         "OUTCOME_UNKNOWN" => {
             "The cluster did not respond in time, so the change may or may not have been saved. \
              Check the result and try again if needed."

@@ -182,6 +182,7 @@ impl State {
         tokens: &[SubjectToken],
         at: Millis,
     ) -> Vec<(&PurposeName, Reason)> {
+        let subject = self.merge_subject(owner, tokens);
         let reasons = self.registry.purposes().filter_map(|purpose| {
             let query = DecisionQuery {
                 namespace: self.namespaces.name(owner)?,
@@ -194,7 +195,7 @@ impl State {
                 region: None,
             };
             let id = self.registry.id(&purpose.name)?;
-            let verdict = self.verdict(&query, owner, id, purpose, false);
+            let verdict = self.merged_verdict(&query, &subject, (id, purpose), false);
             Some((&purpose.name, verdict.reason))
         });
         reasons.collect()

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::super::State;
 use super::super::registry::NamespaceId;
-use super::merge::{MergedRecords, RecordView};
+use super::merge::{MergedRecords, MergedSubject, RecordView};
 use super::record::{Key, Record, RecordKind};
 use super::records::SubjectRecords;
 use crate::{
@@ -211,6 +211,34 @@ impl State {
         purpose: &Purpose,
         overrides: bool,
     ) -> Verdict {
+        let subject = self.merge_subject(namespace, query.tokens);
+        self.merged_verdict(query, &subject, (id, purpose), overrides)
+    }
+
+    /// Merges the records of each of a subject's identifiers.
+    pub(crate) fn merge_subject<'a>(
+        &self,
+        namespace: NamespaceId,
+        tokens: &'a [SubjectToken],
+    ) -> MergedSubject<'a> {
+        let identifiers = SubjectToken::identifiers(tokens);
+        let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
+        MergedSubject {
+            namespace,
+            first: merged.next(),
+            others: merged.collect(),
+        }
+    }
+
+    /// Like [`Self::verdict`], for a subject that is evaluated for several purposes.
+    pub(crate) fn merged_verdict(
+        &self,
+        query: &DecisionQuery<'_>,
+        subject: &MergedSubject<'_>,
+        (id, purpose): (PurposeId, &Purpose),
+        overrides: bool,
+    ) -> Verdict {
+        let namespace = subject.namespace;
         let evaluated_at = self.evaluation_time(query.at);
         let verdict = |decision, reason, record: Option<&Record>| Verdict {
             decision,
@@ -244,12 +272,7 @@ impl State {
         let mut undecided = false;
         let mut denied_by_default = false;
         let mut overridden_by = None;
-        let identifiers = SubjectToken::identifiers(query.tokens);
-        let mut identifiers =
-            identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
-        // Most queries have a single identifier, so avoid allocating for the first one.
-        let (first, others): (_, Vec<_>) = (identifiers.next(), identifiers.collect());
-        for (tokens, merged) in first.iter().chain(&others) {
+        for (tokens, merged) in subject.identifiers() {
             let token = &tokens[0];
             let view = self.identifier_view(namespace, tokens, merged, evaluated_at);
             let denies = self.denies_by_default(namespace, tokens, query.region, purpose);

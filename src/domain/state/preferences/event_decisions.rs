@@ -46,12 +46,13 @@ impl State {
             .any(|subject| subject.identifier_type.as_str() == "phone");
         let is_complete =
             self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
+        let subject = self.merge_subject(id, tokens);
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
             let purpose = self
                 .registry
                 .purpose(at)
                 .filter(|purpose| !purpose.essential)?;
-            let verdict = self.verdict(&query, id, at, purpose, false);
+            let verdict = self.merged_verdict(&query, &subject, (at, purpose), false);
             let certain = is_complete || verdict.decision == Decision::Deny;
             certain.then(|| (purpose.name.clone(), verdict.decision))
         });

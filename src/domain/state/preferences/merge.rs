@@ -36,6 +36,20 @@ pub struct MergedRecords {
     listed: Vec<Record>,
 }
 
+/// The merged records of each identifier of a subject.
+pub struct MergedSubject<'a> {
+    pub namespace: NamespaceId,
+    /// Most subjects have a single identifier, which is stored without an allocation.
+    pub first: Option<(&'a [SubjectToken], MergedRecords)>,
+    pub others: Vec<(&'a [SubjectToken], MergedRecords)>,
+}
+
+impl<'a> MergedSubject<'a> {
+    pub fn identifiers(&self) -> impl Iterator<Item = &(&'a [SubjectToken], MergedRecords)> {
+        self.first.iter().chain(&self.others)
+    }
+}
+
 impl Records {
     /// Merges the records that are stored under the subject tokens of one identifier.
     ///

@@ -245,6 +245,9 @@ impl Apply<'_> {
             .map(|member| member.in_partition(partition))
         {
             let own = self.state.records.get(&identifier.key);
+            if !own.iter().any(|record| record.kind().is_linked()) {
+                continue;
+            }
             let person = self.state.person(identifier);
             // Keep a propagated opt-out if it may have been copied from an identifier that is still
             // linked. This is the case if that identifier has a record of its own for the same

@@ -98,17 +98,18 @@ impl State {
             ..*requested
         };
         let mut records = Vec::new();
-        for tokens in SubjectToken::identifiers(tokens) {
-            let (subject, merged) = (&tokens[0], self.merge_records(namespace_id, tokens));
+        let all = self.merge_subject(namespace_id, tokens);
+        for (tokens, merged) in all.identifiers() {
+            let subject = &tokens[0];
             let key = Key::new(namespace_id, subject.token);
-            let view = self.identifier_view(namespace_id, tokens, &merged, requested.at);
+            let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
             let active = view.own.iter();
             let active = active.filter_map(|record| self.resolve_record(&key, record));
             let mut active: Vec<StoredPreference> = active.collect();
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.
             let mut read = HashSet::new();
-            for SubjectToken { token, .. } in tokens {
+            for SubjectToken { token, .. } in *tokens {
                 for (list, listed) in self.records_by_partition(namespace_id, *token) {
                     if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
                         let (key, listed) = (Key::new(list, *token), listed.iter());
@@ -128,16 +129,14 @@ impl State {
             self.floors.check(&self.registry, id, schema_version).ok()?;
             // Ignore overrides, so that the result reflects the person's own choice. Overrides
             // apply only to checks, where each use can be attributed and counted.
-            let verdict = self.verdict(query, namespace_id, id, purpose, false);
+            let verdict = self.merged_verdict(query, &all, (id, purpose), false);
             Some((purpose.name.clone(), verdict))
         });
         let days = u64::from(self.namespaces.ask_again_after(namespace_id));
-        let named = SubjectToken::identifiers(requested.tokens);
-        let named = named.map(|tokens| (tokens, self.merge_records(namespace_id, tokens)));
-        let named: Vec<_> = named.collect();
+        let named = self.merge_subject(namespace_id, requested.tokens);
         let ask_again_at = self.registry.purposes().filter_map(|purpose| {
             let id = self.registry.id(&purpose.name)?;
-            let opt_out_times = named.iter().filter_map(|(tokens, merged)| {
+            let opt_out_times = named.identifiers().filter_map(|(tokens, merged)| {
                 let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
                 let record = self.newest_denial(view, id)?.record;
                 record

@@ -52,7 +52,7 @@ fn fill(harness: &mut StateHarness, owner: &str, count: usize) {
     }
 }
 
-/// Returns a cluster whose `default` namespace is full, but whose list `crm` was emptied by an undo.
+/// Returns a cluster whose `default` namespace is full, but whose list `crm` is empty again.
 fn with_vacant_list(level: u32) -> (StateHarness, RequestId) {
     let mut harness = StateHarness::at_level(level);
     let (import_id, _) = import(&mut harness, "crm", &[(&[1, 2], "sale", None)]);
