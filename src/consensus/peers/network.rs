@@ -266,8 +266,11 @@ impl RaftNetworkV2<Types> for PeerLink {
             (Ok(response), Some(last)) if is_behind && response.is_success() => {
                 self.peers.log_holds().renew(self.target, last.index);
             }
-            (_, Some(_)) => self.peers.log_holds().release(self.target),
-            (_, None) => {}
+            (Ok(_) | Err(RPCError::Unreachable(_)), Some(_)) => {
+                self.peers.log_holds().release(self.target)
+            }
+            // Requests also time out on a slow link. If that continues, the hold expires.
+            _ => {}
         }
         let response = response?;
         if response.is_success()

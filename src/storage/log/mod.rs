@@ -48,6 +48,9 @@ mod tests;
 pub use memory::MemoryLog;
 pub use sled_log::SledLog;
 
+/// sled's directory, relative to the data directory.
+const LOG_DIR: &str = "log";
+
 /// The `(term, index)` of a log entry.
 pub type Position = (u64, u64);
 

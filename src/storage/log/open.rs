@@ -13,7 +13,7 @@ use super::record::{Packer, Record};
 use super::ring::{RING_FILE, Ring};
 use super::scan::Scan;
 use super::view::View;
-use super::{LogEntry, LogOptions, Position, rollback};
+use super::{LOG_DIR, LogEntry, LogOptions, Position, rollback};
 use crate::{
     data_dir::{if_present, sync},
     files::Files,
@@ -21,8 +21,6 @@ use crate::{
     open_error::{Cause, OpenError},
 };
 
-/// sled's directory, relative to the data directory.
-pub(super) const LOG_DIR: &str = "log";
 /// Number of records read between two watchdog heartbeats.
 const RECORDS_PER_HEARTBEAT: usize = 64;
 

@@ -5,13 +5,12 @@
 
 use std::path::Path;
 
-use super::Position;
 use super::committed::COMMITTED_FILE;
 use super::database::Database;
 use super::mark::{MARK_FILE, Mark};
-use super::open::LOG_DIR;
 use super::ring::{RING_FILE, Ring};
 use super::view::View;
+use super::{LOG_DIR, Position};
 use crate::open_error::OpenError;
 
 /// Compares the ring with the high-water mark. `replayed_to` is the position at which the replay

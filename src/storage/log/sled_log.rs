@@ -9,10 +9,10 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 
 use super::mark_writer::MarkWriter;
-use super::open::{LOG_DIR, open};
+use super::open::open;
 use super::queue::Shared;
 use super::writer::Writer;
-use super::{Change, Done, FatalHook, Log, LogEnds, LogEntry, LogOptions, Position};
+use super::{Change, Done, FatalHook, LOG_DIR, Log, LogEnds, LogEntry, LogOptions, Position};
 use crate::{files::Files, open_error::OpenError};
 
 /// A durable Raft log backed by sled. Dropping the log waits for all queued writes to complete.

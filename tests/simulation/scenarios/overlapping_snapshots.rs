@@ -43,7 +43,8 @@ fn outdated_snapshot_is_followed_by_log_entries() {
             control.with_sim(move |sim, _| slow(sim, LATENCY.1)).await;
             assert_eq!(wait_for_decision(behind, &newest).await, Decision::Deny);
             assert_eq!(control.log_count(SNAPSHOT_INSTALLED), installed);
-            // The leader keeps no entries for a follower that is down.
+            // The leader keeps no entries for a follower that has acknowledged the end of the log.
+            sleep(Duration::from_secs(1)).await;
             control.crash(behind).await;
             for _ in 0..60 {
                 opt_out(initial_leader, &format!("s{subject}")).await;

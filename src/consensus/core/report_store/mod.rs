@@ -81,15 +81,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Durably removes `CLOSED_FILE`, and returns whether it existed and was removed.
-fn take_closed_marker(files: &dyn Files) -> bool {
+/// Durably removes `CLOSED_FILE`, and returns whether it had the `expected` contents.
+fn take_closed_marker(files: &dyn Files, expected: &[u8]) -> bool {
     let take = || -> io::Result<bool> {
-        if files.size(Path::new(CLOSED_FILE))?.is_none() {
+        let Some(contents) = files.read(Path::new(CLOSED_FILE))? else {
             return Ok(false);
-        }
+        };
         files.remove(Path::new(CLOSED_FILE))?;
         // This also syncs the directory, and with it the removal.
-        files.sync(&[SINCE_FILE.into()]).map(|()| true)
+        files
+            .sync(&[SINCE_FILE.into()])
+            .map(|()| contents == expected)
     };
     take().unwrap_or_else(|error| {
         tracing::warn!(%error, "cannot remove {CLOSED_FILE}");
@@ -103,6 +105,14 @@ impl Inner {
         let next = self.segments.range(segment + 1..).next();
         let latest = segment.saturating_add(DAY_MS);
         next.map_or(latest, |(next, _)| latest.min(*next))
+    }
+
+    /// Returns the name and size of the newest segment. Older versions ignore `CLOSED_FILE`, so
+    /// this reveals whether one of them has written reports since the file was created.
+    fn closed_marker(&self) -> Vec<u8> {
+        let newest = self.segments.last_key_value().into_iter();
+        let numbers = newest.flat_map(|(name, segment)| [*name, segment.bytes]);
+        numbers.flat_map(u64::to_be_bytes).collect()
     }
 
     fn note_loss(&mut self, until: u64) {
@@ -127,7 +137,7 @@ impl ReportStore {
         });
         let stored = stored.and_then(|body| Some(u64::from_be_bytes(body.try_into().ok()?)));
         inner.since = stored.unwrap_or(now.0);
-        if !take_closed_marker(&*files) {
+        if !take_closed_marker(&*files, &inner.closed_marker()) {
             inner.note_loss(now.0);
         }
         Ok(Self {
@@ -172,7 +182,7 @@ impl ReportStore {
         // A call can outlast the drain timeout. Its reports will never be written.
         if std::mem::take(&mut lock(&self.inner).closed) {
             let _writing = lock(&self.writing);
-            take_closed_marker(&*self.files);
+            take_closed_marker(&*self.files, &[]);
         }
     }
 
@@ -188,14 +198,15 @@ impl ReportStore {
     /// Records a clean shutdown, provided that everything has been flushed.
     pub fn close(&self) -> io::Result<()> {
         let stored_since = lock(&self.writing);
-        {
+        let marker = {
             let mut inner = lock(&self.inner);
             if !inner.queue.is_empty() || *stored_since != Some(inner.since) {
                 return Ok(());
             }
             inner.closed = true;
-        }
-        self.files.write_durably(Path::new(CLOSED_FILE), &[])
+            inner.closed_marker()
+        };
+        self.files.write_durably(Path::new(CLOSED_FILE), &marker)
     }
 
     /// Writes the queued reports and enforces the retention limits. If the write fails, the queued

@@ -100,6 +100,18 @@ fn crash_is_a_gap_but_a_clean_shutdown_is_not() {
 }
 
 #[test]
+fn marker_that_an_older_version_ignored_is_a_gap() {
+    let (files, path) = (MemoryFiles::new(), Path::new(CLOSED_FILE));
+    let store = open(&files, RETENTION, 1);
+    write(&store, 10).unwrap();
+    store.close().unwrap();
+    let marker = files.read(path).unwrap().unwrap();
+    write(&open(&files, RETENTION, 15), 20).unwrap();
+    files.write_durably(path, &marker).unwrap();
+    assert_eq!(found(&open(&files, RETENTION, 30), 35), (vec![20, 10], 30));
+}
+
+#[test]
 fn report_that_arrives_during_shutdown_is_a_gap() {
     for is_before_close in [true, false] {
         let files = MemoryFiles::new();
@@ -197,7 +209,7 @@ fn nearly_full_disk_is_left_to_the_log() {
 }
 
 #[test]
-fn damaged_frame_is_a_gap_but_a_torn_tail_is_not() {
+fn truncated_segment_and_damaged_frame_are_gaps() {
     let files = MemoryFiles::new();
     let store = open(&files, RETENTION, 0);
     write(&store, 10).unwrap();
@@ -207,7 +219,7 @@ fn damaged_frame_is_a_gap_but_a_torn_tail_is_not() {
     files
         .write_durably(&path, &bytes[..bytes.len() - 3])
         .unwrap();
-    assert_eq!(found(&restart(&store, &files, 30), 30), (vec![10], 0));
+    assert_eq!(found(&restart(&store, &files, 30), 30), (vec![10], 30));
     bytes[30] ^= 1;
     files.write_durably(&path, &bytes).unwrap();
     assert_eq!(found(&restart(&store, &files, 30), 30), (vec![20], 30));
