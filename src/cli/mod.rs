@@ -272,7 +272,11 @@ impl Cli {
                 block_on(args.run(client, output))
             }
             Command::Restore(args) => block_on(args.run(&output)),
-            Command::Principal(command) => command.run(&output),
+            Command::Principal(command) => {
+                // `REFRAIN_NAMESPACE` selects where requests go, so it must not narrow a grant.
+                let namespace = client.namespace.filter(|_| on_command_line("namespace"));
+                command.run(namespace.as_deref(), &output)
+            }
             Command::Cert(args) => args.run(&output),
             // Validating a context builds a client, which needs a runtime.
             Command::Context(command) => block_on(async { command.run(&client, &output) }),

@@ -116,6 +116,14 @@ pub fn examine(status: &StatusResponse, template: Option<&[Setting]>) -> Vec<Fin
                 .to_owned(),
         ));
     }
+    if status.unreadable_evidence > 0 {
+        // Evidence that is lost cannot be recovered, so this must not fail every later run.
+        findings.push(note(format!(
+            "no reachable member can decrypt the consent evidence of {} of the opt-ins: start any \
+             members that are down; if all are running, the evidence is lost",
+            status.unreadable_evidence
+        )));
+    }
     findings.extend(clock_skew(&nodes).into_iter().map(note));
     for node in &nodes {
         let (id, free) = (&node.node_id, node.disk_free_bytes);
@@ -321,6 +329,20 @@ mod tests {
         assert!(found(&nodes, None)[0].1.contains("complete journal"));
         nodes[2].journal_events = 900;
         assert_eq!(found(&nodes, None), []);
+    }
+
+    #[test]
+    fn unreadable_evidence_is_noted() {
+        let status = StatusResponse {
+            members: vec![node(1, "64")],
+            unreadable_evidence: 2,
+            ..StatusResponse::default()
+        };
+        let found = examine(&status, None);
+        let [(Severity::Note, message)] = &found[..] else {
+            panic!("{found:?}")
+        };
+        assert!(message.contains("2 of the opt-ins"), "{message}");
     }
 
     #[test]

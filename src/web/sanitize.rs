@@ -10,9 +10,9 @@ use refrain_domain::{escaped, is_bidi_mark, needs_escaping};
 
 /// Returns `html` with each such character replaced by a visible `\uXXXX` escape.
 ///
-/// Tabs and line breaks are kept. Bidirectional marks are dropped, because right-to-left
-/// translations use them. A form value that is never displayed gets character references instead,
-/// so that the browser submits it unchanged.
+/// Tabs and line breaks are kept. Bidirectional marks are dropped instead of escaped, because
+/// ordinary right-to-left text contains them. A form value that is never displayed gets character
+/// references, so that the browser submits it unchanged.
 pub fn html(html: String) -> String {
     let is_unsafe = |c| needs_escaping(c) && !matches!(c, '\n' | '\t');
     if !html.contains(is_unsafe) {

@@ -173,6 +173,15 @@ async fn principal_new_prints_working_token_and_config() {
 }
 
 #[tokio::test]
+async fn principal_new_limits_the_grant_to_the_namespace_flag() {
+    let (_, _, lines) = run(&mut refrain_command("principal new shop --namespace acme")).await;
+    assert!(lines.contains("\nnamespaces = [\"acme\"]"), "{lines}");
+    let mut command = refrain_command("principal new shop");
+    let (_, _, lines) = run(command.env("REFRAIN_NAMESPACE", "acme")).await;
+    assert!(!lines.contains("\nnamespaces"), "{lines}");
+}
+
+#[tokio::test]
 async fn principal_new_keeps_the_file_if_a_node_would_reject_the_result() {
     let dir = tempfile::tempdir().expect("temp dir");
     let file = dir.path().join("refrain.toml");

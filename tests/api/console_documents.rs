@@ -7,7 +7,7 @@ use std::{
 };
 
 use http_body_util::BodyExt as _;
-use refrain::proto::v1::{Decision, Purpose, PutPurposeRequest};
+use refrain::proto::v1::{Decision, ListPurposesRequest, Purpose, PutPurposeRequest};
 use serde_json::json;
 
 use super::{
@@ -152,6 +152,16 @@ async fn control_and_bidirectional_characters_do_not_reach_pages_or_documents() 
         );
         assert!(!page.body.contains(HOSTILE), "{}", page.body);
     }
+    // Saving the form does not replace the description with its displayed form.
+    let form = "name=sale&rule=deny&what=save&description=a%5Cu001b%5Cu009b%5Cu202e%5Cu2066z";
+    browser.post("/console/purposes", form).await;
+    let purposes = node.registry().list_purposes(ListPurposesRequest {}).await;
+    let mut purposes = purposes.unwrap().into_inner().purposes.into_iter();
+    let sale = purposes.find(|purpose| purpose.name == "sale").unwrap();
+    assert_eq!(
+        (sale.default_deny, sale.description),
+        (Some(true), format!("a{text}z"))
+    );
 }
 
 type Files = BTreeMap<String, Vec<u8>>;

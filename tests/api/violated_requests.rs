@@ -111,3 +111,17 @@ async fn violation_is_traced_through_links_parents_repeats_and_lists() {
     }
     assert_eq!(shop.counts("namespace=default").await, (json!(3), json!(2)));
 }
+
+#[tokio::test]
+async fn history_that_is_too_long_to_trace_is_reported() {
+    let shop = Shop::start().await;
+    shop.set("default", ADA, "*", "out").await;
+    for choice in ["in", "out"].repeat(130) {
+        shop.clock.0.fetch_sub(2 * DAY_MS - 10, Relaxed);
+        shop.set("default", ADA, "analytics", choice).await;
+    }
+    shop.set("default", ADA, "sale", "out").await;
+    shop.sell("default", email(ADA)).await;
+    let statistics = get(&shop.node, "/admin/v1/statistics").await.ok();
+    assert_eq!(statistics["truncated"], true);
+}

@@ -55,12 +55,7 @@ impl Api {
                 Ok(report)
             }
             Ok(()) => Ok(report),
-            // Rows that were committed before the failure are not rolled back.
-            Err(failure) if report.rows > 0 => Err(Failure::Partial(
-                Box::new(failure),
-                "call `GetImport` to find the row to resume from",
-            )),
-            Err(failure) => Err(failure),
+            Err(failure) => Err(partial(failure, &report)),
         }
     }
 
@@ -80,10 +75,28 @@ impl Api {
         rows: v1::ImportRows,
     ) -> Result<ImportOptOutsResponse, Failure> {
         let mut import = Import::begin(self, call, header).await?;
-        import.add(rows).await?;
-        import.flush().await?;
-        import.finish_write().await?;
-        Ok(import.report)
+        loop {
+            let imported = usize::try_from(import.report.rows).unwrap_or(usize::MAX);
+            let remaining = v1::ImportRows {
+                first_row: rows.first_row.saturating_add(import.report.rows),
+                rows: rows.rows.iter().skip(imported).cloned().collect(),
+            };
+            let sent = match import.add(remaining).await {
+                Ok(()) => import.flush().await,
+                failed => failed,
+            };
+            match import.finish_write().await.and(sent) {
+                Ok(()) => return Ok(import.report),
+                // The raw rows are still available, so convert them again.
+                Err(Failure::Rejected(rejection)) if rejection.reason() == "SETTINGS_CHANGED" => {
+                    (import.rows, import.rejected) = Default::default();
+                    let caught_up = self.authority().catch_up(call.deadline.long_call_step());
+                    let caught_up = caught_up.await;
+                    caught_up.map_err(|cause| partial(cause.into(), &import.report))?;
+                }
+                Err(failure) => return Err(partial(failure, &import.report)),
+            }
+        }
     }
 
     pub async fn list_imports(
@@ -142,6 +155,7 @@ impl Api {
         let need = Requirement::within(Permission::Import, namespace, AccessScope::Any);
         let read = self.read_with_deadline(call, deadline, need, |state, _| {
             super::check_namespace(state, namespace)?;
+            state.check_resumable(namespace, *import_id)?;
             Ok(state.import_next_row(namespace, import_id))
         });
         let next_row = read.await?;
@@ -152,6 +166,15 @@ impl Api {
         }
         Ok(next_row)
     }
+}
+
+/// Marks a failure as partial if rows were committed before it, because those are not rolled back.
+fn partial(failure: Failure, report: &ImportOptOutsResponse) -> Failure {
+    if report.rows == 0 {
+        return failure;
+    }
+    let next_step = "call `GetImport` to find the row to resume from";
+    Failure::Partial(Box::new(failure), next_step)
 }
 
 /// Tokenizes a row for a namespace and its children.

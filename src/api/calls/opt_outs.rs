@@ -48,6 +48,7 @@ impl Api {
                 },
                 _,
             )) => (recorded, purposes),
+            Err(unknown @ Failure::Unknown(_)) => return unknown,
             _ => return failure,
         };
         OptOutsTaken::wrap(failure, &recorded, &purposes)

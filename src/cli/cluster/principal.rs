@@ -11,7 +11,7 @@ use clap::Subcommand;
 use refrain::clock::{Entropy as _, SystemEntropy};
 use refrain_admission::{Permission, PrincipalEntry, Principals, TokenHash};
 use refrain_config::Config;
-use refrain_domain::{Principal, ServiceName};
+use refrain_domain::{Namespace, Principal, ServiceName};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -30,8 +30,8 @@ pub enum PrincipalCommand {
         /// Name of the principal, which is recorded with every change that the principal makes
         name: String,
 
-        /// Permissions to grant, such as `check,opt_out` or `all`; they apply to all namespaces and
-        /// purposes
+        /// Permissions to grant, such as `check,opt_out` or `all`; they apply to all purposes, and
+        /// to all namespaces unless you pass `--namespace`
         #[arg(
             long,
             value_delimiter = ',',
@@ -49,7 +49,7 @@ pub enum PrincipalCommand {
 }
 
 impl PrincipalCommand {
-    pub fn run(self, output: &Output) -> CommandResult {
+    pub fn run(self, namespace: Option<&str>, output: &Output) -> CommandResult {
         let Self::New {
             name,
             permissions,
@@ -57,6 +57,8 @@ impl PrincipalCommand {
         } = self;
         let principal =
             Principal::parse(&name).map_err(|error| Failure::usage(error.to_string()))?;
+        let namespace = namespace.map(Namespace::parse).transpose();
+        let namespace = namespace.map_err(|error| Failure::usage(error.to_string()))?;
         let token = generate_token();
         let hash = TokenHash::of(token.as_bytes());
         // Validate the entry in the same way that a node does when loading its configuration.
@@ -64,7 +66,7 @@ impl PrincipalCommand {
         let accepted = Principals::default().add(entry);
         accepted.map_err(|error| Failure::usage(error.to_string()))?;
 
-        let lines = configuration(&name, hash, &permissions);
+        let lines = configuration(&name, hash, &permissions, namespace.as_ref());
         if let Some(file) = &config {
             append(file, &format!("\n{lines}\n"))?;
         }
@@ -142,7 +144,12 @@ fn permission(name: &str) -> Result<&'static str, String> {
 }
 
 /// Builds the TOML snippet for the principal, including an example grant.
-fn configuration(name: &str, hash: TokenHash, permissions: &[&str]) -> String {
+fn configuration(
+    name: &str,
+    hash: TokenHash,
+    permissions: &[&str],
+    namespace: Option<&Namespace>,
+) -> String {
     let permissions = if permissions.contains(&ALL) {
         Permission::ALL.map(Permission::name).to_vec()
     } else {
@@ -157,6 +164,9 @@ fn configuration(name: &str, hash: TokenHash, permissions: &[&str]) -> String {
         .map_or("# services = [\"mailer\"]".to_owned(), |name| {
             format!("services = [\"{name}\"]")
         });
+    let namespaces = namespace.map_or("# namespaces = [\"default\"]".to_owned(), |namespace| {
+        format!("namespaces = [\"{namespace}\"]")
+    });
     format!(
         "[[principal]]\n\
          name = \"{escaped}\"\n\
@@ -165,7 +175,7 @@ fn configuration(name: &str, hash: TokenHash, permissions: &[&str]) -> String {
          apply\n\n\
          [[principal.grant]]\n\
          permissions = [\"{permissions}\"]\n\
-         # namespaces = [\"default\"]    # omit for all namespaces\n\
+         {namespaces}    # omit for all namespaces\n\
          # purposes = [\"marketing\"]    # includes descendants; omit for all purposes"
     )
 }

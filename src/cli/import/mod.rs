@@ -305,6 +305,11 @@ fn finish(
                 "use the ID that was printed when the import was interrupted, or omit the flag";
             return Err(Failure::usage(message).advise(advice));
         }
+        (Err(error), _) if error.reason() == "IMPORT_UNKNOWN" => {
+            let advice = "an import that was undone cannot be resumed: to import the rows again, \
+                          omit --import-id, and pass --restart if the input is a file";
+            return Err(Failure::from(error.clone()).advise(advice));
+        }
         (Err(error), _) => {
             output.note(report.text());
             return Err(Failure::from(error.clone()).advise(resume_advice));

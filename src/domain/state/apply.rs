@@ -47,7 +47,7 @@ impl State {
 
 impl Apply<'_> {
     /// Applies the command idempotently. A retry receives the original reply, even if the state has
-    /// changed since. Rejections are not cached.
+    /// changed since, unless its token settings are outdated. Rejections are not cached.
     fn apply_once(&mut self) -> Reply {
         let command = self.command;
         command.body.validate()?;

@@ -57,25 +57,34 @@ impl State {
         namespace: &Namespace,
     ) -> Result<Vec<(RequestId, Import, bool)>, Rejection> {
         let namespace_id = self.namespaces.id(namespace)?;
-        let is_undone = |(name, number): &(ListName, u32)| {
-            let listed = self
-                .namespaces
-                .list(namespace_id, name)
-                .and_then(|partition| self.namespaces.list_info(partition));
-            *number == UNDONE || listed.is_some_and(|list| list.undone.contains(number))
-        };
         let imports = self
             .imports
             .iter()
             .filter(|(_, import)| import.namespace == *namespace);
-        let imports = imports.map(|(id, import)| {
-            (
-                id,
-                import.clone(),
-                import.list.as_ref().is_some_and(is_undone),
-            )
-        });
+        let imports =
+            imports.map(|(id, import)| (id, import.clone(), self.is_undone(namespace_id, import)));
         Ok(imports.collect())
+    }
+
+    /// Rejects an import that was undone, because resuming it would skip the reverted rows.
+    pub fn check_resumable(&self, namespace: &Namespace, id: RequestId) -> Result<(), Rejection> {
+        let namespace_id = self.namespaces.id(namespace)?;
+        match self.imports.get(id) {
+            Some(import)
+                if import.namespace == *namespace && self.is_undone(namespace_id, import) =>
+            {
+                Err(Rejection::ImportUnknown)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn is_undone(&self, namespace: NamespaceId, import: &Import) -> bool {
+        import.list.as_ref().is_some_and(|(name, number)| {
+            let partition = self.namespaces.list(namespace, name);
+            let list = partition.and_then(|partition| self.namespaces.list_info(partition));
+            *number == UNDONE || list.is_some_and(|list| list.undone.contains(number))
+        })
     }
 
     /// Returns an import's target list and its sequence number within that list, unless the import
@@ -113,10 +122,10 @@ impl Apply<'_> {
                 next_row: expected,
             });
         }
-        if let Some((name, number)) = &list {
-            if *number == UNDONE {
-                return Err(Rejection::ImportUnknown);
-            }
+        if self.state.reuses_slots() {
+            (self.state).check_resumable(&chunk.namespace, chunk.import_id)?;
+        }
+        if let Some((name, _)) = &list {
             (self.state).check_list_capacity(&chunk.namespace, name, &chunk.rows)?;
         }
         // Storage for the list is allocated lazily, when the first valid row is processed.

@@ -126,7 +126,7 @@ impl State {
             }
             // A removed namespace keeps its slot but has no owner, so every slot counts as held.
             Body::AddNamespace(add) if self.namespaces.id(&add.namespace).is_err() => {
-                let used = self.namespaces.slot_count();
+                let used = self.namespaces.slot_count() - self.namespaces.all_lists().count();
                 table.check(used, used)
             }
             _ => Ok(()),

@@ -130,13 +130,11 @@ fn trace_violations(
         };
         let requests = trace.requests(opt_out, sample.token.token, &found.purpose)?;
         reads += trace.reads;
-        match requests {
-            Some(requests) => {
-                for request in &requests {
-                    index.mark_violated(request, &found.purpose);
-                }
-            }
-            None => index.mark_untraced(opt_out),
+        if requests.is_none() || trace.is_exhausted() {
+            index.mark_untraced(opt_out);
+        }
+        for request in requests.iter().flatten() {
+            index.mark_violated(request, &found.purpose);
         }
     }
     Ok(reads)

@@ -98,6 +98,11 @@ impl Trace<'_> {
         Ok(Some(requests))
     }
 
+    /// Returns whether the limit on reads was reached, so that requests may be missing.
+    pub fn is_exhausted(&self) -> bool {
+        self.reads >= MAX_TRACE_READS
+    }
+
     /// Follows a copied opt-out back to its source.
     fn original(&mut self, mut event: Event) -> Result<Option<Event>, FeedError> {
         while let Some(source) = event.follows {
@@ -129,7 +134,7 @@ impl Trace<'_> {
 
     /// Reads events, or returns none once the limit on reads is reached.
     fn read(&mut self, from: Revision, to: Revision) -> Result<Vec<Event>, FeedError> {
-        if self.reads >= MAX_TRACE_READS {
+        if self.is_exhausted() {
             return Ok(Vec::new());
         }
         self.reads += 1;

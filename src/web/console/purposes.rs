@@ -224,13 +224,17 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
         .purposes
         .into_iter()
         .find(|purpose| purpose.name == fields.get("name"));
+    // The form shows the sanitized description. Keep the original unless it was edited.
+    let submitted = fields.get("description");
+    let stored = current.as_ref().map(|purpose| purpose.description.clone());
+    let unedited = stored.filter(|stored| crate::sanitize::html(stored.clone()) == submitted);
     let current = current
         .filter(|_| fields.get("rule") != "essential")
         .unwrap_or_default();
     let rule = fields.get("rule");
     let purpose = Purpose {
         name: fields.get("name").to_owned(),
-        description: fields.get("description").to_owned(),
+        description: unedited.unwrap_or_else(|| submitted.to_owned()),
         default_deny: (rule != "essential").then_some(rule != "allow"),
         essential: rule == "essential",
         also_denied_by: current.also_denied_by,

@@ -85,6 +85,8 @@ impl Records {
                 add(parent, in_parent.token, &mut merged.inherited);
             }
         }
+        // The order of partitions differs between nodes.
+        merged.listed.sort_unstable_by_key(Record::slot);
         merged
     }
 

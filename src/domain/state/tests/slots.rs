@@ -110,6 +110,15 @@ fn list_that_was_emptied_earlier_frees_its_slot_from_level_13() {
 }
 
 #[test]
+fn undone_import_cannot_be_sent_again() {
+    let (mut harness, undone) = with_vacant_list(FEATURE_LEVEL);
+    let repeated = send_chunk(&mut harness, "crm", undone, 0, &[(&[5], "sale", None)]);
+    assert_eq!(repeated, Err(Rejection::ImportUnknown));
+    let resumable = harness.state.check_resumable(&namespace("default"), undone);
+    assert_eq!(resumable, Err(Rejection::ImportUnknown));
+}
+
+#[test]
 fn undone_import_stays_undone_after_its_list_name_is_used_again() {
     let (mut harness, first) = with_vacant_list(FEATURE_LEVEL);
     let (second, _) = import(&mut harness, "other", &[(&[3], "sale", None)]);

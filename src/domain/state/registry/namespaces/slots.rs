@@ -210,8 +210,8 @@ impl State {
         if counted.clone().count() >= limits::MAX_LISTS_PER_NAMESPACE {
             match first_vacant(&mut counted) {
                 Some(slot) => return Ok(slot),
-                // The limit is enforced for commands, not for events. A point-in-time restore
-                // exceeds it, because it keeps lists that the original cluster emptied.
+                // `check_list_capacity` enforces the limit. A point-in-time restore can exceed it,
+                // because it keeps lists that the original cluster emptied.
                 None if self.reuses_slots() => {}
                 None => return Err(LISTS_FULL),
             }
