@@ -276,16 +276,16 @@ impl Peer for PeerService {
         };
         let mut receiver = self.0.snapshots.receive(&meta).map_err(failed)?;
         let stalled = |_| Status::deadline_exceeded("the snapshot transfer has stalled");
-        let mut received = 0;
+        let mut total_bytes = 0;
         while let Some(chunk) = timeout(SNAPSHOT_STALL_TIMEOUT, chunks.next())
             .await
             .map_err(stalled)?
         {
             let chunk = chunk?;
-            received += chunk.data.len() as u64;
+            total_bytes += chunk.data.len() as u64;
             self.0
                 .snapshot_bytes_received
-                .store(received, Ordering::Relaxed);
+                .store(total_bytes, Ordering::Relaxed);
             if crc32c::crc32c(&chunk.data) != chunk.crc32c {
                 return Err(Status::data_loss("a snapshot chunk failed its checksum"));
             }

@@ -121,7 +121,7 @@ fn after(previous: &ConnectorReport, now: Millis) -> u64 {
 fn insert(reports: &mut Reports, report: ConnectorReport) -> bool {
     let is_own = |other: &&ConnectorReport| other.principal == report.principal;
     let previous = reports.get(&report.name);
-    let at_quota = previous.filter(is_own).is_none()
+    let at_quota = !previous.as_ref().is_some_and(is_own)
         && reports.values().filter(is_own).count() >= MAX_CONNECTORS_PER_PRINCIPAL;
     if at_quota || (previous.is_none() && reports.len() >= MAX_CONNECTORS) {
         let candidates = reports.values().filter(|other| !at_quota || is_own(other));

@@ -267,7 +267,7 @@ impl RaftNetworkV2<Types> for PeerLink {
                 self.peers.log_holds().renew(self.target, last.index);
             }
             (Ok(_) | Err(RPCError::Unreachable(_)), Some(_)) => {
-                self.peers.log_holds().release(self.target)
+                self.peers.log_holds().release(self.target);
             }
             // Requests also time out on a slow link. If that continues, the hold expires.
             _ => {}

@@ -84,6 +84,6 @@ mod tests {
             parts.iter().map(Vec::len).collect::<Vec<_>>()
         };
         assert_eq!(sizes(&[1], 1_001), [1_000, 1]);
-        assert_eq!(sizes(&Vec::from_iter(0..16), 40), [15, 15, 10]);
+        assert_eq!(sizes(&(0..16).collect::<Vec<_>>(), 40), [15, 15, 10]);
     }
 }

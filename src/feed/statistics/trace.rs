@@ -87,11 +87,11 @@ impl Trace<'_> {
                 let mut changes = changes.iter();
                 changes.any(|(name, change)| *change == wanted && overlaps(name, purpose))
             };
-            let (opts_out, opts_in) = (has(Change::OptOut), has(Change::OptIn));
-            if opts_out {
+            let (has_opt_out, has_opt_in) = (has(Change::OptOut), has(Change::OptIn));
+            if has_opt_out {
                 requests.extend(self.original(event)?);
             }
-            if opts_in {
+            if has_opt_in {
                 break;
             }
         }

@@ -48,7 +48,7 @@ impl<'a> Context<'a> {
         for (name, column) in names.iter().zip(&survey.columns) {
             match roles::classify(name) {
                 (Role::OptOutFlag | Role::Message, true) => {
-                    has_opt_out_column |= !column.is_blank()
+                    has_opt_out_column |= !column.is_blank();
                 }
                 (Role::Status, _) => {
                     has_only_active_status |=

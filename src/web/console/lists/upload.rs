@@ -164,7 +164,7 @@ where
         let is_sent = select! {
             biased;
             () = revoked => false,
-            sent = timeout(limits::UPLOAD_TIMEOUT, send) => sent == Ok(Some(())),
+            outcome = timeout(limits::UPLOAD_TIMEOUT, send) => outcome == Ok(Some(())),
         };
         if !is_sent {
             tracing::info!("the browser did not receive the result of a list upload");
