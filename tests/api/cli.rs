@@ -25,7 +25,7 @@ pub fn refrain_command(arguments: &str) -> Command {
     command
 }
 
-fn command_for(node: &Node, arguments: &str) -> Command {
+pub fn command_for(node: &Node, arguments: &str) -> Command {
     let mut command = refrain_command(arguments);
     command.env("REFRAIN_ENDPOINT", node.running.client_address.to_string());
     command
@@ -419,4 +419,19 @@ async fn server_error_names_flag_instead_of_field() {
         stderr.contains("--default-deny") && !stderr.contains("default_deny"),
         "{stderr}"
     );
+}
+
+#[tokio::test]
+async fn cluster_add_learner_reports_actual_role() {
+    let first = Node::start().await;
+    let second = Node::start_with(|config| config.join = true).await;
+    let add = format!("cluster add {}", second.running.peer_address);
+    let add_learner = format!("{add} --learner");
+    for (line, role) in [(&add_learner, "as learner"), (&add, "as voter")] {
+        let (status, stdout, stderr) = run(&mut command_for(&first, line)).await;
+        assert!(status == 0 && stdout.contains(role), "{stdout}{stderr}");
+    }
+    let (status, stdout, stderr) = run(&mut command_for(&first, &add_learner)).await;
+    assert_eq!((status, stdout.as_str()), (77, ""), "{stderr}");
+    assert!(stderr.contains("is already voter"), "{stderr}");
 }

@@ -8,6 +8,7 @@ mod anomalies;
 mod audit;
 mod brands;
 mod cli;
+mod cli_lists;
 mod cluster;
 mod consent;
 mod console;

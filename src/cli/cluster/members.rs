@@ -88,6 +88,8 @@ pub struct AddArgs {
     peers: Vec<String>,
 
     /// Add the nodes as learners, which replicate all data but do not vote
+    ///
+    /// Fails if a node is already a voter, because voters cannot be demoted.
     #[arg(long)]
     learner: bool,
 }
@@ -249,6 +251,9 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
         if update.done {
             spinner.finish_and_clear();
             let (node, role) = (update.node_id, if learner { "learner" } else { "voter" });
+            if learner {
+                verify_learner(peer, &node, session).await?;
+            }
             let added = output.paint.text(Good, "added");
             let json = json!({ "node_id": node, "peer_address": peer, "role": role });
             return output.show(format!("{added} {peer} as {role} {node}"), json);
@@ -261,4 +266,26 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
     spinner.finish_and_clear();
     let message = format!("the request to add {peer} ended without a result");
     Err(Failure::other(message))
+}
+
+/// Fails unless `node` is a learner. Adding an existing voter succeeds without changing its role.
+async fn verify_learner(peer: &str, node: &str, session: &Session) -> Result<(), Failure> {
+    let advice = format!("{peer} was added, but its role is unknown; run `refrain cluster status`");
+    let status = session.client.cluster_status().await;
+    let status = status.map_err(|error| Failure::from(error).advise(advice.clone()))?;
+    let member = status.members.iter().find(|member| member.node_id == node);
+    match member.map(|member| member.role.as_str()) {
+        Some("learner") => Ok(()),
+        Some("voter") => {
+            let message = format!("{peer} is already voter {node}, and its role was not changed");
+            Err(Failure::rejected(message).advise(
+                "a voter cannot be demoted; remove it with `refrain cluster remove`, and add a \
+                 node with an empty data directory as a learner",
+            ))
+        }
+        _ => {
+            let message = format!("the cluster status does not list {node} as a learner");
+            Err(Failure::other(message).advise(advice))
+        }
+    }
 }

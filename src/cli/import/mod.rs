@@ -18,7 +18,8 @@ use std::{
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
-use refrain::proto::v1::ImportHeader;
+use refrain::{client::Import, proto::v1::ImportHeader};
+use refrain_domain::Region;
 use refrain_drop::{FileName, List};
 use refrain_table::{Mapping, Table, TableError, list_name};
 use serde_json::json;
@@ -46,8 +47,9 @@ const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file
     rejected or has an unreadable time, the remaining rows are still imported and the exit status \
     is 65. A row with a valid email address is imported even if its phone number is \
     invalid.\n\nTo resume an interrupted import, run the same command again. Progress is saved \
-    in FILE.refrain-import, and no row is imported twice. Resuming fails if the input file has \
-    changed. There is no progress file when the input comes from standard input or when \
+    in FILE.refrain-import, and no row is imported twice. Resuming fails if the input file or \
+    the namespace's phone country has changed. \
+    There is no progress file when the input comes from standard input or when \
     FILE.refrain-import is not writable. In those cases, resume with --import-id and supply the \
     same input from the beginning.";
 
@@ -95,6 +97,9 @@ pub struct ImportArgs {
 
     /// ID of the import to resume (a version 7 UUID) [default: the ID in FILE.refrain-import, or a
     /// new ID]
+    ///
+    /// Skips as many rows as the import has already received, without comparing them with the
+    /// earlier input.
     #[arg(long, value_name = "UUID")]
     import_id: Option<String>,
 
@@ -116,19 +121,31 @@ impl ImportArgs {
             return undo.run(session).await;
         }
         let output = &session.output;
-        let mapping = self.mapping()?;
+        let mut mapping = self.mapping()?;
         let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
         let resume_header = bar.length().map(|_| self.resume_header(&mapping, session));
-        let resume_header = resume_header
+        let mut resume_header = resume_header
             .transpose()
             .map_err(|error| self.read_failure(&error))?;
+        let mut default_region = None;
+        if mapping.region.is_none() {
+            default_region = self.default_region(resume_header.as_mut(), session).await?;
+            mapping.region = default_region;
+        }
         let table = Table::open(input, &mapping).map_err(|error| self.list_failure(&error))?;
         for note in table.notes() {
             output.note(note);
         }
-        self.mapping.save(table.mapping(), self.file())?;
+        let mut saved = table.mapping().clone();
+        if default_region.is_some() {
+            // Omit the settings that come from the namespace, so that they do not carry over to
+            // other namespaces.
+            saved.region = None;
+            saved.country_column.clone_from(&mapping.country_column);
+        }
+        self.mapping.save(&saved, self.file())?;
         bar.reset_eta();
         if self.dry_run {
             bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -163,6 +180,7 @@ impl ImportArgs {
         let outcome = rows::send(client, header, table, &report, |step, sha256| {
             let record = StepRecord::new(step, sha256);
             totals.add(&record);
+            totals.retried += step.skipped;
             bar.set_message(format!("{} rows", group_digits(record.next_row)));
             if let Some(Err(error)) = plan
                 .resume_file
@@ -189,7 +207,8 @@ impl ImportArgs {
                 pluralize(import.next_row, "opt-out")
             )));
         }
-        finish(&outcome, &totals, &report, &plan, session)?;
+        let import = completed(&outcome, &report, &plan, default_region, session)?;
+        show_summary(import, &totals, &report, self.import_id.is_some(), session)?;
         reported?;
         if let Some(resume_file) = plan.resume_file {
             resume_file.remove()?;
@@ -252,6 +271,7 @@ impl ImportArgs {
             namespace: session.flags.namespace.clone().unwrap_or_default(),
             purposes: mapping.purposes.clone(),
             columns: self.mapping.fingerprint(mapping),
+            phone_country: None,
             size,
             head_sha256,
         })
@@ -271,6 +291,8 @@ struct ImportTotals {
     changed: u64,
     unchanged: u64,
     rejected: u64,
+    /// Number of rows that this run sent again because a response was lost.
+    retried: u64,
 }
 
 impl ImportTotals {
@@ -281,50 +303,84 @@ impl ImportTotals {
     }
 }
 
-fn finish(
-    outcome: &ImportOutcome,
-    totals: &ImportTotals,
+/// Returns the cluster's totals, or an error with advice on how to continue the import.
+fn completed<'a>(
+    outcome: &'a ImportOutcome,
     report: &RowReport,
     plan: &ImportPlan,
+    default_region: Option<Region>,
     session: &Session,
-) -> CommandResult {
+) -> Result<&'a Import, Failure> {
     let output = &session.output;
     let id = &plan.import_id;
     let resume_advice = if plan.resume_file.is_some() {
         "rows imported so far are saved; run the same command again to resume".to_owned()
     } else {
+        let region =
+            default_region.map_or_else(String::new, |region| format!(" --region {region}"));
         format!(
-            "rows imported so far are saved; to resume, rerun the command with --import-id {id} \
-             and provide the same input again, starting from the first row"
+            "rows imported so far are saved; to resume, rerun the command with --import-id \
+             {id}{region} and provide the same input again, starting from the first row"
         )
     };
-    let import = match (&outcome.import, &outcome.read_error) {
+    match (&outcome.import, &outcome.read_error) {
         (Err(error), _) if error.reason() == "REQUEST_ID_INVALID" && !is_request_id(id) => {
             let message = "--import-id must be a version 7 UUID";
             let advice =
                 "use the ID that was printed when the import was interrupted, or omit the flag";
-            return Err(Failure::usage(message).advise(advice));
+            Err(Failure::usage(message).advise(advice))
         }
         (Err(error), _) if error.reason() == "IMPORT_UNKNOWN" => {
             let advice = "an import that was undone cannot be resumed: to import the rows again, \
                           omit --import-id, and pass --restart if the input is a file";
-            return Err(Failure::from(error.clone()).advise(advice));
+            Err(Failure::from(error.clone()).advise(advice))
+        }
+        (Err(error), _) if error.reason() == "REQUEST_ID_REUSED" => {
+            let start_over = if plan.resume_file.is_some() {
+                "pass --restart"
+            } else {
+                "omit --import-id"
+            };
+            Err(Failure::from(error.clone()).advise(format!(
+                "the import {id} was started with a different principal, namespace or list name; \
+                 resume it with the original ones, or {start_over} to import the whole list again"
+            )))
         }
         (Err(error), _) => {
             output.note(report.text());
-            return Err(Failure::from(error.clone()).advise(resume_advice));
+            Err(Failure::from(error.clone()).advise(resume_advice))
         }
         (Ok(_), Some(error)) => {
             let message = format!("the rest of the file {error}");
-            return Err(Failure::data(message).advise(resume_advice));
+            Err(Failure::data(message).advise(resume_advice))
         }
-        (Ok(import), None) => import,
-    };
+        (Ok(import), None) => Ok(import),
+    }
+}
+
+/// Prints the summary of a completed import. `has_import_id` is whether `--import-id` was passed.
+fn show_summary(
+    import: &Import,
+    totals: &ImportTotals,
+    report: &RowReport,
+    has_import_id: bool,
+    session: &Session,
+) -> CommandResult {
+    let output = &session.output;
     // The cluster may have committed a batch that is not recorded in the resume file, for example
     // if the response was lost. The rows in such a batch were imported exactly once, but `totals`
     // does not include them. Count those rows separately.
     let recorded = totals.changed + totals.unchanged + totals.rejected;
     let unrecorded = import.next_row.saturating_sub(recorded);
+    // Without a resume file, there is no hash to prove that the skipped rows were sent earlier.
+    let (unverified, imported_earlier) = if has_import_id {
+        (
+            import.skipped.saturating_sub(totals.retried),
+            totals.retried,
+        )
+    } else {
+        (0, unrecorded)
+    };
     let rejected = report.count();
     let mut json = json!({
         "import_id": import.import_id,
@@ -332,6 +388,7 @@ fn finish(
         "changed": totals.changed,
         "unchanged": totals.unchanged,
         "taken_before": unrecorded,
+        "unverified": unverified,
         "refused": rejected,
         "refusals": report.json(),
         "revision": import.revision,
@@ -343,7 +400,11 @@ fn finish(
     let mut lines = vec![format!(
         "{} {} of {}: {} new",
         paint.text(Good, "imported"),
-        group_digits(report.rows().saturating_sub(rejected + report.skipped())),
+        group_digits(
+            report
+                .rows()
+                .saturating_sub(rejected + report.skipped() + unverified)
+        ),
         pluralize(report.rows(), "row"),
         group_digits(totals.changed),
     )];
@@ -353,11 +414,18 @@ fn finish(
             "  {unchanged} unchanged: already opted out, or opted in more recently"
         ));
     }
-    if unrecorded > 0 {
+    if unverified > 0 {
+        lines.push(format!(
+            "  {} skipped because of --import-id, and not compared with the earlier input; if the \
+             input or the flags differ, import the list again without --import-id",
+            group_digits(unverified)
+        ));
+    }
+    if imported_earlier > 0 {
         lines.push(format!(
             "  {} imported by an earlier run or attempt; to list any rejected rows among them, \
              import the same input again without --import-id",
-            group_digits(unrecorded)
+            group_digits(imported_earlier)
         ));
     }
     if totals.changed > 0 {

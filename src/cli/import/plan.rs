@@ -1,12 +1,15 @@
 //! Decides whether to start a new import or resume an interrupted one.
 
+use std::time::Duration;
+
+use refrain_domain::Region;
 use refrain_table::{Line, Mapping, Table};
 
 use super::{
     ImportArgs,
     resume::{self, PreviousRun, ResumeFile, ResumeHeader, StepRecord},
 };
-use crate::cli::shared::{Failure, Session, group_digits, open_list};
+use crate::cli::shared::{Failure, PhoneCountry, Session, group_digits, open_list};
 
 /// Advice shown when the input file does not match the resume file.
 const MISMATCH_ADVICE: &str =
@@ -20,6 +23,47 @@ pub struct ImportPlan {
 }
 
 impl ImportArgs {
+    /// Returns the region for a mapping that has none, and records it in `resume_header`.
+    ///
+    /// A new import uses the namespace's phone country. A resumed import must parse the list as the
+    /// earlier run did, because the region determines which rows are valid and thus their indexes.
+    pub async fn default_region(
+        &mut self,
+        resume_header: Option<&mut ResumeHeader>,
+        session: &Session,
+    ) -> Result<Option<Region>, Failure> {
+        let Session { client, output, .. } = session;
+        if self.dry_run {
+            // A dry run also works without a cluster, so do not wait for one to start.
+            let builder = session.flags.builder()?.connect_patience(Duration::ZERO);
+            let country = PhoneCountry::read(&builder.build()?, session).await;
+            return Ok(country.announce(output));
+        }
+        let country = PhoneCountry::read(client, session).await;
+        let Some(header) = resume_header.filter(|_| self.import_id.is_none()) else {
+            return Ok(country.announce(output));
+        };
+        let name = |region: Option<Region>| region.map(|region| region.to_string());
+        let current = country.0.as_ref().ok();
+        header.phone_country = current.map(|region| name(*region).unwrap_or_default());
+        if !self.restart
+            && let Ok(PreviousRun::Same(earlier, import_id, steps)) =
+                ResumeFile::find(&resume::path_for(self.file()), header)
+            && earlier.phone_country != header.phone_country
+        {
+            let local_position = steps.last().map_or(0, |record| record.next_row);
+            let cluster_position = client.import_position(&import_id, "").await?;
+            if cluster_position >= local_position.max(1) {
+                let (earlier, current) = (earlier.phone_country, header.phone_country.clone());
+                header.phone_country.clone_from(&earlier);
+                return resumed_region(earlier.as_deref(), current.as_deref(), session);
+            }
+            // Nothing was imported, so replace the resume file to record the current country.
+            self.restart = local_position == 0;
+        }
+        Ok(country.announce(output))
+    }
+
     /// Decides whether to start a new import or resume an earlier run.
     ///
     /// `resume_header` is `None` for standard input, which has no resume file.
@@ -119,5 +163,41 @@ impl ImportArgs {
             group_digits(record.next_row)
         );
         Err(Failure::data(message).advise(MISMATCH_ADVICE))
+    }
+}
+
+/// Returns the region for a resumed import whose two runs have different values of
+/// [`ResumeHeader::phone_country`].
+fn resumed_region(
+    earlier: Option<&str>,
+    current: Option<&str>,
+    session: &Session,
+) -> Result<Option<Region>, Failure> {
+    match (earlier, current) {
+        (Some(earlier), Some(current)) => {
+            let [earlier, current] =
+                [earlier, current].map(|country| if country.is_empty() { "none" } else { country });
+            let message = format!(
+                "the namespace's phone country has changed from {earlier} to {current} since the \
+                 import was interrupted"
+            );
+            Err(Failure::data(message)
+                .advise("start over with --restart, and set the list's country with --region"))
+        }
+        (Some(earlier), None) => {
+            session.output.note(
+                "cannot read the namespace's phone country; keeping the setting of the \
+                 interrupted import",
+            );
+            Ok(Region::parse(earlier).ok())
+        }
+        (None, Some("") | None) => Ok(None),
+        (None, Some(current)) => {
+            session.output.note(format_args!(
+                "the import was started without the namespace's phone country, so phone numbers \
+                 are not validated for {current}; to validate them, start over with --restart"
+            ));
+            Ok(None)
+        }
     }
 }

@@ -18,7 +18,7 @@ use super::rows::rejected_rows;
 const HEAD_BYTES: u64 = 64 << 10;
 
 /// First line of the resume file. An import is resumed only if every field except `import_id`
-/// matches.
+/// and `phone_country` matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeHeader {
     pub import_id: String,
@@ -27,6 +27,10 @@ pub struct ResumeHeader {
     /// Flags that affect parsing, such as `--column`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<String>,
+    /// The namespace's phone country when the import started, or an empty string if it had none.
+    /// `None` if the country was not read, which includes files written by earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phone_country: Option<String>,
     pub size: u64,
     /// Hex-encoded SHA-256 of the first 64 KiB of the input file.
     pub head_sha256: String,
@@ -51,6 +55,8 @@ pub struct StepRecord {
 pub struct ResumeFile {
     path: PathBuf,
     file: File,
+    /// The header's [`ResumeHeader::phone_country`].
+    pub phone_country: Option<String>,
 }
 
 /// Result of looking for a resume file from an earlier run.
@@ -85,7 +91,7 @@ pub fn path_for(file: &Path) -> PathBuf {
 
 impl ResumeFile {
     /// Opens the resume file at `path` and compares its header with `expected`, ignoring
-    /// `import_id`.
+    /// `import_id` and `phone_country`.
     pub fn find(path: &Path, expected: &ResumeHeader) -> io::Result<PreviousRun> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
@@ -122,6 +128,7 @@ impl ResumeFile {
         };
         let same = ResumeHeader {
             import_id: header.import_id.clone(),
+            phone_country: header.phone_country.clone(),
             ..expected.clone()
         };
         if header == same {
@@ -130,7 +137,11 @@ impl ResumeFile {
             file.seek(SeekFrom::End(0))?;
             let path = path.to_owned();
             return Ok(PreviousRun::Same(
-                Self { path, file },
+                Self {
+                    path,
+                    file,
+                    phone_country: header.phone_country,
+                },
                 header.import_id,
                 records,
             ));
@@ -144,7 +155,11 @@ impl ResumeFile {
 
     pub fn create(path: &Path, header: &ResumeHeader) -> io::Result<Self> {
         let (path, file) = (path.to_owned(), File::create(path)?);
-        let mut resume_file = Self { path, file };
+        let mut resume_file = Self {
+            path,
+            file,
+            phone_country: header.phone_country.clone(),
+        };
         resume_file.write(header)?;
         Ok(resume_file)
     }
@@ -198,6 +213,7 @@ mod tests {
             namespace: String::new(),
             purposes: vec!["sale".to_owned()],
             columns: Vec::new(),
+            phone_country: None,
             size,
             head_sha256: "00".to_owned(),
         }

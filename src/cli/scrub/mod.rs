@@ -29,8 +29,8 @@ use self::{summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
     shared::{
-        CallerArgs, CommandResult, Failure, Session, TableArgs, exit, group_digits, list_failure,
-        open_list, shutdown_signal,
+        CallerArgs, CommandResult, Failure, PhoneCountry, Session, TableArgs, exit, group_digits,
+        list_failure, open_list, shutdown_signal,
     },
 };
 
@@ -106,7 +106,12 @@ impl ScrubArgs {
         let mode = metadata
             .map_err(&read_failure)?
             .map(|metadata| metadata.mode());
-        let people = ScrubReader::open(input, &self.table.apply(Mapping::default()))
+        let mut mapping = self.table.apply(Mapping::default());
+        if mapping.region.is_none() {
+            let country = PhoneCountry::read(&session.client, session).await;
+            mapping.region = country.announce(output);
+        }
+        let people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;
         for note in people.notes() {
             output.note(note);

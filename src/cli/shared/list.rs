@@ -20,12 +20,13 @@ pub struct TableArgs {
     #[arg(long, value_name = "TYPE=NAME", value_parser = column)]
     pub column: Vec<(String, String)>,
 
-    /// Country (such as US) to assume for phone numbers that have no country code
+    /// Country (such as US) to assume for phone numbers that have no country code [default: the
+    /// namespace's phone country, if the principal may list namespaces]
     #[arg(long, value_name = "COUNTRY", value_parser = country)]
     pub region: Option<Region>,
 
     /// Column with each row's country, for phone numbers that have no country code [default:
-    /// detected by name if --region is set]
+    /// detected by name if --region is set or has a default]
     #[arg(long, value_name = "NAME")]
     country_column: Option<String>,
 

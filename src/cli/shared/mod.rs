@@ -10,6 +10,7 @@ mod list;
 mod metrics;
 mod output;
 mod paint;
+mod phone_country;
 mod session;
 pub mod shell;
 mod shutdown;
@@ -34,6 +35,7 @@ pub use self::{
         Tone::{Bad, Bold, Dim, Good, Plain},
         format_duration, non_empty_or, sanitize_line,
     },
+    phone_country::PhoneCountry,
     session::Session,
     shutdown::shutdown_signal,
 };

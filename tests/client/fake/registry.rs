@@ -109,7 +109,7 @@ impl RegistryService for Api {
         &self,
         _: Request<ListNamespacesRequest>,
     ) -> Reply<ListNamespacesResponse> {
-        self.response(|model| {
+        self.response_without_fault(|model| {
             Ok(ListNamespacesResponse {
                 namespaces: model.namespaces.clone(),
                 revision: model.revision(),
@@ -120,7 +120,6 @@ impl RegistryService for Api {
                     .collect(),
             })
         })
-        .await
     }
 
     async fn add_namespace(

@@ -72,6 +72,18 @@ pub async fn serve(listener: TcpListener, node: Arc<Node>) {
 }
 
 impl Api {
+    /// Runs `act` on the model without counting the call or consuming a queued fault. This keeps
+    /// auxiliary lookups out of a test's fault sequence.
+    pub fn response_without_fault<T>(
+        &self,
+        act: impl FnOnce(&mut super::Model) -> Result<T, Status>,
+    ) -> Reply<T> {
+        if self.0.is_partitioned() {
+            return Err(no_quorum());
+        }
+        act(&mut self.0.model.lock().unwrap()).map(Response::new)
+    }
+
     /// Runs `act` on the model, applying the next queued fault.
     pub async fn response<T>(
         &self,

@@ -173,7 +173,7 @@ fn file_input(options: &Markup) -> Markup {
                 }
             }
             label { "Default phone country" small { "For example, US or DE. Applies to numbers \
-                 without a country code." } input name="country"; }
+                 without a country code. If left blank, the namespace's phone country is used." } input name="country"; }
             (options)
         }
     }

@@ -24,13 +24,13 @@ use refrain_api::{
 };
 use refrain_authority::Unavailable;
 use refrain_base::limits;
-use refrain_domain::Namespace;
+use refrain_domain::{Namespace, Region};
 use refrain_formats::labels::pluralize;
 use refrain_table::{Cancellation, Input, Mapping, TableError};
 use tokio::{
     select,
     sync::mpsc,
-    task::spawn_blocking,
+    task::{spawn_blocking, yield_now},
     time::{Instant, sleep, timeout},
 };
 
@@ -41,6 +41,7 @@ use crate::{
         visitor::Visitor,
     },
     fields::{Fields, UploadedFile},
+    sanitize,
 };
 
 /// Maximum size of the form's fields, which include the typed mapping and the answered one.
@@ -74,6 +75,8 @@ pub struct Upload {
 pub struct Form {
     pub fields: Fields,
     pub file: UploadedFile,
+    /// The namespace's phone country, read once so that it is the same for every row.
+    phone_country: Option<Region>,
     cancellation: Cancellation,
     is_writing: AtomicBool,
     /// Held until the last thread has released the file.
@@ -160,7 +163,7 @@ where
             result = process => Some(result.unwrap_or_else(|error| error.0)),
         };
         form.cancellation.cancel();
-        let send = async { send(&page, &result?).await };
+        let send = async { send(&page, result?).await };
         let is_sent = select! {
             biased;
             () = revoked => false,
@@ -191,15 +194,16 @@ async fn receive(
     let purposes = convert::purposes(&fields.all("purpose"))?;
     let needs = Requirements::for_each(permission, &namespace, &purposes);
     let deadline = call.deadline().long_call_step();
-    let exists = visitor
+    let settings = visitor
         .web
         .read_with_deadline(call, deadline, needs, |state, _| {
-            state.namespace_settings(&namespace).map(drop)
+            state.namespace_settings(&namespace)
         });
-    exists.await?;
+    let phone_country = settings.await?.phone_country;
     let form = Form {
         fields,
         file,
+        phone_country,
         cancellation: Cancellation::default(),
         is_writing: AtomicBool::new(false),
         _slot: slot,
@@ -208,12 +212,14 @@ async fn receive(
 }
 
 /// Sends the result in chunks. Returns `None` if the browser disconnects or stops reading.
-async fn send(page: &mpsc::Sender<Vec<u8>>, result: &Markup) -> Option<()> {
+async fn send(page: &mpsc::Sender<Vec<u8>>, result: Markup) -> Option<()> {
+    let result = spawn_blocking(|| sanitize::html(result.0)).await.ok()?;
     // The trailing `data-whole` element lets the script detect a truncated response.
-    for part in ["<div>", &result.0, "<i data-whole></i></div>"] {
+    for part in ["<div>", &result, "<i data-whole></i></div>"] {
         for chunk in part.as_bytes().chunks(limits::MAX_FORM_BYTES) {
             let sent = timeout(limits::UPLOAD_IDLE_TIMEOUT, page.send(chunk.to_vec()));
             sent.await.ok()?.ok()?;
+            yield_now().await;
         }
     }
     Some(())
@@ -271,13 +277,20 @@ impl Form {
     }
 
     /// Opens the file from the start. If it is ambiguous, the error is a form with the question.
+    ///
+    /// The namespace's phone country applies if `mapping` has no region. It is not stored in the
+    /// answers, because the user can select another namespace before submitting them.
     pub fn open<T>(
         &self,
         open: fn(Input, &Mapping) -> Result<T, TableError>,
         mapping: &Mapping,
     ) -> Result<T, UploadError> {
         let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);
-        open(input.with_cancellation(&self.cancellation), mapping).map_err(|error| match error {
+        let effective = Mapping {
+            region: mapping.region.or(self.phone_country),
+            ..mapping.clone()
+        };
+        open(input.with_cancellation(&self.cancellation), &effective).map_err(|error| match error {
             TableError::Ambiguous(question) => UploadError(question::render(&question, mapping)),
             error => invalid_file(error),
         })

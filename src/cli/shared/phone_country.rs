@@ -1,0 +1,40 @@
+//! The namespace's phone country, which is the default for `--region` when a list is read.
+
+use refrain::client::{Client, Error};
+use refrain_domain::Region;
+
+use super::{Output, Session};
+
+/// The result of looking up the phone country of a session's namespace.
+pub struct PhoneCountry(pub Result<Option<Region>, Error>);
+
+impl PhoneCountry {
+    /// Reads the country through `client`, which needs the `check` permission in all namespaces.
+    pub async fn read(client: &Client, session: &Session) -> Self {
+        let namespace = session.flags.namespace.as_deref();
+        let namespace = namespace.filter(|name| !name.is_empty());
+        Self(client.namespaces().await.map(|response| {
+            // Servers that predate namespace settings return none.
+            let mut entries = response.namespaces.iter().zip(&response.settings);
+            let (_, settings) =
+                entries.find(|(name, _)| *name == namespace.unwrap_or("default"))?;
+            Region::parse(&settings.phone_country).ok()
+        }))
+    }
+
+    /// Returns the country to use, with a note if there is one or if the lookup failed.
+    pub fn announce(self, output: &Output) -> Option<Region> {
+        match &self.0 {
+            Ok(None) => {}
+            Ok(Some(country)) => output.note(format_args!(
+                "using the namespace's phone country, {country}, as the default for --region"
+            )),
+            Err(error) => output.note(format_args!(
+                "cannot read the namespace's phone country ({}); if the list has phone numbers \
+                 without a country code, pass --region so that they are detected and validated",
+                error.reason()
+            )),
+        }
+        self.0.ok().flatten()
+    }
+}
