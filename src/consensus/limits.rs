@@ -192,3 +192,6 @@ pub const MAX_REPORT_LOOKUPS: usize = 2;
 /// Work after which a command that undoes an import is complete, in records removed plus pairs of
 /// tokens unlinked. A command is applied without yielding.
 pub const MAX_UNDO_WORK: usize = 1_024;
+
+/// Number of links after which such a command is complete. A person has links in every list.
+pub const MAX_UNDO_LINKS: usize = 4_096;

@@ -5,7 +5,6 @@
 
 use std::fmt::Write as _;
 
-use futures::{Stream, StreamExt as _};
 use refrain_domain::{escaped, is_bidi_mark, needs_escaping};
 
 /// Returns `html` with each such character replaced by a visible `\uXXXX` escape.
@@ -43,23 +42,8 @@ fn has_hidden_value(tag: &str) -> bool {
         || kinds.iter().any(|kind| tag.contains(kind))
 }
 
-/// Like [`html`], for a page whose chunks may end in the middle of a tag or a character. The last
-/// chunk must end with a tag.
-pub fn chunks(chunks: impl Stream<Item = Vec<u8>>) -> impl Stream<Item = String> {
-    let mut incomplete = Vec::new();
-    chunks.map(move |chunk| {
-        let end = chunk.iter().rposition(|byte| *byte == b'>');
-        let end = end.map_or(0, |at| incomplete.len() + at + 1);
-        incomplete.extend(chunk);
-        let complete: Vec<u8> = incomplete.drain(..end).collect();
-        html(String::from_utf8_lossy(&complete).into_owned())
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use futures::stream;
-
     use super::*;
 
     const TEXT: &str = "é\u{1b}\u{202e}\u{200f}\r\n";
@@ -77,14 +61,5 @@ mod tests {
         let expected = "<p title=\"é\\u001b\\u202e\n\">é\\u001b\\u202e\n</p>\
             <input type=\"hidden\" value=\"é&#27;&#8238;&#8207;\n\">";
         assert_eq!(html(page()), expected);
-    }
-
-    #[tokio::test]
-    async fn result_does_not_depend_on_chunk_boundaries() {
-        let page = page();
-        for size in 1..page.len() {
-            let parts = stream::iter(page.as_bytes().chunks(size).map(<[u8]>::to_vec));
-            assert_eq!(chunks(parts).collect::<String>().await, html(page.clone()));
-        }
     }
 }

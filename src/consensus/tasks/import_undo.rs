@@ -11,7 +11,7 @@ use refrain_storage::{journal::Journal, off_thread};
 use super::ticks;
 use crate::{
     core::Core,
-    limits::{FEED_READ_BYTES, MAX_UNDO_IDENTIFIERS, MAX_UNDO_WORK, TASK_INTERVAL},
+    limits::{FEED_READ_BYTES, MAX_UNDO_IDENTIFIERS, MAX_UNDO_LINKS, MAX_UNDO_WORK, TASK_INTERVAL},
 };
 
 pub async fn run(core: Arc<Core>) {
@@ -40,7 +40,7 @@ pub async fn run(core: Arc<Core>) {
     }
 }
 
-/// Reads enough of the journal to fill one `EndUndone` command, and proposes it.
+/// Reads one batch of the journal, and proposes the `EndUndone` commands for it.
 async fn revert_batch(
     core: &Core,
     (namespace, list, after, until): (Namespace, ListName, Revision, Revision),
@@ -48,16 +48,34 @@ async fn revert_batch(
     let journal = core.journal();
     let wanted = (namespace.clone(), list.clone());
     let read = off_thread(move || read(&journal, &wanted, after, until)).await;
-    let (to, tokens) = read.map_err(|error| error.to_string())??;
-    let proposal = Proposal::internal(Body::EndUndone(EndUndone {
-        namespace,
-        list,
-        tokens,
-        after,
-        to,
-    }));
-    let done = core.propose(&proposal).await;
-    done.map(drop).map_err(|error| error.to_string())
+    let (to, mut rest) = read.map_err(|error| error.to_string())??;
+    loop {
+        let count = core.with_state(|state| fitting(state, &rest));
+        let tokens = rest.drain(..count).collect();
+        let proposal = Proposal::internal(Body::EndUndone(EndUndone {
+            namespace: namespace.clone(),
+            list: list.clone(),
+            tokens,
+            after,
+            // Only the last part advances the scan. Repeating the others changes nothing.
+            to: if rest.is_empty() { to } else { after },
+        }));
+        let done = core.propose(&proposal).await;
+        done.map_err(|error| error.to_string())?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns how many of the tokens fit in one command, given the links that it has to visit.
+fn fitting(state: &State, tokens: &[SubjectToken]) -> usize {
+    let mut links = 0;
+    let last = tokens.iter().position(|subject| {
+        links += state.link_count(subject.token);
+        links >= MAX_UNDO_LINKS
+    });
+    last.map_or(tokens.len(), |last| last + 1)
 }
 
 /// Scans the journal for rows that were imported into the list, and collects as many subject tokens

@@ -13,7 +13,6 @@ use super::{
     icons::Icon,
     visitor::Visitor,
 };
-use crate::sanitize;
 
 impl Visitor {
     /// Renders a full page. If `content` is an error, renders the error with its HTTP status
@@ -40,7 +39,7 @@ impl Visitor {
         )
     }
 
-    /// Renders a page whose content is streamed in chunks.
+    /// Renders a page whose content is streamed in chunks. The caller must sanitize the content.
     pub fn streaming_page(
         &self,
         nav_item: &NavItem,
@@ -52,7 +51,7 @@ impl Visitor {
         let page = self.render_layout(nav_item, &Notice::None, &content);
         let (before, after) = page.split_once(PLACEHOLDER).unwrap_or_default();
         let [before, after] = [before, after].map(|part| stream::iter([Vec::from(part)]));
-        let body = sanitize::chunks(before.chain(chunks).chain(after)).map(Ok::<_, Infallible>);
+        let body = before.chain(chunks).chain(after).map(Ok::<_, Infallible>);
         respond(StatusCode::OK, Body::from_stream(body))
     }
 

@@ -12,8 +12,9 @@ use std::{
 
 use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::Unavailable;
-use refrain_domain::{Event, ProcessingReport, Rejection, ReportVerdict, State};
+use refrain_domain::{Event, Millis, ProcessingReport, Rejection, ReportVerdict, State};
 use refrain_feed::Head;
+use refrain_storage::off_thread;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -29,6 +30,9 @@ use crate::{
 /// A report awaiting evaluation: its index in the batch, the report itself, and the subject's event
 /// history if the evaluation needs it.
 type PendingReport = (usize, ProcessingReport, Option<Vec<Event>>);
+
+/// A verdict and, if the report needs a history, the revisions at which that history starts.
+type Outcome = Result<(ReportVerdict, Option<Vec<Head>>), Rejection>;
 
 /// An evaluated report: its index in the batch, the report itself and the verdict.
 pub type EvaluatedReport = (usize, ProcessingReport, ReportVerdict);
@@ -155,30 +159,25 @@ impl BatchEvaluation {
         Ok((self.evaluated, self.rejected))
     }
 
-    async fn evaluate_chunk(&mut self, chunk: Vec<PendingReport>) -> Result<(), Failure> {
+    async fn evaluate_chunk(&mut self, mut chunk: Vec<PendingReport>) -> Result<(), Failure> {
         let report_needs = chunk.iter().map(|(_, report, _)| {
             let purpose = AccessScope::One(&report.purpose);
             Requirement::within(Permission::Report, &report.namespace, purpose)
         });
         let needs = Requirements::from(Requirement::anywhere(Permission::Report)).and(report_needs);
-        let deadline = self.deadline;
-        let verdicts = self
-            .api
-            .read_with_deadline(&self.call, deadline, needs, |state, at| {
-                let started_at = Instant::now();
-                let latest = state.evaluation_time(at).0;
-                let latest = latest.saturating_add(limits::MAX_PROCESSED_AHEAD_MS);
-                let verdicts = chunk.iter().map(|(_, report, history)| {
-                    if report.at.0 > latest {
-                        return Err(Rejection::ProcessedAhead);
-                    }
-                    let evaluated = state.evaluate_report(report, history.as_deref())?;
-                    let needs_history = evaluated == ReportVerdict::NeedsHistory;
-                    Ok((evaluated, needs_history.then(|| heads(state, report))))
-                });
-                Ok((verdicts.collect::<Vec<_>>(), started_at.elapsed()))
-            });
-        let (verdicts, elapsed) = verdicts.await?;
+        let (api, call, deadline) = (&self.api, &self.call, self.deadline);
+        let (verdicts, elapsed) = if chunk.iter().any(|(.., history)| history.is_some()) {
+            // Replaying one history can take hundreds of milliseconds.
+            let copy = |state: &State, at| Ok((Box::new(state.clone()), at));
+            let (state, at) = api.read_with_deadline(call, deadline, needs, copy).await?;
+            let evaluated = off_thread(move || (evaluate(&state, at, &chunk), chunk)).await;
+            let verdicts;
+            (verdicts, chunk) = evaluated.map_err(|_| Failure::Panicked)?;
+            verdicts
+        } else {
+            let query = |state: &State, at| Ok(evaluate(state, at, &chunk));
+            api.read_with_deadline(call, deadline, needs, query).await?
+        };
         self.slot.busy_for(elapsed);
         for ((index, report, _), verdict) in chunk.into_iter().zip(verdicts) {
             match verdict {
@@ -221,6 +220,22 @@ impl BatchEvaluation {
         }
         chunk
     }
+}
+
+/// Returns the verdict for each report, and the time that the evaluation took.
+fn evaluate(state: &State, at: Millis, chunk: &[PendingReport]) -> (Vec<Outcome>, Duration) {
+    let started_at = Instant::now();
+    let latest = state.evaluation_time(at).0;
+    let latest = latest.saturating_add(limits::MAX_PROCESSED_AHEAD_MS);
+    let verdicts = chunk.iter().map(|(_, report, history)| {
+        if report.at.0 > latest {
+            return Err(Rejection::ProcessedAhead);
+        }
+        let evaluated = state.evaluate_report(report, history.as_deref())?;
+        let needs_history = evaluated == ReportVerdict::NeedsHistory;
+        Ok((evaluated, needs_history.then(|| heads(state, report))))
+    });
+    (verdicts.collect(), started_at.elapsed())
 }
 
 /// Returns the revision of the latest event for each subject token in a report. Each token's

@@ -14,7 +14,7 @@ use crate::{
     event::Event,
     limits,
     names::Namespace,
-    token::{SubjectToken, TokenRole},
+    token::{SubjectToken, Token, TokenRole},
 };
 
 /// Returns an event's linkable identifiers, or `None` if there are fewer than two. Used to backfill
@@ -51,6 +51,56 @@ pub enum Linkability {
     /// Linking would exceed the limit on identifiers per person. This usually means that many
     /// people share one address.
     TooMany,
+}
+
+/// Reuses the results of [`State::person`], which walks a ring in each of the person's lists.
+///
+/// A cache serves one namespace, and is valid only while that namespace's links stay the same.
+#[derive(Default)]
+pub struct PersonCache(Vec<CachedPerson>);
+
+struct CachedPerson {
+    members: Vec<Identifier>,
+    /// Whether a search from any member finds the same identifiers. It may not if the result was
+    /// truncated, or if a token is stored with two types.
+    is_symmetric: bool,
+}
+
+impl CachedPerson {
+    fn is_person_of(&self, one: Identifier) -> bool {
+        let one = one.in_partition(self.members[0].key.namespace());
+        self.members[0] == one || self.is_symmetric && self.members.contains(&one)
+    }
+}
+
+impl PersonCache {
+    /// Returns the same identifiers as [`State::person`], in arbitrary order.
+    pub fn get(&mut self, state: &State, one: Identifier) -> Vec<Identifier> {
+        let home = one.key.namespace();
+        if let Some(person) = self.0.iter().find(|person| person.is_person_of(one)) {
+            let members = person.members.iter();
+            return members.map(|member| member.in_partition(home)).collect();
+        }
+        let members = state.person(one);
+        if members.len() > 1 && state.namespaces.has_lists(state.namespaces.owner(home)) {
+            let keys: HashSet<Key> = members.iter().map(|member| member.key).collect();
+            self.0.push(CachedPerson {
+                is_symmetric: keys.len() == members.len() && keys.len() < limits::MAX_LINKED_TOKENS,
+                members: members.clone(),
+            });
+        }
+        members
+    }
+
+    /// Empties the cache, unless a link between the two identifiers changes no person.
+    pub fn note_link(&mut self, one: Identifier, other: Identifier) {
+        let has_both = |person: &CachedPerson| {
+            person.is_symmetric && person.is_person_of(one) && person.is_person_of(other)
+        };
+        if !self.0.iter().any(has_both) {
+            self.0.clear();
+        }
+    }
 }
 
 impl Namespaces {
@@ -134,12 +184,26 @@ impl State {
         person
     }
 
+    /// Estimates the number of links that [`Self::person`] visits for a token.
+    pub fn link_count(&self, token: Token) -> usize {
+        let mut partitions = self.records.linked_in(token);
+        partitions.next().map_or(0, |first| {
+            let (key, type_number) = (Key::new(first, token), 0);
+            self.records.person(Identifier { key, type_number }).len() * (1 + partitions.count())
+        })
+    }
+
     /// Checks whether two identifiers can be linked in the partition that stores them. Each
     /// imported list has its own partition.
     ///
     /// A link that exists only in another list's partition does not count as `AlreadyLinked`,
     /// because undoing that list's import would remove the link.
-    pub fn linkability(&self, one: Identifier, other: Identifier) -> Linkability {
+    pub fn linkability(
+        &self,
+        one: Identifier,
+        other: Identifier,
+        persons: &mut PersonCache,
+    ) -> Linkability {
         let home = one.key.namespace();
         let own = [self.namespaces.owner(home), home];
         let mut linked = own
@@ -148,9 +212,9 @@ impl State {
         if linked.any(|identifier| identifier.key.token() == other.key.token()) {
             return Linkability::AlreadyLinked;
         }
-        let mut person = self.person(one);
+        let mut person = persons.get(self, one);
         if !person.iter().any(|identifier| identifier.key == other.key) {
-            person.extend(self.person(other));
+            person.extend(persons.get(self, other));
         }
         let identifiers = person
             .iter()
@@ -263,7 +327,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{fixtures::*, token::Token};
+    use crate::fixtures::*;
 
     fn identifier(n: u8) -> Identifier {
         let token = Token {
@@ -324,21 +388,67 @@ mod tests {
     }
 
     #[test]
+    fn cache_agrees_with_a_search_from_every_identifier() {
+        let mut harness = StateHarness::new();
+        let lists = ["a", "b"].map(|name| crate::ListName::parse(name).unwrap());
+        for list in &lists {
+            let row = crate::ImportRow::OptOut {
+                tokens: vec![subject(200)],
+                purposes: names(&["sale"]),
+                expressed_at: None,
+                children: Vec::new(),
+            };
+            let append = crate::Body::AppendRows(crate::AppendRows {
+                namespace: Namespace::default_namespace(),
+                list: list.clone(),
+                rows: vec![row],
+                keep_times: false,
+            });
+            harness.send(append).unwrap();
+        }
+        let state = &mut harness.state;
+        let home = state
+            .namespaces
+            .id(&Namespace::default_namespace())
+            .unwrap();
+        let [a, b] = lists.map(|list| state.namespaces.list(home, &list).unwrap());
+        let retyped = |n| Identifier {
+            type_number: ALIAS_FLAG,
+            ..identifier(n)
+        };
+        // A chain through both lists, a token with two types, and a chain above the limit.
+        let chain = |n: u8| (identifier(n), identifier(n + 1), [a, b][usize::from(n % 2)]);
+        let links = (1..5).chain([10]).chain(20..100).map(chain);
+        for (one, other, list) in links.chain([(retyped(11), identifier(12), b)]) {
+            (state.records).join(one.in_partition(list), other.in_partition(list));
+        }
+        let mut cache = PersonCache::default();
+        for one in (1..100).flat_map(|n| [identifier(n), retyped(n)]) {
+            for one in [home, a].map(|partition| one.in_partition(partition)) {
+                let (cached, found) = (cache.get(state, one), state.person(one));
+                assert_eq!(cached.len(), found.len(), "{one:?}");
+                assert!(found.iter().all(|member| cached.contains(member)));
+            }
+        }
+        assert!(cache.0.iter().any(|person| person.is_symmetric));
+    }
+
+    #[test]
     fn person_is_limited_to_sixteen_identifiers() {
         let mut state = StateHarness::new().state;
         for n in 2..=16 {
             assert_eq!(
-                state.linkability(identifier(1), identifier(n)),
+                state.linkability(identifier(1), identifier(n), &mut PersonCache::default()),
                 Linkability::Linkable
             );
             state.records.join(identifier(1), identifier(n));
         }
         assert_eq!(
-            state.linkability(identifier(1), identifier(9)),
+            state.linkability(identifier(1), identifier(9), &mut PersonCache::default()),
             Linkability::AlreadyLinked
         );
         assert_eq!(
-            state.linkability(identifier(1), identifier(17)),
+            state.linkability(identifier(1), identifier(17), &mut PersonCache::default()),
             Linkability::TooMany
         );
         let alias = |n| Identifier {
@@ -348,14 +458,14 @@ mod tests {
         // Alternate tokens do not count toward the limit of 16 identifiers.
         for n in 17..=64 {
             assert_eq!(
-                state.linkability(identifier(1), alias(n)),
+                state.linkability(identifier(1), alias(n), &mut PersonCache::default()),
                 Linkability::Linkable,
                 "{n}"
             );
             state.records.join(identifier(1), alias(n));
         }
         assert_eq!(
-            state.linkability(identifier(5), alias(65)),
+            state.linkability(identifier(5), alias(65), &mut PersonCache::default()),
             Linkability::TooMany
         );
         assert_eq!(state.records.person(identifier(9)).len(), 64);

@@ -342,7 +342,7 @@ impl Apply<'_> {
                     event_id,
                     follows: None,
                 })?;
-                self.release(namespace, partition, &persons, recorded.event_id)?;
+                self.release(namespace, &[partition], &persons, recorded.event_id)?;
                 first = first.or(Some(recorded));
                 event_id = self.derived_id();
             }
@@ -393,8 +393,14 @@ impl Apply<'_> {
         subject: &SubjectToken,
     ) -> Result<(), Rejection> {
         let key = Key::new(partition, subject.token);
-        let persons = self.state.persons(partition, std::slice::from_ref(subject));
         let purposes = self.state.undone_purposes(listed, &key);
+        let link_imports = self.state.records.link_imports(&key);
+        let must_unlink =
+            link_imports.is_some_and(|imports| imports.are_all_undone(&listed.undone));
+        if purposes.is_empty() && !must_unlink {
+            return Ok(());
+        }
+        let persons = self.state.persons(partition, std::slice::from_ref(subject));
         let mut ended_by = None;
         if !purposes.is_empty() {
             let ended = self.record_list_removal(&ListRemoval {
@@ -409,9 +415,6 @@ impl Apply<'_> {
             })?;
             ended_by = Some(ended.event_id);
         }
-        let link_imports = self.state.records.link_imports(&key);
-        let must_unlink =
-            link_imports.is_some_and(|imports| imports.are_all_undone(&listed.undone));
         if must_unlink {
             ended_by = Some(self.record(Event {
                 id: self.derived_id(),
@@ -427,14 +430,9 @@ impl Apply<'_> {
         let Some(follows) = ended_by else {
             return Ok(());
         };
-        let partitions = (self.state).record_partitions(partition, persons.iter().flatten());
-        for target in partitions
-            .into_iter()
-            .filter(|candidate| must_unlink || *candidate == partition)
-        {
-            self.release(namespace, target, &persons, follows)?;
-        }
-        Ok(())
+        let mut partitions = (self.state).record_partitions(partition, persons.iter().flatten());
+        partitions.retain(|candidate| must_unlink || *candidate == partition);
+        self.release(namespace, &partitions, &persons, follows)
     }
 
     /// Records a `Released` event that removes a subject's opt-outs from a list.

@@ -7,7 +7,7 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::{NamespaceId, Namespaces};
 use super::change::SubjectChange;
-use super::links::{Identifier, Linkability};
+use super::links::{Identifier, Linkability, PersonCache};
 use crate::{
     change::Unlink,
     command::{LinkIdentifiers, RecallLinks, TokensByNamespace},
@@ -50,8 +50,10 @@ impl State {
     /// Links the given tokens, skipping unlinkable types and links that would exceed the per-person
     /// limit.
     pub fn link(&mut self, namespace: NamespaceId, tokens: &[SubjectToken]) {
+        let mut persons = PersonCache::default();
         for (one, other) in pairs(&self.namespaces, namespace, tokens) {
-            if self.linkability(one, other) == Linkability::Linkable {
+            if self.linkability(one, other, &mut persons) == Linkability::Linkable {
+                persons.note_link(one, other);
                 self.records.join(one, other);
             }
         }
@@ -65,13 +67,13 @@ impl State {
         namespace: NamespaceId,
         tokens: &[SubjectToken],
     ) -> (bool, Option<SubjectToken>) {
-        let (mut new, mut shared) = (false, None);
+        let (mut new, mut shared, mut persons) = (false, None, PersonCache::default());
         for (one, other) in pairs(&self.namespaces, namespace, tokens) {
-            match self.linkability(one, other) {
+            match self.linkability(one, other, &mut persons) {
                 Linkability::AlreadyLinked => {}
                 Linkability::Linkable => new = true,
                 Linkability::TooMany => {
-                    let size = |identifier: &Identifier| self.person(*identifier).len();
+                    let mut size = |identifier: &Identifier| persons.get(self, *identifier).len();
                     let larger = if size(&one) < size(&other) {
                         other
                     } else {
@@ -319,9 +321,8 @@ impl Apply<'_> {
         let persons = self.state.persons(id, &unlink.tokens);
         let follows = event.id;
         let reply = self.record_and_reply(Some(event))?;
-        for partition in self.state.record_partitions(id, persons.iter().flatten()) {
-            self.release(&unlink.namespace, partition, &persons, follows)?;
-        }
+        let partitions = self.state.record_partitions(id, persons.iter().flatten());
+        self.release(&unlink.namespace, &partitions, &persons, follows)?;
         Ok(reply)
     }
 }

@@ -7,7 +7,7 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use super::change::SubjectChange;
-use super::links::Identifier;
+use super::links::{Identifier, PersonCache};
 use super::record::{Key, Record};
 use super::records::SubjectRecords;
 use crate::{
@@ -57,6 +57,20 @@ impl State {
         };
         let mut partitions = self.records_by_partition(one.key.namespace(), one.key.token());
         !partitions.any(|(_, records)| records.iter().any(Record::opts_in))
+    }
+
+    /// Returns whether all keys have the same opt-outs and no other records, which is usual in a
+    /// list. This is much cheaper than finding that nothing is [missing](Self::missing).
+    fn have_same_opt_outs(&self, keys: &[Key]) -> bool {
+        let summary = |key| {
+            let records = self.records.get(key).iter();
+            records.map(|record| (record.opts_out(), record.slot(), record.stated_at()))
+        };
+        keys.split_first().is_none_or(|(first, others)| {
+            let first = || summary(first);
+            first().all(|(opts_out, ..)| opts_out)
+                && others.iter().all(|other| summary(other).eq(first()))
+        })
     }
 
     /// Returns the opt-outs that are recorded under `sources` but missing from some keys in
@@ -167,6 +181,9 @@ impl Apply<'_> {
             };
             for partition in &partitions {
                 let keys = keys(partition);
+                if self.state.have_same_opt_outs(&keys) {
+                    continue;
+                }
                 for missing in self.state.missing(&keys, &keys) {
                     let event = self.follow_up_event(
                         EventKind::OptOut,
@@ -231,29 +248,32 @@ impl Apply<'_> {
     }
 
     /// Removes opt-outs that were copied from an identifier that is no longer linked. Affects only
-    /// the records in `partition`.
+    /// the records in `partitions`.
     pub fn release(
         &mut self,
         namespace: &Namespace,
-        partition: NamespaceId,
+        partitions: &[NamespaceId],
         persons: &[Vec<Identifier>],
         follows: EventId,
     ) -> Result<(), Rejection> {
-        for identifier in persons
-            .iter()
-            .flatten()
-            .map(|member| member.in_partition(partition))
-        {
+        let mut cache = PersonCache::default();
+        let members = |partition: &NamespaceId| {
+            let partition = *partition;
+            let members = persons.iter().flatten();
+            members.map(move |member| (partition, member.in_partition(partition)))
+        };
+        for (partition, identifier) in partitions.iter().flat_map(members) {
             let own = self.state.records.get(&identifier.key);
             if !own.iter().any(|record| record.kind().is_linked()) {
                 continue;
             }
-            let person = self.state.person(identifier);
+            let mut others = cache.get(self.state, identifier);
+            others.retain(|other| *other != identifier);
             // Keep a propagated opt-out if it may have been copied from an identifier that is still
             // linked. This is the case if that identifier has a record of its own for the same
             // purpose.
             let has_source = |record: &Record| {
-                person[1..].iter().any(|other| {
+                others.iter().any(|other| {
                     let records = self.state.records.get(&other.key);
                     let other_record = records.in_slot(record.slot());
                     other_record.is_some_and(|source| !source.kind().is_linked())
