@@ -143,6 +143,8 @@ impl BatchEvaluation {
             {
                 self.evaluate_chunk(std::mem::take(&mut chunk)).await?;
                 tokens = 0;
+                // A leader with a single voter completes a read without yielding.
+                tokio::task::yield_now().await;
             }
         }
         // Spend at most half of the remaining time loading event histories. If a report's history
