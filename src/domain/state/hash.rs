@@ -36,6 +36,17 @@ pub enum RowTag {
     Region = 17,
 }
 
+impl RowTag {
+    /// Returns the hash of the row formed by concatenating `parts`.
+    pub fn hash(self, parts: &[&[u8]]) -> [u8; 32] {
+        let mut hash = Sha256::new_with_prefix([self as u8]);
+        for part in parts {
+            hash.update(part);
+        }
+        hash.finalize().into()
+    }
+}
+
 /// The domain separation tag of the final state hash. Distinct from every [`RowTag`].
 const STATE_TAG: u8 = 5;
 
@@ -46,11 +57,7 @@ pub struct Sum([u64; 4]);
 impl Sum {
     /// Adds the hash of the row formed by concatenating `parts`.
     pub fn add_row(&mut self, tag: RowTag, parts: &[&[u8]]) {
-        let mut hash = Sha256::new_with_prefix([tag as u8]);
-        for part in parts {
-            hash.update(part);
-        }
-        self.add(hash.finalize().into());
+        self.add(tag.hash(parts));
     }
 
     /// Adds the hash of a row's protobuf encoding.

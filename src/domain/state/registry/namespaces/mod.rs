@@ -4,7 +4,7 @@ mod settings;
 mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use hashbrown::HashMap;
 use refrain_proto::{persisted::NamespaceSection, v1::leaf};
@@ -124,6 +124,8 @@ struct NamespaceRow {
     /// then empty.
     list: Option<Box<ListInfo>>,
     history: Option<Box<slots::SlotHistory>>,
+    /// Caches the hash of the slot's ID and stored name. Cleared when the row is modified.
+    name_hash: OnceLock<[u8; 32]>,
 }
 
 impl NamespaceRow {
@@ -340,10 +342,10 @@ impl Namespaces {
 
     pub fn hash(&self, sum: &mut Sum) {
         for (id, row) in (0..=u16::MAX).zip(&self.rows) {
-            let name = self.stored_name(row);
-            sum.add_row(RowTag::Namespace, &[&id.to_be_bytes(), name.as_bytes()]);
-        }
-        for (id, row) in (0..=u16::MAX).zip(&self.rows) {
+            sum.add(*row.name_hash.get_or_init(|| {
+                let name = self.stored_name(row);
+                RowTag::Namespace.hash(&[&id.to_be_bytes(), name.as_bytes()])
+            }));
             if let Some(gpc) = &row.gpc {
                 let purposes = gpc.iter().flat_map(|purpose| purpose.0.to_be_bytes());
                 let purposes: Vec<u8> = purposes.collect();

@@ -108,6 +108,7 @@ impl Namespaces {
         if index >= self.rows.len() {
             self.rows.resize_with(index + 1, NamespaceRow::default);
         }
+        self.rows[index].name_hash.take();
         &mut self.rows[index]
     }
 
@@ -277,7 +278,7 @@ impl State {
             && self.reuses_slots()
     }
 
-    fn vacant_slots(&self) -> impl Iterator<Item = NamespaceId> + '_ {
+    pub fn vacant_slots(&self) -> impl Iterator<Item = NamespaceId> + '_ {
         let slots = (0..=u16::MAX).take(self.namespaces.slot_count());
         slots.map(NamespaceId).filter(|slot| self.is_vacant(*slot))
     }
