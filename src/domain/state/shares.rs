@@ -124,10 +124,12 @@ impl State {
             Body::ConfigureNamespace(configure) => {
                 self.check_type_share(&configure.linked_types, may_configure)
             }
-            // A removed namespace keeps its slot but has no owner, so every slot counts as held.
+            // A removed namespace keeps its slot but has no owner, so the slots of all namespaces
+            // count as held.
             Body::AddNamespace(add) if self.namespaces.id(&add.namespace).is_err() => {
-                let used = self.namespaces.slot_count() - self.namespaces.all_lists().count();
-                table.check(used, used)
+                let slots = self.namespaces.slot_count();
+                let held = slots - self.namespaces.all_lists().count();
+                table.check(held, slots - self.vacant_slots().count())
             }
             _ => Ok(()),
         }
@@ -156,7 +158,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AddNamespace, ChangeGates, ImportChunk, ImportRow, fixtures::*};
+    use crate::{AddNamespace, AppendRows, ChangeGates, ImportChunk, ImportRow, fixtures::*};
 
     fn check(harness: &StateHarness, body: &Body, name: &Principal) -> Result<(), Rejection> {
         (harness.state).check_share(body, name, |_| false, Millis(harness.now))
@@ -211,6 +213,21 @@ mod tests {
     #[test]
     fn adding_and_removing_a_namespace_cannot_use_up_the_slots() {
         let mut harness = StateHarness::new();
+        let lists = 4;
+        for number in 0..lists {
+            let append = Body::AppendRows(AppendRows {
+                namespace: Namespace::default_namespace(),
+                list: format!("list{number}").parse().unwrap(),
+                rows: vec![ImportRow::OptOut {
+                    tokens: subjects(&[1]),
+                    purposes: names(&["sale"]),
+                    expressed_at: None,
+                    children: Vec::new(),
+                }],
+                keep_times: false,
+            });
+            harness.send(append).unwrap();
+        }
         let namespace = Namespace::parse("shop").unwrap();
         let add = Body::AddNamespace(AddNamespace {
             request_id: request_id(harness.now, 1),
@@ -222,7 +239,7 @@ mod tests {
         }
         assert_eq!(
             harness.state.namespaces.slot_count(),
-            limits::MAX_SLOTS / 4 * 3
+            lists + (limits::MAX_SLOTS - lists) / 4 * 3
         );
     }
 }
