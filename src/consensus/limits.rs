@@ -193,5 +193,6 @@ pub const MAX_REPORT_LOOKUPS: usize = 2;
 /// tokens unlinked. A command is applied without yielding.
 pub const MAX_UNDO_WORK: usize = 1_024;
 
-/// Number of links after which such a command is complete. A person has links in every list.
+/// Maximum number of links that a command visits to undo an import. A person's links are stored
+/// once per list.
 pub const MAX_UNDO_LINKS: usize = 4_096;

@@ -78,15 +78,15 @@ pub use normalize::{
     is_plain_address, is_valid_phone, load_numbering_plans, national_suffix, normalize,
     region_for_calling_code,
 };
-pub use outcome::{CommandOutcome, Recorded, decode_reply, encode_reply};
+pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use purpose::{Purpose, default_purposes};
 pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, CheckPlan, DecisionQuery, JournalKey, PartialReplica, PeopleCounts, Preferences,
-    Reason, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference, Verdict,
-    linkable_identifiers,
+    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, PartialReplica, PeopleCounts,
+    Preferences, Reason, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference,
+    Verdict, linkable_identifiers,
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};

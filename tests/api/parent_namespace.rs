@@ -2,17 +2,21 @@
 
 use refrain::proto::v1::{
     AddNamespaceRequest, CheckRequest, ConfigureNamespaceRequest, Decision, GetTokensRequest,
-    Identifier, LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, SetOptOutRequest,
-    identifier::Form,
+    Identifier, LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, Purpose,
+    PutPurposeRequest, SetOptOutRequest, identifier::Form,
 };
 use tonic::Code;
 
-use super::support::{Node, assert_rejected, check_request, email, opt_out, value};
+use super::support::{Node, assert_rejected, check_request, email, opt_out, request_id, value};
 
 const ADA: &str = "ada@example.com";
 
 pub async fn add_company_and_brand(node: &Node) {
-    for namespace in ["company", "brand"] {
+    add_child(node, "company", "brand").await;
+}
+
+async fn add_child(node: &Node, parent: &str, child: &str) {
+    for namespace in [parent, child] {
         let add = AddNamespaceRequest {
             namespace: namespace.to_owned(),
             ..AddNamespaceRequest::default()
@@ -20,9 +24,9 @@ pub async fn add_company_and_brand(node: &Node) {
         node.registry().add_namespace(add).await.expect("added");
     }
     let configure = ConfigureNamespaceRequest {
-        namespace: "brand".to_owned(),
+        namespace: child.to_owned(),
         settings: Some(NamespaceSettings {
-            parent: "company".to_owned(),
+            parent: parent.to_owned(),
             ..NamespaceSettings::default()
         }),
         ..ConfigureNamespaceRequest::default()
@@ -102,6 +106,52 @@ async fn parent_opt_out_applies_in_child_namespace() {
         (&*events[0].namespace, &*events[0].tokens[0].token),
         ("brand", own)
     );
+}
+
+/// The node applies a write of this size to a copy of the state.
+#[tokio::test]
+async fn large_parent_opt_out_reaches_every_child() {
+    let node = Node::start().await;
+    let children: Vec<_> = (0..9).map(|number| format!("brand{number}")).collect();
+    for child in &children {
+        add_child(&node, "default", child).await;
+    }
+    let purposes: Vec<_> = (0..64).map(|number| format!("p{number}")).collect();
+    for name in purposes.iter().cloned() {
+        let put = PutPurposeRequest {
+            purpose: Some(Purpose {
+                name,
+                default_deny: Some(false),
+                ..Purpose::default()
+            }),
+            ..PutPurposeRequest::default()
+        };
+        node.registry().put_purpose(put).await.expect("put");
+    }
+    let addresses = (0..16).map(|number| email(&format!("{number}@example.com")));
+    let out = SetOptOutRequest {
+        identifiers: addresses.collect(),
+        purposes,
+        request_id: request_id(),
+        ..SetOptOutRequest::default()
+    };
+    let first = node.preferences().set_opt_out(out.clone()).await;
+    let retried = node.preferences().set_opt_out(out).await;
+    assert_eq!(
+        first.unwrap().into_inner().event_id,
+        retried.unwrap().into_inner().event_id
+    );
+    for namespace in children {
+        let history = ListEventsRequest {
+            namespace: namespace.clone(),
+            identifiers: vec![email("15@example.com")],
+            ..ListEventsRequest::default()
+        };
+        let history = node.preferences().list_events(history).await;
+        let events = history.expect("events").into_inner().events;
+        let copies = events.iter().filter(|event| event.namespace == namespace);
+        assert_eq!(copies.map(|event| event.purposes.len()).sum::<usize>(), 64);
+    }
 }
 
 #[tokio::test]

@@ -6,8 +6,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
-use refrain_domain::{ChangeLog, Command, DecodeError, Detail, Revision, State, encode_reply};
-use refrain_storage::journal::{Journal, JournalFrontier};
+use refrain_domain::{
+    Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Revision, State, encode_reply,
+};
+use refrain_storage::{
+    journal::{Journal, JournalFrontier},
+    off_thread,
+};
 use tokio::sync::watch;
 
 /// A node's progress in applying the log.
@@ -93,13 +98,43 @@ impl Replica {
     }
 
     /// Applies the command at log `index` and returns the encoded reply.
-    pub fn apply(&self, index: u64, command: &[u8]) -> io::Result<Bytes> {
+    ///
+    /// The caller must not change the state in any other way until this returns.
+    pub async fn apply(&self, index: u64, command: &[u8]) -> io::Result<Bytes> {
         self.applied_bytes
             .fetch_add(command.len() as u64, Ordering::Relaxed);
         let command = Command::decode(command).map_err(|e| decode_error(index, &e))?;
-        let mut state = self.state.write().map_err(|_| poisoned_error())?;
+        let mut copy = {
+            let mut state = self.state.write().map_err(|_| poisoned_error())?;
+            if !state.is_slow_to_apply(&command.body) {
+                return self.update(&mut state, index, |state| state.apply_at(index, &command));
+            }
+            Box::new(state.clone())
+        };
+        // Work on a copy, because holding the lock would block the runtime thread at its next read.
+        let applying = off_thread(move || (copy.apply_at(index, &command), copy));
+        let (outcome, mut copy) = applying.await?;
+        let reply = {
+            let mut state = self.state.write().map_err(|_| poisoned_error())?;
+            self.update(&mut state, index, |state| {
+                std::mem::swap(state, &mut copy);
+                outcome
+            })?
+        };
+        off_thread(move || drop(copy)).await?;
+        Ok(reply)
+    }
+
+    /// Calls `apply` with the write-locked state, publishes the outcome and returns the reply.
+    fn update(
+        &self,
+        state: &mut State,
+        index: u64,
+        apply: impl FnOnce(&mut State) -> (Applied, Option<GateDelta>),
+    ) -> io::Result<Bytes> {
         let stale_before = state.stale_evidence_keys();
-        let applied = self.change_log().apply(&mut state, index, &command);
+        let (applied, delta) = apply(state);
+        self.change_log().record(delta);
         if state.stale_evidence_keys() > stale_before {
             self.stale_index.store(index, Ordering::Release);
         }
@@ -133,7 +168,6 @@ impl Replica {
             }
         }
         self.publish_progress(index, state.revision());
-        drop(state);
         Ok(encode_reply(&applied.reply))
     }
 

@@ -77,7 +77,7 @@ impl RaftStateMachine<Types> for StateMachine {
             let (entry, responder) = entry?;
             let index = entry.log_id.index;
             let reply = match entry.payload {
-                EntryPayload::Normal(command) => self.replica.apply(index, &command.0)?,
+                EntryPayload::Normal(command) => self.replica.apply(index, &command.0).await?,
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
                         && rollback::is_sole_voter(&self.membership, node_id)

@@ -29,13 +29,24 @@ fn snapshot(
     replica
 }
 
+fn apply(
+    change_log: &mut ChangeLog,
+    state: &mut State,
+    index: u64,
+    command: &crate::Command,
+) -> crate::outcome::Reply {
+    let (applied, delta) = state.apply_at(index, command);
+    change_log.record(delta);
+    applied.reply
+}
+
 fn register(driven: &mut StateHarness, change_log: &mut ChangeLog) -> State {
     let register = driven.command(Body::ChangeGates(ChangeGates {
         register: Some(1),
         ..Default::default()
     }));
     let mut state = driven.state.clone();
-    change_log.apply(&mut state, 1, &register).reply.unwrap();
+    apply(change_log, &mut state, 1, &register).unwrap();
     driven.apply(&register).unwrap();
     assert!(restored(&state).gates().eq(state.gates()));
     state
@@ -119,7 +130,7 @@ proptest! {
         for (index, step) in (2..).zip(&script) {
             let Some(command) = player.command(step) else { continue };
             prop_assert_eq!(
-                change_log.apply(&mut state, index, &command).reply,
+                apply(&mut change_log, &mut state, index, &command),
                 player.driven.apply(&command)
             );
             if index % every == 0 {
@@ -155,10 +166,8 @@ fn lagging_gate_catches_up_in_batches_unless_diverged() {
     let mut gate = snapshot(&state, &change_log, &subscription, 100);
     for index in 2..3_000 {
         let set = driven.preference(Change::OptOut, &[u8::from(index == 2_999)], &["marketing"]);
-        change_log
-            .apply(&mut state, index, &driven.command(Body::SetPreference(set)))
-            .reply
-            .unwrap();
+        let command = driven.command(Body::SetPreference(set));
+        apply(&mut change_log, &mut state, index, &command).unwrap();
     }
     for caught_up in [false, true] {
         gate.apply(

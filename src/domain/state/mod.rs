@@ -56,7 +56,7 @@ use registry::{Floors, Namespaces};
 use requests::Requests;
 use usage::Usage;
 
-pub use gates::{ChangeLog, PartialReplica};
+pub use gates::{ChangeLog, GateDelta, PartialReplica};
 pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;

@@ -56,54 +56,64 @@ impl ChangeLogEntry {
     }
 }
 
-impl ChangeLog {
-    /// Applies the command at Raft log index `index`, and records the subjects that it modified.
-    pub fn apply(&mut self, state: &mut State, index: u64, command: &Command) -> Applied {
+/// The changes that one command made to the data that gates replicate.
+pub struct GateDelta {
+    entry: ChangeLogEntry,
+    changes_rules: bool,
+}
+
+impl State {
+    /// Applies the command at Raft log index `index`. If any gate is registered, also returns the
+    /// changes for [`ChangeLog::record`].
+    pub fn apply_at(&mut self, index: u64, command: &Command) -> (Applied, Option<GateDelta>) {
         use EventKind::{
             Anomaly, Linked, OptIn, OptOut, Preferences, Released, Repeated, Violation,
         };
-        let assignments = state.namespaces.assignments();
-        state.records.touched = state.has_gates().then(Vec::new);
-        let applied = state.apply(command);
-        let mut touched = state.records.touched.take().unwrap_or_default();
-        if !state.has_gates() {
-            *self = Self::default();
-            return applied;
+        let assignments = self.namespaces.assignments();
+        self.records.touched = self.has_gates().then(Vec::new);
+        let applied = self.apply(command);
+        let mut touched = self.records.touched.take().unwrap_or_default();
+        if !self.has_gates() {
+            return (applied, None);
         }
-        let mut kinds = applied.events.iter().map(|(event, _)| event.kind);
-        if assignments != state.namespaces.assignments()
-            || !kinds.all(|kind| {
-                matches!(
-                    kind,
-                    OptOut
-                        | OptIn
-                        | Preferences
-                        | Released
-                        | Repeated
-                        | Linked
-                        | Violation
-                        | Anomaly
-                )
-            })
-        {
-            self.rules_changed_at = index;
-        }
+        let keeps_rules = applied.events.iter().all(|(event, _)| {
+            matches!(
+                event.kind,
+                OptOut | OptIn | Preferences | Released | Repeated | Linked | Violation | Anomaly
+            )
+        });
         touched.sort_unstable();
         touched.dedup();
+        let delta = GateDelta {
+            entry: ChangeLogEntry {
+                index,
+                command: command.event_id,
+                revision: self.revision,
+                touched: touched.into(),
+            },
+            changes_rules: !keeps_rules || assignments != self.namespaces.assignments(),
+        };
+        (applied, Some(delta))
+    }
+}
+
+impl ChangeLog {
+    /// Records the result of [`State::apply_at`]. Must be called for every command, in order.
+    pub fn record(&mut self, delta: Option<GateDelta>) {
+        let Some(delta) = delta else {
+            *self = Self::default();
+            return;
+        };
+        if delta.changes_rules {
+            self.rules_changed_at = delta.entry.index;
+        }
         while self.size > CAPACITY
             && let Some(oldest) = self.entries.pop_front()
         {
             self.size -= oldest.size();
         }
-        let entry = ChangeLogEntry {
-            index,
-            command: command.event_id,
-            revision: state.revision,
-            touched: touched.into(),
-        };
-        self.size += entry.size();
-        self.entries.push_back(entry);
-        applied
+        self.size += delta.entry.size();
+        self.entries.push_back(delta.entry);
     }
 
     /// Returns the position of the last applied command.

@@ -26,7 +26,7 @@ use crate::{
     rejection::Rejection,
 };
 
-pub use change_log::ChangeLog;
+pub use change_log::{ChangeLog, GateDelta};
 pub use partial_replica::PartialReplica;
 
 /// The registered gates. Changes to this table produce no events. Gates come and go with every

@@ -10,6 +10,7 @@ mod census;
 mod change;
 mod decide;
 mod event_decisions;
+mod fan_out;
 mod link_imports;
 mod link_row;
 mod links;
