@@ -134,7 +134,12 @@ impl BatchEvaluation {
         reports: Vec<(usize, ProcessingReport)>,
     ) -> Result<(Vec<EvaluatedReport>, RejectedReports), Failure> {
         let (mut chunk, mut tokens, last) = (Vec::new(), 0, reports.last().map(|entry| entry.0));
+        let until = self.halfway_to_deadline();
         for (index, report) in reports {
+            if chunk.is_empty() && Deadline::now() >= until {
+                self.rejected.push((index, Unavailable::Deadline.into()));
+                continue;
+            }
             tokens += report.tokens.len();
             chunk.push((index, report, None));
             if chunk.len() == limits::REPORTS_PER_LOCK
@@ -147,10 +152,7 @@ impl BatchEvaluation {
                 tokio::task::yield_now().await;
             }
         }
-        // Spend at most half of the remaining time loading event histories. If a report's history
-        // is not loaded in time, only that report fails, and the others are still evaluated.
-        let now = Deadline::now();
-        let until = now + self.deadline.saturating_duration_since(now) / 2;
+        let until = self.halfway_to_deadline();
         while !self.awaiting_history.is_empty() {
             let chunk = self.load_histories(until).await;
             if !chunk.is_empty() {
@@ -159,6 +161,13 @@ impl BatchEvaluation {
         }
         self.evaluated.sort_by_key(|(index, ..)| *index);
         Ok((self.evaluated, self.rejected))
+    }
+
+    /// Returns the time at which a phase must end. Only the reports that the phase has not reached
+    /// by then fail, and the verdicts of the others are still committed and returned.
+    fn halfway_to_deadline(&self) -> Deadline {
+        let now = Deadline::now();
+        now + self.deadline.saturating_duration_since(now) / 2
     }
 
     async fn evaluate_chunk(&mut self, mut chunk: Vec<PendingReport>) -> Result<(), Failure> {
