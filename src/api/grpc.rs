@@ -217,6 +217,7 @@ service! { RegistryService {
     rename_purpose(RenamePurposeRequest) -> RenamePurposeResponse;
     remove_purpose(RemovePurposeRequest) -> RemovePurposeResponse;
     list_namespaces(ListNamespacesRequest) -> ListNamespacesResponse;
+    get_phone_country(GetPhoneCountryRequest) -> GetPhoneCountryResponse;
     add_namespace(AddNamespaceRequest) -> AddNamespaceResponse;
     remove_namespace(RemoveNamespaceRequest) -> RemoveNamespaceResponse;
     configure_namespace(ConfigureNamespaceRequest) -> ConfigureNamespaceResponse;

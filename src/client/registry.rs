@@ -85,6 +85,15 @@ impl Client {
             .await
     }
 
+    /// Returns the country that `namespace` assumes for phone numbers without a country code.
+    pub async fn phone_country(&self, namespace: &str) -> Result<Option<String>, Error> {
+        let namespace = namespace.to_owned();
+        let request = v1::GetPhoneCountryRequest { namespace };
+        let method = RegistryServiceClient::get_phone_country;
+        let response = self.call(Effect::Read, request, method).await?;
+        Ok(Some(response.phone_country).filter(|country| !country.is_empty()))
+    }
+
     /// Creates a namespace. Does nothing if it already exists.
     pub async fn add_namespace(&self, namespace: &str) -> Result<v1::AddNamespaceResponse, Error> {
         let request = v1::AddNamespaceRequest {

@@ -31,8 +31,8 @@ pub enum Line {
 pub enum Remark {
     Comment,
     NotOptedOut,
-    /// The row repeats a line, for an identifier that looks like a placeholder. The identifier is
-    /// imported on its own, because linking it could join different people.
+    /// The row repeats a line, for a possible placeholder or the second reading of a phone number.
+    /// The identifier is imported on its own, because linking it could join different people.
     Unlinked,
     /// The opt-out time is invalid, so the current time is used instead.
     UnusableTime(&'static str),

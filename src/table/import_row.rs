@@ -43,6 +43,7 @@ pub struct RowReader {
     time_column: Option<usize>,
     date_order: Option<DateOrder>,
     country_column: Option<usize>,
+    is_country_guessed: bool,
     region: Option<Region>,
 }
 
@@ -59,6 +60,7 @@ impl RowReader {
             time_column: resolved.time_column,
             date_order: mapping.date_format,
             country_column: resolved.country_column,
+            is_country_guessed: resolved.is_country_guessed,
             region: mapping.region,
         }
     }
@@ -199,6 +201,11 @@ impl RowReader {
                         push_unique(&mut unlinked, identifier);
                     }
                     Ok(identifier) => {
+                        if let Some(other) =
+                            self.other_reading(&identifier, &parsed.text, countries)
+                        {
+                            push_unique(&mut unlinked, other);
+                        }
                         push_unique(&mut identifiers, identifier);
                         if record.has_guessed_encoding && !parsed.text.is_ascii() {
                             remarks.push(Remark::UnusableIdentifier(GUESSED_ENCODING));
@@ -211,6 +218,20 @@ impl RowReader {
         // One identifier over the limit is enough for the cluster to reject the row.
         identifiers.truncate(MAX_IDENTIFIERS + 1);
         (identifiers, unlinked)
+    }
+
+    /// Returns the number that `text` is in the namespace's country, if a guessed column assigned
+    /// it to another country. Such a column may describe an address instead of the phone.
+    fn other_reading(
+        &self,
+        chosen: &Identifier,
+        text: &str,
+        countries: Countries,
+    ) -> Option<Identifier> {
+        let is_doubtful = self.is_country_guessed && countries.iter().count() > 1;
+        let number = (is_doubtful && chosen.r#type == "phone")
+            .then(|| phones::parse(text, Countries::new("", self.region)))?;
+        Some(by_value("phone", number.ok()?)).filter(|other| other != chosen)
     }
 
     fn without_identifier(

@@ -111,10 +111,25 @@ async fn import_validates_numbers_with_namespace_country() {
     );
 
     fixture.write("list.csv", "phone\n9876543210\n");
-    for flags in ["", "--dry-run"] {
-        let text = fixture.run("root", &format!("{IMPORT} {flags}"), 65).await;
+    for (principal, flags) in [("root", ""), ("root", "--dry-run"), ("importer", "")] {
+        let line = format!("{IMPORT} {flags}");
+        let text = fixture.run(principal, &line, 65).await;
         assert!(text.contains("not valid in the assumed country"), "{text}");
     }
+}
+
+#[tokio::test]
+async fn guessed_country_column_does_not_replace_namespace_country() {
+    let fixture = Fixture::start("US", false).await;
+    fixture.write("list.csv", "phone,billing country\n9172345678,IN\n");
+    let chosen = format!("{IMPORT} --region US");
+    fixture.run("", &chosen, 0).await;
+    fixture.assert_denied("+919172345678").await;
+    fixture
+        .run("", "check --phone +19172345678 --purpose sale", 0)
+        .await;
+    fixture.run("", IMPORT, 0).await;
+    fixture.assert_denied("+19172345678").await;
 }
 
 #[tokio::test]
@@ -122,11 +137,8 @@ async fn unreadable_country_is_noted() {
     let fixture = Fixture::start("GB", true).await;
     fixture.write("list.csv", "phone\n2079460000\n");
     let offline = format!("{IMPORT} --dry-run --endpoint 127.0.0.1:1");
-    for line in [IMPORT, &offline] {
-        let text = fixture.run("importer", line, 0).await;
-        assert!(text.contains("cannot read the namespace's phone"), "{text}");
-    }
-    fixture.assert_denied("+442079460000").await;
+    let text = fixture.run("importer", &offline, 0).await;
+    assert!(text.contains("cannot read the namespace's phone"), "{text}");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ use super::{
 /// Methods grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough, and an empty list means that the method is public. The test fails if a method is missing
 /// from this table.
-const CALLS: [(&[Permission], &[&str]); 17] = [
+const CALLS: [(&[Permission], &[&str]); 18] = [
     (&[Permission::Report], &["MonitorService/ReportProcessing"]),
     (
         &[],
@@ -78,6 +78,10 @@ const CALLS: [(&[Permission], &[&str]); 17] = [
     (
         &[Permission::Watch, Permission::Cluster],
         &["SyncService/ListConnectors", "SyncService/RemoveConnector"],
+    ),
+    (
+        &[Permission::Check, Permission::Import],
+        &["RegistryService/GetPhoneCountry"],
     ),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
     (

@@ -279,7 +279,7 @@ impl<'a> Import<'a> {
         let list = convert::optional_list(&header.list)?;
         let list = list.unwrap_or_else(ListName::unnamed);
         let id = RequestId::parse(&header.import_id)?;
-        // Catch up first, because rows are not kept for a second conversion.
+        // Catch up first, because streamed rows are not kept for a second conversion.
         let deadline = call.deadline.long_call_step();
         let converter = api.authorized_converter(call, Permission::Import, &namespace, deadline);
         let converter = converter.await?;

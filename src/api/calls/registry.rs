@@ -247,6 +247,26 @@ impl Api {
         .await
     }
 
+    pub async fn get_phone_country(
+        &self,
+        call: Call,
+        request: v1::GetPhoneCountryRequest,
+    ) -> Result<v1::GetPhoneCountryResponse, Failure> {
+        let namespace = convert::namespace(&request.namespace)?;
+        let need = |permission| Requirement::within(permission, &namespace, AccessScope::Any);
+        let may_import = call
+            .caller
+            .authorize(&need(Permission::Import).into(), None);
+        let permission = may_import.map_or(Permission::Check, |()| Permission::Import);
+        self.read(&call, need(permission), |state, _| {
+            let country = state.namespace_settings(&namespace)?.phone_country;
+            Ok(v1::GetPhoneCountryResponse {
+                phone_country: country.map(|code| code.to_string()).unwrap_or_default(),
+            })
+        })
+        .await
+    }
+
     pub async fn add_namespace(
         &self,
         call: Call,

@@ -89,6 +89,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"PreferenceService/GetImport"
         | b"PreferenceService/ListImports"
         | b"SyncService/AppendOptOuts" => &[Import],
+        b"RegistryService/GetPhoneCountry" => &[Check, Import],
         b"PreferenceService/EraseEvidence" => &[Erase],
         b"PreferenceService/ReadEvidence" => &[Evidence],
         b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],

@@ -133,6 +133,7 @@ impl ImportArgs {
         if mapping.region.is_none() {
             default_region = self.default_region(resume_header.as_mut(), session).await?;
             mapping.region = default_region;
+            mapping.is_region_implied = true;
         }
         let table = Table::open(input, &mapping).map_err(|error| self.list_failure(&error))?;
         for note in table.notes() {
@@ -331,9 +332,7 @@ fn completed<'a>(
             Err(Failure::usage(message).advise(advice))
         }
         (Err(error), _) if error.reason() == "IMPORT_UNKNOWN" => {
-            let advice = "an import that was undone cannot be resumed: to import the rows again, \
-                          omit --import-id, and pass --restart if the input is a file";
-            Err(Failure::from(error.clone()).advise(advice))
+            Err(plan::resume_failure(error.clone()))
         }
         (Err(error), _) if error.reason() == "REQUEST_ID_REUSED" => {
             let start_over = if plan.resume_file.is_some() {
@@ -387,7 +386,7 @@ fn show_summary(
         "rows": report.rows(),
         "changed": totals.changed,
         "unchanged": totals.unchanged,
-        "taken_before": unrecorded,
+        "taken_before": imported_earlier,
         "unverified": unverified,
         "refused": rejected,
         "refusals": report.json(),
@@ -417,7 +416,8 @@ fn show_summary(
     if unverified > 0 {
         lines.push(format!(
             "  {} skipped because of --import-id, and not compared with the earlier input; if the \
-             input or the flags differ, import the list again without --import-id",
+             input, the flags or the phone country differ, import the list again without \
+             --import-id",
             group_digits(unverified)
         ));
     }

@@ -40,6 +40,7 @@ impl ImportArgs {
             return Ok(country.announce(output));
         }
         let country = PhoneCountry::read(client, session).await;
+        let country = country.require_response()?;
         let Some(header) = resume_header.filter(|_| self.import_id.is_none()) else {
             return Ok(country.announce(output));
         };
@@ -52,7 +53,10 @@ impl ImportArgs {
             && earlier.phone_country != header.phone_country
         {
             let local_position = steps.last().map_or(0, |record| record.next_row);
-            let cluster_position = client.import_position(&import_id, "").await?;
+            let cluster_position = client
+                .import_position(&import_id, "")
+                .await
+                .map_err(resume_failure)?;
             if cluster_position >= local_position.max(1) {
                 let (earlier, current) = (earlier.phone_country, header.phone_country.clone());
                 header.phone_country.clone_from(&earlier);
@@ -103,7 +107,10 @@ impl ImportArgs {
             }
             PreviousRun::Same(resume_file, import_id, completed_steps) => {
                 let local_position = completed_steps.last().map_or(0, |record| record.next_row);
-                let cluster_position = client.import_position(&import_id, "").await?;
+                let cluster_position = client
+                    .import_position(&import_id, "")
+                    .await
+                    .map_err(resume_failure)?;
                 if cluster_position >= local_position {
                     if let Some(record) = completed_steps.last() {
                         self.verify_prefix(record, mapping)?;
@@ -200,4 +207,15 @@ fn resumed_region(
             Ok(None)
         }
     }
+}
+
+/// Converts the error of an attempt to resume, with advice if the import was undone.
+pub fn resume_failure(error: refrain::client::Error) -> Failure {
+    if error.reason() != "IMPORT_UNKNOWN" {
+        return error.into();
+    }
+    Failure::from(error).advise(
+        "an import that was undone cannot be resumed: to import the rows again, omit --import-id, \
+         and pass --restart if the input is a file",
+    )
 }

@@ -55,7 +55,7 @@ pub struct RowReport {
     untimed: LineWarnings,
     /// Invalid identifiers that were ignored because the same row also has a valid identifier.
     unusable: LineWarnings,
-    /// Identifiers that were imported without a link because they look like placeholders.
+    /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
     subscribed: u64,
     comments: u64,
@@ -164,7 +164,7 @@ impl RowReport {
         let untimed = untimed.into_iter().chain(self.untimed.lines());
         let unusable = unusable.into_iter().chain(self.unusable.lines());
         let unlinked = counted(self.unlinked, "identifier").map(|identifiers| {
-            format!("imported {identifiers} separately, as possible placeholders")
+            format!("imported {identifiers} separately, because of a possible placeholder or an uncertain country")
         });
         let skipped = subscribed.into_iter().chain(comments).chain(unlinked);
         skipped.chain(untimed).chain(unusable).collect()

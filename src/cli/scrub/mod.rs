@@ -109,7 +109,7 @@ impl ScrubArgs {
         let mut mapping = self.table.apply(Mapping::default());
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
-            mapping.region = country.announce(output);
+            mapping.region = country.require_response()?.announce(output);
         }
         let people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;

@@ -21,7 +21,7 @@ pub struct TableArgs {
     pub column: Vec<(String, String)>,
 
     /// Country (such as US) to assume for phone numbers that have no country code [default: the
-    /// namespace's phone country, if the principal may list namespaces]
+    /// namespace's phone country]
     #[arg(long, value_name = "COUNTRY", value_parser = country)]
     pub region: Option<Region>,
 

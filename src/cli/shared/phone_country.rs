@@ -2,6 +2,7 @@
 
 use refrain::client::{Client, Error};
 use refrain_domain::Region;
+use tonic::Code;
 
 use super::{Output, Session};
 
@@ -9,17 +10,32 @@ use super::{Output, Session};
 pub struct PhoneCountry(pub Result<Option<Region>, Error>);
 
 impl PhoneCountry {
-    /// Reads the country through `client`, which needs the `check` permission in all namespaces.
+    /// Reads the country through `client`.
     pub async fn read(client: &Client, session: &Session) -> Self {
         let namespace = session.flags.namespace.as_deref();
         let namespace = namespace.filter(|name| !name.is_empty());
-        Self(client.namespaces().await.map(|response| {
-            // Servers that predate namespace settings return none.
-            let mut entries = response.namespaces.iter().zip(&response.settings);
-            let (_, settings) =
-                entries.find(|(name, _)| *name == namespace.unwrap_or("default"))?;
-            Region::parse(&settings.phone_country).ok()
-        }))
+        let namespace = namespace.unwrap_or("default");
+        let country = match client.phone_country(namespace).await {
+            // Older servers reveal the country only to callers that may list all namespaces.
+            Err(error) if error.code() == Code::Unimplemented => {
+                client.namespaces().await.map(|response| {
+                    let mut entries = response.namespaces.iter().zip(response.settings);
+                    let (_, settings) = entries.find(|(name, _)| *name == namespace)?;
+                    Some(settings.phone_country)
+                })
+            }
+            country => country,
+        };
+        Self(country.map(|country| Region::parse(&country?).ok()))
+    }
+
+    /// Fails if the lookup failed temporarily. The calls that follow could succeed, and would then
+    /// process a list that was read without the country.
+    pub fn require_response(self) -> Result<Self, Error> {
+        match self.0 {
+            Err(error) if error.is_temporary() => Err(error),
+            result => Ok(Self(result)),
+        }
     }
 
     /// Returns the country to use, with a note if there is one or if the lookup failed.

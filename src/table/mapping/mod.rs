@@ -54,6 +54,9 @@ pub struct Mapping {
     /// The default country for phone numbers without a country code.
     #[serde(deserialize_with = "deserialize_country")]
     pub region: Option<Region>,
+    /// Whether `region` is the namespace's phone country, and not the user's choice.
+    #[serde(skip)]
+    pub is_region_implied: bool,
     /// Whether every row is an opt-out, regardless of the rules.
     pub all_rows: bool,
     /// The kind of each column, by column name, as accepted by `ColumnKind::parse`.

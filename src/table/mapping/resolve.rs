@@ -20,6 +20,8 @@ pub struct Resolved {
     pub columns: Columns,
     pub time_column: Option<usize>,
     pub country_column: Option<usize>,
+    /// Whether the user chose neither the country column nor the region.
+    pub is_country_guessed: bool,
     pub export: Option<&'static Export>,
     pub survey: Survey,
     /// Messages for the user about columns and values that had no effect.
@@ -99,6 +101,7 @@ pub fn resolve(
         columns,
         time_column,
         country_column,
+        is_country_guessed: user.is_region_implied && user.country_column.is_none(),
         export,
         survey,
         notes,

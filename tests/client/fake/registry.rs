@@ -122,6 +122,14 @@ impl RegistryService for Api {
         })
     }
 
+    /// Behaves like a version without this call, so that the CLI's fallback is tested.
+    async fn get_phone_country(
+        &self,
+        _: Request<GetPhoneCountryRequest>,
+    ) -> Reply<GetPhoneCountryResponse> {
+        Err(tonic::Status::unimplemented(""))
+    }
+
     async fn add_namespace(
         &self,
         request: Request<AddNamespaceRequest>,

@@ -164,7 +164,7 @@ fn summarize(
         for remark in remarks {
             let message = match remark {
                 Remark::Comment => "skipped because the line is a comment".to_owned(),
-                Remark::Unlinked => "an identifier looks like a placeholder, so it is imported separately from the rest of the row".to_owned(),
+                Remark::Unlinked => "an identifier may belong to someone else, so it is imported separately from the rest of the row".to_owned(),
                 Remark::NotOptedOut => "skipped because the row is not an opt-out".to_owned(),
                 Remark::UnusableTime(reason) => {
                     format!(

@@ -288,6 +288,7 @@ impl Form {
         let input = Input::memory(self.file.bytes.clone(), limits::MAX_UNPACKED_UPLOAD_BYTES);
         let effective = Mapping {
             region: mapping.region.or(self.phone_country),
+            is_region_implied: mapping.region.is_none(),
             ..mapping.clone()
         };
         open(input.with_cancellation(&self.cancellation), &effective).map_err(|error| match error {
