@@ -40,6 +40,9 @@ pub struct Options {
     /// Number of lists that share the records
     #[arg(long, default_value_t = 255)]
     lists: usize,
+    /// Number of namespaces to fill with lists at the end; the default uses nearly all slots
+    #[arg(long, default_value_t = 252)]
+    full_namespaces: usize,
     /// Number of purposes to add, at least 64
     #[arg(long, default_value_t = limits::MAX_PURPOSES_PER_REQUEST)]
     purposes: usize,
@@ -65,6 +68,8 @@ async fn main() -> anyhow::Result<()> {
     rpcs::administration(&driver).await?;
     pages::all(&driver).await?;
     rpcs::bulk_writes(&driver, import_id).await?;
+    rpcs::children(&driver).await?;
+    rpcs::slots(&driver).await?;
     rpcs::membership(&driver).await?;
 
     let mut results = driver.results.take();

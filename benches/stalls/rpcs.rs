@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use refrain::{
     client::identifier,
     node::limits,
@@ -17,6 +18,8 @@ use crate::{
 
 /// A person who consents, with evidence.
 const CONSENTING: usize = 1;
+/// A person who first opts out after the child namespaces were added.
+const IN_CHILDREN: usize = 2;
 /// The first of the people who occur only in batches.
 const BATCHED: usize = 10;
 
@@ -173,6 +176,11 @@ pub async fn reads(driver: &Driver) -> Result<()> {
         "RegistryService/ListNamespaces",
         ListNamespacesRequest
     );
+    rpc!(
+        driver,
+        "RegistryService/GetPhoneCountry",
+        GetPhoneCountryRequest
+    );
     rpc!(driver, "RegistryService/ListServices", ListServicesRequest);
     rpc!(driver, "StampService/ListKeys", ListStampKeysRequest);
     rpc!(driver, "JournalService/GetCheckpoint", GetCheckpointRequest);
@@ -285,6 +293,77 @@ pub async fn bulk_writes(driver: &Driver, import_id: String) -> Result<()> {
     driver
         .measure("RegistryService/ApproveChange, undo", undo)
         .await
+}
+
+/// Gives the default namespace the maximum number of children, and writes to it.
+pub async fn children(driver: &Driver) -> Result<()> {
+    for number in 0..limits::MAX_CHILD_NAMESPACES {
+        let name = format!("child{number}");
+        add_namespace(driver, &name).await?;
+        let configure = message!(ConfigureNamespaceRequest, namespace: name,
+            settings: message!(NamespaceSettings, parent: "default"));
+        let method = "RegistryService/ConfigureNamespace";
+        call(&driver.channel, method, OPERATOR, vec![configure], |()| {
+            true
+        })
+        .await?;
+    }
+    rpc!(driver, "PreferenceService/LinkIdentifiers, 64 children", LinkIdentifiersRequest,
+        identifiers: person(LISTED));
+    rpc!(driver, "PreferenceService/ReportSignal, 64 children", ReportSignalRequest,
+        identifiers: person(CONSENTING), signal: v1::Signal::Gpc);
+    rpc!(driver, "PreferenceService/SetOptOut, 64 children", SetOptOutRequest,
+        identifiers: person(LISTED), purposes: max_purposes());
+    let few = &person(IN_CHILDREN)[..1];
+    rpc!(driver, "PreferenceService/SetOptOut, 64 children and one identifier", SetOptOutRequest,
+        identifiers: few, purposes: max_purposes());
+    let appended = fetch!(driver, "SyncService/AppendOptOuts, 64 children" -> AppendOptOutsResponse,
+        AppendOptOutsRequest, list: "appended",
+        rows: vec![data::row(person(IN_CHILDREN), max_purposes())]);
+    ensure!(appended.refusals.is_empty(), "{:?}", appended.refusals);
+    Ok(())
+}
+
+/// Fills the namespace table with lists, and makes the calls that read or copy the whole table.
+pub async fn slots(driver: &Driver) -> Result<()> {
+    let append = |namespace: String, list: usize| async move {
+        let row = data::row(
+            vec![identifier::email(format!("{list}@example.net"))],
+            data::purposes(1),
+        );
+        let request = message!(AppendOptOutsRequest, namespace: namespace,
+            list: format!("list{list}"), rows: vec![row]);
+        let method = "SyncService/AppendOptOuts";
+        let appended: v1::AppendOptOutsResponse =
+            call(&driver.channel, method, OPERATOR, vec![request], |_| true).await?;
+        ensure!(appended.refusals.is_empty(), "{:?}", appended.refusals);
+        Ok(())
+    };
+    let fill = async {
+        for number in 0..driver.options.full_namespaces {
+            let name = format!("full{number}");
+            add_namespace(driver, &name).await?;
+            let lists = stream::iter(0..limits::MAX_LISTS_PER_NAMESPACE);
+            let appends = lists.map(|list| append(name.clone(), list));
+            appends.buffer_unordered(8).try_collect::<()>().await?;
+        }
+        Ok(())
+    };
+    (driver.measure("SyncService/AppendOptOuts, filling the slots", fill)).await?;
+    rpc!(driver, "ClusterService/Status, full slots", StatusRequest);
+    rpc!(
+        driver,
+        "BackupService/GetState, full slots",
+        GetStateRequest
+    );
+    rpc!(driver, "RegistryService/AddNamespace, full slots", AddNamespaceRequest, namespace: "last");
+    Ok(())
+}
+
+async fn add_namespace(driver: &Driver, name: &str) -> Result<()> {
+    let add = vec![message!(AddNamespaceRequest, namespace: name)];
+    let method = "RegistryService/AddNamespace";
+    call(&driver.channel, method, OPERATOR, add, |()| true).await
 }
 
 /// Waits until background tasks have stopped recording events.
