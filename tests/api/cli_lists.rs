@@ -30,10 +30,11 @@ struct Fixture {
 
 impl Fixture {
     /// Starts a node whose default namespace has the phone country `country`. The principals are
-    /// `root` and `importer`, which has only the `import` permission.
+    /// `root`, `approver` and `importer`, which has only the `import` permission.
     async fn start(country: &str, has_principals: bool) -> Self {
         let principals = [
             ("root", &Permission::ALL[..]),
+            ("approver", &Permission::ALL[..]),
             ("importer", &[Permission::Import][..]),
         ];
         let principals = principals
@@ -198,6 +199,25 @@ async fn resume_accepts_same_country_and_earlier_progress_files() {
         assert_eq!(text.contains("not validated"), country.is_none(), "{text}");
         fixture.assert_denied("+442079460001").await;
     }
+}
+
+#[tokio::test]
+async fn resume_of_undone_import_advises_restart() {
+    let fixture = Fixture::start("GB", true).await;
+    fixture.interrupted_import(Some("GB")).await;
+    let header: Value = serde_json::from_str(&fixture.read("list.csv.refrain-import")).unwrap();
+    let undo = format!(
+        "import undo {} --output json",
+        header["import_id"].as_str().unwrap()
+    );
+    let proposed: Value = serde_json::from_str(&fixture.run("root", &undo, 0).await).unwrap();
+    let approve = format!(
+        "changes approve {}",
+        proposed["change_id"].as_str().unwrap()
+    );
+    fixture.run("approver", &approve, 0).await;
+    let text = fixture.run("root", IMPORT, 65).await;
+    assert!(text.contains("undone cannot be resumed"), "{text}");
 }
 
 #[tokio::test]

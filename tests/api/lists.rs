@@ -161,6 +161,47 @@ async fn undoing_import_removes_only_its_opt_outs() {
     assert_eq!(decision(&node, "", email(ADA)).await, Decision::Deny);
 }
 
+async fn undo(node: &Node, import_id: String) {
+    let change = Some(Change::UndoImport(UndoImport {
+        import_id,
+        ..UndoImport::default()
+    }));
+    let propose = ProposeChangeRequest {
+        change: Some(PendingChange { change }),
+        ..ProposeChangeRequest::default()
+    };
+    let proposed = node
+        .registry()
+        .propose_change(with_token("ann", propose))
+        .await;
+    let approve = ApproveChangeRequest {
+        change_id: proposed.expect("proposed").into_inner().change_id,
+        ..ApproveChangeRequest::default()
+    };
+    let approved = node
+        .registry()
+        .approve_change(with_token("bob", approve))
+        .await;
+    approved.expect("approved");
+}
+
+/// The links of the first row fill a command, so the cleanup continues in a second one.
+#[tokio::test]
+async fn undo_reaches_rows_after_a_person_on_many_lists() {
+    let node = node().await;
+    let person = (0..16).map(|number| email(&format!("{number}@example.com")));
+    let person: Vec<_> = person.collect();
+    for number in 0..17 {
+        import(&node, "", &format!("list{number}"), vec![person.clone()]).await;
+    }
+    let import_id = import(&node, "", "crm", vec![person.clone(), vec![email(EVE)]]).await;
+    undo(&node, import_id).await;
+    wait_for_decision(&node, "", &email(EVE), Decision::Allow).await;
+    for identifier in person {
+        assert_eq!(decision(&node, "", identifier).await, Decision::Deny);
+    }
+}
+
 #[tokio::test]
 async fn parent_list_applies_in_child_until_person_is_removed() {
     let node = Node::start().await;
