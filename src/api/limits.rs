@@ -93,7 +93,7 @@ pub const CENSUS_MAX_AGE: Duration = Duration::from_secs(600);
 /// Maximum number of processing reports evaluated per acquisition of the state lock.
 pub const REPORTS_PER_LOCK: usize = 100;
 /// Number of subject tokens after which no more reports are added to such a group.
-pub const REPORT_TOKENS_PER_LOCK: usize = 128;
+pub const REPORT_TOKENS_PER_LOCK: usize = 64;
 /// Length of the pause after evaluating reports, as a multiple of the evaluation time. The pause
 /// leaves capacity for other requests.
 pub const REPORT_PAUSE_FACTOR: u32 = 19;

@@ -27,6 +27,9 @@ pub const IMPORT_CHUNK_WORK: usize = 4_096;
 /// Maximum number of records that a command applied on the runtime thread copies to child
 /// namespaces. Exceeds [`IMPORT_CHUNK_WORK`], so that ordinary imports stay below it.
 pub const INLINE_CHILD_RECORDS: usize = 8_192;
+/// Maximum number of links, summed over all lists, of a person whose writes are applied on the
+/// runtime thread.
+pub const INLINE_LINKS: usize = 1_024;
 
 // Membership and recovery
 

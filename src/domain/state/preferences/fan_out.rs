@@ -1,4 +1,4 @@
-//! Estimates the work that a write causes in child namespaces.
+//! Estimates the work that a write causes in lists and child namespaces.
 
 use super::super::State;
 use super::record::Key;
@@ -10,44 +10,49 @@ use crate::{
 };
 
 impl State {
-    /// Returns whether a command may copy so many records to child namespaces that it should not be
-    /// applied on a thread that also serves requests. The result does not affect the outcome.
+    /// Returns whether a command may visit so many records that it should not be applied on a
+    /// thread that also serves requests. The result does not affect the outcome.
     pub fn is_slow_to_apply(&self, body: &Body) -> bool {
-        let copies = match body {
+        match body {
             Body::SetPreference(set) => {
                 let new = set.opt_out.len();
-                self.copies(&set.namespace, &set.tokens, new, &set.children)
+                self.fans_out(&set.namespace, &set.tokens, new, &set.children)
             }
             Body::ReportSignal(signal) => {
                 let new = limits::MAX_SIGNAL_PURPOSES;
-                self.copies(&signal.namespace, &signal.tokens, new, &signal.children)
+                self.fans_out(&signal.namespace, &signal.tokens, new, &signal.children)
             }
             Body::LinkIdentifiers(link) => {
-                self.copies(&link.namespace, &link.tokens, 0, &link.children)
+                self.fans_out(&link.namespace, &link.tokens, 0, &link.children)
             }
             Body::ImportChunk(ImportChunk { rows, .. })
-            | Body::AppendRows(AppendRows { rows, .. }) => rows.iter().map(row_copies).sum(),
-            _ => 0,
-        };
-        copies > limits::INLINE_CHILD_RECORDS
+            | Body::AppendRows(AppendRows { rows, .. }) => {
+                rows.iter().map(row_copies).sum::<usize>() > limits::INLINE_CHILD_RECORDS
+            }
+            _ => false,
+        }
     }
 
-    /// Each token in a child receives the `new` opt-outs and the person's existing ones.
-    fn copies(
+    /// Returns whether a write about one person, with `new` opt-outs, is slow to apply.
+    fn fans_out(
         &self,
         namespace: &Namespace,
         tokens: &[SubjectToken],
         new: usize,
         children: &TokensByNamespace,
-    ) -> usize {
-        if children.is_empty() {
-            return 0;
+    ) -> bool {
+        if (tokens.iter()).any(|subject| self.link_count(subject.token) > limits::INLINE_LINKS) {
+            return true;
         }
+        if children.is_empty() {
+            return false;
+        }
+        // Each token in a child also receives the person's existing opt-outs.
         let existing = self.namespaces.id(namespace).ok().and_then(|id| {
             let records = |subject: &SubjectToken| self.records.get(&Key::new(id, subject.token));
             tokens.iter().map(|one| records(one).iter().count()).max()
         });
-        child_tokens(children) * new.max(existing.unwrap_or(0))
+        child_tokens(children) * new.max(existing.unwrap_or(0)) > limits::INLINE_CHILD_RECORDS
     }
 }
 

@@ -4,7 +4,7 @@ mod filter;
 mod folding;
 
 use axum::{body::Body, response::Response};
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
 use refrain_admission::{Permission::Audit, StreamKind};
 use refrain_api::{
@@ -13,6 +13,7 @@ use refrain_api::{
 };
 use refrain_formats::json;
 use refrain_table::events::{readable_header, readable_line};
+use tokio::task::yield_now;
 
 use self::{
     filter::{AuditFilter, search_form},
@@ -23,6 +24,9 @@ use super::{
     icons::Icon,
     visitor::Visitor,
 };
+
+/// Number of events that an export formats before it lets other tasks run.
+const EVENTS_PER_YIELD: usize = 64;
 use crate::fields::Fields;
 
 pub const NAV_ITEM: NavItem = NavItem {
@@ -125,15 +129,16 @@ pub async fn export(visitor: Visitor, fields: Fields) -> Response {
     };
     let is_csv = fields.get("format") != "jsonl";
     let names = is_csv.then(|| Ok(readable_header()));
-    let lines = chunks.map(move |chunk| {
-        let events = chunk?
-            .events
-            .into_iter()
-            .filter(|event| filter.matches(event));
+    let events = chunks.map_ok(|chunk| stream::iter(chunk.events).map(Ok::<_, Failure>));
+    let groups = events.try_flatten().ready_chunks(EVENTS_PER_YIELD);
+    let groups = groups.then(|group| yield_now().map(|()| group));
+    let lines = groups.map(move |group| {
+        let events: Vec<_> = group.into_iter().collect::<Result<_, _>>()?;
+        let events = events.iter().filter(|event| filter.matches(event));
         if is_csv {
-            return Ok(events.map(|event| readable_line(&event)).collect());
+            return Ok(events.map(readable_line).collect());
         }
-        let lines = events.map(|event| json::event::as_json(&event).to_string() + "\n");
+        let lines = events.map(|event| json::event::as_json(event).to_string() + "\n");
         Ok::<_, Failure>(lines.collect::<String>())
     });
     let (kind, name) = if is_csv {
