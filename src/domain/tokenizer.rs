@@ -58,6 +58,8 @@ impl<'a> From<&'a Self> for IdentifierRef<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenSettings {
     pub namespace: Namespace,
+    /// The index by which the tokens of a child refer to this namespace, if the namespace exists.
+    pub index: Option<u16>,
     /// See [`Tokenizer`].
     pub parent: Option<(u16, Namespace)>,
     /// See [`Tokenizer`].

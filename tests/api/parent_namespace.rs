@@ -7,6 +7,7 @@ use refrain::proto::v1::{
 };
 use tonic::Code;
 
+use super::cli::{command_for, run};
 use super::support::{Node, assert_rejected, check_request, email, opt_out, request_id, value};
 
 const ADA: &str = "ada@example.com";
@@ -176,4 +177,49 @@ async fn parent_identifier_links_apply_in_child_namespace() {
     };
     let response = node.decisions().check(check).await.unwrap();
     assert_eq!(response.into_inner().decision(), Decision::Deny);
+}
+
+#[tokio::test]
+async fn parent_accepts_opt_out_with_child_token() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    let request = GetTokensRequest {
+        namespace: "brand".to_owned(),
+        identifiers: vec![email(ADA)],
+    };
+    let tokens = node.preferences().get_tokens(request).await;
+    let out = SetOptOutRequest {
+        namespace: "company".to_owned(),
+        identifiers: tokens.expect("tokens").into_inner().tokens,
+        ..opt_out(ADA, "sale")
+    };
+    let response = node.preferences().set_opt_out(out).await;
+    response.expect("opted out");
+    for namespace in ["company", "brand"] {
+        let request = CheckRequest {
+            namespace: namespace.to_owned(),
+            ..check_request(ADA, "sale")
+        };
+        let response = node.decisions().check(request).await.expect("check");
+        assert_eq!(response.into_inner().decision(), Decision::Deny);
+    }
+}
+
+#[tokio::test]
+async fn cli_warns_about_type_that_only_the_child_links() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    for (namespace, is_unshared) in [("brand", true), ("company", false)] {
+        let configure =
+            format!("namespace configure {namespace} --linked-types email,phone,account,crm");
+        for line in [&configure, "namespace list"] {
+            let (status, _, stderr) = run(&mut command_for(&node, line)).await;
+            assert_eq!(status, 0, "{stderr}");
+            assert_eq!(
+                stderr.contains("links `crm`"),
+                is_unshared,
+                "{line}: {stderr}"
+            );
+        }
+    }
 }

@@ -101,7 +101,16 @@ impl Converter<'_> {
             parent: self.settings.parent.as_ref(),
             country: self.settings.country,
         };
-        tokenizer.tokens(identifiers)
+        let tokens = tokenizer.tokens(identifiers)?;
+        // A child's extended token also identifies the person here, but only by its second part.
+        let own_part = |subject: &SubjectToken| subject.in_parent(self.settings.index?);
+        if !tokens.iter().any(|subject| own_part(subject).is_some()) {
+            return Ok(tokens);
+        }
+        let tokens = tokens.into_iter().map(|one| own_part(&one).unwrap_or(one));
+        let tokens = dedup_tokens(tokens.collect());
+        check_tokens(&tokens)?;
+        Ok(tokens)
     }
 
     /// Returns the tokens under which a change is stored.

@@ -2,8 +2,8 @@
 
 use clap::{Args, Subcommand};
 use refrain::proto::v1::{
-    ConfigureNamespaceRequest, NamespaceChange, NamespaceSettings, RemoveNamespaceRequest,
-    pending_change::Change,
+    ConfigureNamespaceRequest, ListNamespacesResponse, NamespaceChange, NamespaceSettings,
+    RemoveNamespaceRequest, pending_change::Change,
 };
 use refrain_formats::labels;
 
@@ -135,7 +135,29 @@ async fn list(session: &Session) -> CommandResult {
             }),
         ],
     );
+    note_unshared_types(&response, None, session);
     session.output.show(table, json)
+}
+
+/// Warns about identifier types that a child links but its parent does not. `only` limits the
+/// warnings to those that involve one namespace.
+fn note_unshared_types(listed: &ListNamespacesResponse, only: Option<&str>, session: &Session) {
+    let entries = || listed.namespaces.iter().zip(&listed.settings);
+    for (child, settings) in entries().filter(|(_, settings)| !settings.parent.is_empty()) {
+        let parent = entries().find(|(name, _)| **name == settings.parent);
+        let Some((parent, in_parent)) = parent else {
+            continue;
+        };
+        let types = settings.linked_types.iter();
+        let unshared = types.filter(|name| !in_parent.linked_types.contains(name));
+        for name in unshared.filter(|_| only.is_none_or(|only| only == child || only == parent)) {
+            session.output.note(format_args!(
+                "warning: {child} links `{name}` but its parent {parent} does not, so an \
+                 unsubscribe link for {parent} does not cover `{name}` identifiers; add the type \
+                 to {parent} with --linked-types"
+            ));
+        }
+    }
 }
 
 impl ConfigureArgs {
@@ -168,6 +190,10 @@ impl ConfigureArgs {
             settings,
         };
         let response = session.client.configure_namespace(request).await?;
+        // Only a principal with access to all namespaces can compare their settings.
+        if let Ok(listed) = session.client.namespaces().await {
+            note_unshared_types(&listed, Some(&self.name), session);
+        }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));
         let text = format!("namespace {name}{outcome}: {summary}, revision {revision}");

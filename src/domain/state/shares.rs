@@ -233,7 +233,10 @@ mod tests {
             request_id: request_id(harness.now, 1),
             namespace: namespace.clone(),
         });
-        while check(&harness, &add, &principal()).is_ok() {
+        // The check scans the table, so skip it until the share is nearly used up.
+        while harness.state.namespaces.slot_count() < limits::MAX_SLOTS / 4 * 3 - lists
+            || check(&harness, &add, &principal()).is_ok()
+        {
             harness.state.fold_namespace(Some(&namespace)).unwrap();
             harness.state.fold_removed(Some(&namespace)).unwrap();
         }

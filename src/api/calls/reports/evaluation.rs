@@ -249,14 +249,11 @@ fn evaluate(state: &State, at: Millis, chunk: &[PendingReport]) -> (Vec<Outcome>
     (verdicts.collect(), started_at.elapsed())
 }
 
-/// Returns the revision of the latest event for each subject token in a report. Each token's
-/// history is read backward from that revision.
+/// Returns the revision of the latest event for each subject token in a report, including its
+/// tokens in the parent namespace. Each token's history is read backward from that revision.
 fn heads(state: &State, report: &ProcessingReport) -> Vec<Head> {
-    let tokens = report.tokens.iter();
-    let heads = tokens.map(|subject| Head {
-        token: subject.token,
-        revision: state.last_revision(&report.namespace, &subject.token),
-    });
+    let revisions = state.last_revisions(&report.namespace, &report.tokens);
+    let heads = (revisions.into_iter()).map(|(token, revision)| Head { token, revision });
     heads.collect()
 }
 

@@ -1,7 +1,7 @@
 //! Evaluation of processing reports against the preferences that were in effect at the time of
 //! processing.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, iter};
 
 use super::super::State;
 use super::super::preferences::{MergedRecords, Record, Records};
@@ -12,7 +12,8 @@ use crate::{
     ids::{EventId, Millis},
     limits,
     monitor::{DecisionPoint, ProcessingReport, Proof, ReportVerdict, ViolationKind},
-    registry::PurposeId,
+    names::ListName,
+    registry::{PurposeId, Registry},
     rejection::Rejection,
     token::SubjectToken,
 };
@@ -103,8 +104,8 @@ impl State {
     }
 
     /// Returns the opt-outs that the service had to honor at the time of processing, each with its
-    /// subject token. This excludes opt-outs that had been revoked or were still in their grace
-    /// period.
+    /// subject token. This includes the opt-outs in the parent namespace, and excludes those that
+    /// had been revoked or were still in their grace period.
     ///
     /// Returns `None` if the subject's history is needed but was not provided.
     fn opt_outs<'a>(
@@ -119,14 +120,19 @@ impl State {
             let denial = self.newest_denial(merged.view(Millis(0)), purpose)?;
             Some(*denial.record).filter(Record::opts_out)
         };
-        let changed = report.tokens.iter().any(|subject| {
-            let mut records = self.records_by_partition(namespace, subject.token);
+        let parent = self.namespaces.parent(namespace);
+        let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
+        let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
+        let sources = iter::once((namespace, &report.tokens)).chain(parent.zip(Some(&inherited)));
+        let changed = sources.clone().any(|(id, tokens)| {
+            let mut records =
+                (tokens.iter()).flat_map(|one| self.records_by_partition(id, one.token));
             records.any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         let identifiers = SubjectToken::identifiers(&report.tokens);
         if !changed {
             let owner = |id| self.namespaces.owner(id);
-            let merged = |tokens| self.records.merge(namespace, None, owner, tokens);
+            let merged = |tokens| self.records.merge(namespace, parent, owner, tokens);
             let opt_outs =
                 identifiers.filter_map(|tokens| Some((&tokens[0], opt_out(merged(tokens))?)));
             return Ok(Some(opt_outs.collect()));
@@ -134,29 +140,22 @@ impl State {
         let Some(events) = history else {
             return Ok(None);
         };
-        // Rebuild the past records from the subject's events in a scratch table. The table numbers
-        // its own partitions, because a list may have lost its slot since.
-        let (mut past, mut partitions, home) = (Records::small(), HashMap::new(), NamespaceId(0));
-        partitions.insert(None, home);
+        let mut past = PastRecords::new(sources.clone().map(|(id, _)| id));
         let mut fold = |events: &[Event]| {
-            let own = |event: &&Event| event.namespace.as_ref() == Some(&report.namespace);
-            for event in events.iter().filter(own) {
-                let named = |of: &SubjectToken| {
-                    event
-                        .tokens
-                        .iter()
-                        .any(|token| token.subject.token == of.token)
-                };
-                let tokens = report.tokens.iter().filter(|token| named(token));
-                let next = NamespaceId(u16::try_from(partitions.len()).unwrap_or(u16::MAX));
-                let list = event.list.as_ref().map(|list| list.name.clone());
-                let partition = *partitions.entry(list).or_insert(next);
-                past.fold(&self.registry, (home, partition), event, tokens)?;
+            for event in events {
+                let name = event.namespace.as_ref();
+                let mut sources = sources.clone();
+                if let Some((id, tokens)) =
+                    sources.find(|(id, _)| self.namespaces.name(*id) == name)
+                {
+                    past.fold(&self.registry, id, event, tokens)?;
+                }
             }
+            let owner = |partition| past.owner(partition);
             let identifiers = SubjectToken::identifiers(&report.tokens);
-            let opt_outs =
-                identifiers.map(|tokens| opt_out(past.merge(home, None, |_| home, tokens)));
-            Ok(opt_outs.collect::<Vec<_>>())
+            let merged =
+                identifiers.map(|tokens| past.records.merge(namespace, parent, owner, tokens));
+            Ok(merged.map(opt_out).collect::<Vec<_>>())
         };
         let effective = events.partition_point(|event| event.received_at <= since);
         let processed = events.partition_point(|event| event.received_at <= report.at);
@@ -271,6 +270,51 @@ impl State {
         known.filter(move |(candidate, _)| {
             candidate.covers(&report.namespace, token, purpose, &report.service)
         })
+    }
+}
+
+/// A subject's records at an earlier time, rebuilt from events.
+///
+/// The table numbers the partitions of lists itself, because a list may have lost its slot since.
+struct PastRecords {
+    records: Records,
+    partitions: HashMap<(NamespaceId, Option<ListName>), NamespaceId>,
+    owners: HashMap<NamespaceId, NamespaceId>,
+}
+
+impl PastRecords {
+    fn new(namespaces: impl Iterator<Item = NamespaceId> + Clone) -> Self {
+        Self {
+            records: Records::small(),
+            partitions: namespaces.clone().map(|id| ((id, None), id)).collect(),
+            owners: namespaces.map(|id| (id, id)).collect(),
+        }
+    }
+
+    fn owner(&self, partition: NamespaceId) -> NamespaceId {
+        self.owners.get(&partition).copied().unwrap_or(partition)
+    }
+
+    /// Applies an event of the namespace `owner` to those of `tokens` that it names.
+    fn fold(
+        &mut self,
+        registry: &Registry,
+        owner: NamespaceId,
+        event: &Event,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let list = event.list.as_ref().map(|list| list.name.clone());
+        let partition = *self.partitions.entry((owner, list)).or_insert_with(|| {
+            let mut slots = (0..=u16::MAX).map(NamespaceId);
+            let unused = slots.find(|slot| !self.owners.contains_key(slot));
+            unused.unwrap_or(owner)
+        });
+        self.owners.insert(partition, owner);
+        let is_named = |subject: &&SubjectToken| {
+            (event.tokens.iter()).any(|named| named.subject.token == subject.token)
+        };
+        let tokens = tokens.iter().filter(is_named);
+        (self.records).fold(registry, (owner, partition), event, tokens)
     }
 }
 

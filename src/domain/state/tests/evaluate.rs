@@ -238,7 +238,7 @@ fn allowed(harness: &StateHarness) -> Proof {
     Proof::Decided(current_point(harness))
 }
 
-fn current_point(harness: &StateHarness) -> DecisionPoint {
+pub fn current_point(harness: &StateHarness) -> DecisionPoint {
     DecisionPoint {
         revision: harness.state.revision(),
         at: Millis(harness.now),

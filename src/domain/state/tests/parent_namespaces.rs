@@ -1,5 +1,6 @@
 //! Tests for parent and child namespaces, and for linked identifier types.
 
+use super::evaluate::current_point;
 use crate::{fixtures::*, *};
 
 fn namespace(text: &str) -> Namespace {
@@ -359,4 +360,45 @@ fn restore_across_parent_change_is_rejected() {
         .unwrap();
     let rejection = rewound(&harness, until).err().unwrap();
     assert_eq!(rejection.reason(), "NAMESPACE_SETTINGS_INVALID");
+}
+
+#[test]
+fn processing_in_child_violates_parent_opt_out() {
+    let mut harness = company();
+    let proof = Proof::Stamped(current_point(&harness));
+    harness.now += 1_000;
+    let out = set(&mut harness, Change::OptOut, "company", subject(101));
+    let (opt_out, ..) = preference_outcome(&harness.send(Body::SetPreference(out)));
+    let mut report = ProcessingReport {
+        namespace: namespace("brand"),
+        tokens: vec![full_token(1)],
+        purpose: name("sale"),
+        service: service("shop"),
+        acts_for_service: true,
+        schema_version: 1,
+        at: Millis(harness.now + limits::VIOLATION_GRACE_MS),
+        proof,
+    };
+    let violation = Ok(ReportVerdict::Violation {
+        kind: ViolationKind::StaleStamp,
+        opt_out: Some(opt_out),
+    });
+    assert_eq!(harness.state.evaluate_report(&report, None), violation);
+
+    // A later opt-in in the parent does not excuse the processing, but only the history shows that.
+    harness.now += 60_000;
+    let back = set(&mut harness, Change::OptIn, "company", subject(101));
+    harness.send(Body::SetPreference(back)).unwrap();
+    let state = &harness.state;
+    assert_eq!(
+        state.evaluate_report(&report, None),
+        Ok(ReportVerdict::NeedsHistory)
+    );
+    let history = &harness.events[harness.events.len() - 2..];
+    assert_eq!(state.evaluate_report(&report, Some(history)), violation);
+    report.at.0 -= 1;
+    assert_eq!(
+        state.evaluate_report(&report, Some(history)),
+        Ok(ReportVerdict::Compliant)
+    );
 }

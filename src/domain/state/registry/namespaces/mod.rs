@@ -429,6 +429,7 @@ impl State {
         let parent = id.and_then(|id| namespaces.parent_with_name(id));
         TokenSettings {
             namespace: namespace.clone(),
+            index: id.map(|id| id.0),
             parent: parent.map(|(id, name)| (id.0, name)),
             country: id.and_then(|id| namespaces.phone_country(id)),
             children,
