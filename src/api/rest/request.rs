@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderMap, request::Parts},
 };
 use prost::{Message, Name};
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{FieldDescriptor, MessageDescriptor};
 use refrain_proto::descriptors;
 use tokio::time::Instant;
 
@@ -30,6 +30,9 @@ pub(super) const HEADERS: [(&str, &str); 4] = [
     ("signal", "Sec-GPC"),
     ("from_revision", "Last-Event-ID"),
 ];
+
+/// Query parameters that no route ignores, even if its request message has no such field.
+const RESERVED_PARAMETERS: [&str; 3] = ["dry_run", "min_revision", "namespace"];
 
 /// Builds the request message from the path, query, headers and body.
 pub(super) async fn read<Q: Message + Name + Default>(
@@ -95,10 +98,18 @@ fn read_query(
     builder: &mut MessageBuilder,
 ) -> Result<(), Transport> {
     let invalid = |why| Transport::QueryInvalid { why };
-    // Routes that declare no query parameters ignore the query string.
-    let query = parts.uri.query().filter(|_| !spec.query_params.is_empty());
+    let query = parts.uri.query().unwrap_or_default();
     let mut seen = Vec::new();
-    for (name, value) in form_urlencoded::parse(query.unwrap_or_default().as_bytes()) {
+    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+        // Routes that declare no query parameters tolerate unrelated ones, such as a cache buster.
+        if spec.query_params.is_empty() {
+            if let Some(field) = request_field(spec, &builder.message, &name) {
+                return Err(invalid(format!(
+                    "this route does not read `{field}` from the query string; remove the parameter"
+                )));
+            }
+            continue;
+        }
         let Some(known) = spec
             .query_params
             .iter()
@@ -118,6 +129,26 @@ fn read_query(
             .map_err(|error| invalid(redact(&error.to_string())))?;
     }
     Ok(())
+}
+
+/// Returns the request field that a query parameter appears to refer to, or `None` if the parameter
+/// is unrelated to the request. Ignores case, underscores and hyphens.
+fn request_field(spec: &RouteSpec, message: &MessageDescriptor, parameter: &str) -> Option<String> {
+    let fold = |name: &str| name.replace(['_', '-'], "").to_ascii_lowercase();
+    // `identifiers.type` and `purposes[]` refer to the fields `identifiers` and `purposes`.
+    let wanted = fold(parameter.split(['.', '[']).next().unwrap_or_default());
+    let body = spec.body.and_then(|part| message.get_field_by_name(part));
+    let body = body.and_then(|field| field.kind().as_message().cloned());
+    let body_fields = body.iter().flat_map(MessageDescriptor::fields);
+    let fields: Vec<FieldDescriptor> = message.fields().chain(body_fields).collect();
+    fields
+        .iter()
+        .flat_map(|field| [Some(field.name()), json_name(field)])
+        .flatten()
+        .chain(spec.path_params.iter().map(|parameter| parameter.name))
+        .chain(RESERVED_PARAMETERS)
+        .find(|name| fold(name) == wanted)
+        .map(str::to_owned)
 }
 
 fn read_headers(headers: &HeaderMap, builder: &mut MessageBuilder) -> Result<(), Failure> {

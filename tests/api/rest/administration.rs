@@ -391,3 +391,33 @@ async fn widening_change_needs_second_approver() {
     let listed = send_as(&node, "bob", "GET", path, &json!(null)).await.ok();
     assert_eq!(listed["changes"], json!([]));
 }
+
+#[tokio::test]
+async fn unread_query_parameter_is_rejected_unless_unrelated() {
+    let node = Node::start().await;
+    let before = revision(&node).await;
+    let identifiers = json!([{ "type": "email", "value": "ada@example.com" }]);
+    let check = json!({ "identifiers": identifiers, "purpose": "sale" });
+    let change = json!({ "identifiers": identifiers, "preferences": { "sale": "out" } });
+    let empty = json!({});
+    for (method, path, body) in [
+        ("PUT", "/admin/v1/namespaces/brand?dry_run=true", &empty),
+        ("PUT", "/admin/v1/namespaces/brand?parent=default", &empty),
+        ("DELETE", "/admin/v1/purposes/sale?dryRun=true", &empty),
+        ("POST", "/v1/default/check?min_revision=99999", &check),
+        ("POST", "/v1/default/check?_=1&schemaVersion=1", &check),
+        ("PATCH", "/v1/default/preferences?namespace=brand", &change),
+        (
+            "PATCH",
+            "/v1/default/preferences?preferences[a]=in",
+            &change,
+        ),
+    ] {
+        let response = json(&node, method, path, body).await;
+        response.assert_rejected(400, "QUERY_INVALID");
+    }
+    assert_eq!(revision(&node).await, before);
+    let busted = json(&node, "POST", "/v1/default/check?_=1&cb=2", &check).await;
+    busted.ok();
+    get(&node, "/admin/v1/purposes?t=1").await.ok();
+}
