@@ -76,6 +76,8 @@ async fn frequent_changes_raise_anomaly_in_watch_and_list() {
     let first = feed.message().await.unwrap().unwrap().item;
     assert_eq!(first, Some(Item::Event(event.clone())));
 
+    let elsewhere = send_json(&node, "PUT", "/admin/v1/namespaces/elsewhere", &json!({})).await;
+    elsewhere.ok();
     let others = [
         ListAnomaliesRequest {
             kind: AnomalyKind::Burst.into(),

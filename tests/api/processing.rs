@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     principals::ADA,
-    rest::wire::{email, json as call},
+    rest::wire::{email, get, json as call},
     support::Node,
 };
 
@@ -77,4 +77,27 @@ async fn linked_reports_and_violations_survive_restart() {
     for field in ["reports", "violations", "complete_since"] {
         assert_eq!(later[field], found[field], "{field}");
     }
+}
+
+#[tokio::test]
+async fn findings_reject_unknown_namespace_unless_it_has_events() {
+    let node = Node::start().await;
+    for listing in ["violations", "anomalies"] {
+        let path = format!("/admin/v1/{listing}?namespace=");
+        get(&node, &format!("{path}default")).await.ok();
+        let unknown = get(&node, &format!("{path}brand")).await;
+        unknown.assert_rejected(404, "NAMESPACE_UNKNOWN");
+    }
+
+    let (brand, empty) = ("/admin/v1/namespaces/brand", json!({}));
+    call(&node, "PUT", brand, &empty).await.ok();
+    let now = prost_types::Timestamp::from(SystemTime::now()).to_string();
+    let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": now });
+    let body = json!({ "service": "shop", "reports": [report] });
+    call(&node, "POST", "/v1/brand/processing", &body)
+        .await
+        .ok();
+    call(&node, "DELETE", brand, &empty).await.ok();
+    let removed = get(&node, "/admin/v1/violations?namespace=brand").await;
+    assert_eq!(removed.ok()["events"].as_array().unwrap().len(), 1);
 }

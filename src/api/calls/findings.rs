@@ -3,8 +3,8 @@
 use prost_types::Timestamp;
 use refrain_admission::{Permission, Requirement};
 use refrain_domain::{
-    AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, ReportCounts, Revision, ServiceName,
-    State, ViolationKind,
+    AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, Rejection, ReportCounts, Revision,
+    ServiceName, State, ViolationKind,
 };
 use refrain_proto::v1::{
     self, ConfigureAnomaliesRequest, ConfigureAnomaliesResponse, GetAnomalySettingsRequest,
@@ -45,6 +45,21 @@ impl PageQuery {
         })
     }
 
+    /// Rejects a filter for an unknown namespace, unless it is among the namespaces of the `listed`
+    /// events. The events of a removed namespace therefore remain available.
+    fn check_namespace<'a>(
+        &self,
+        state: &State,
+        mut listed: impl Iterator<Item = &'a Namespace>,
+    ) -> Result<(), Rejection> {
+        match &self.namespace {
+            Some(wanted) if !listed.any(|namespace| namespace == wanted) => {
+                super::check_namespace(state, wanted)
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn contains(&self, revision: Revision, received_at: Millis) -> bool {
         (self.before == 0 || revision < self.before) && received_at >= self.since
     }
@@ -67,15 +82,15 @@ impl Api {
                 .is_none_or(|wanted| namespace == wanted)
         };
         let found = self.event_page(&call, &page, |state| {
+            let listed = state.violations().map(|violation| &violation.namespace);
+            page.check_namespace(state, listed)?;
             let found = state.violations().filter(|violation| {
                 page.contains(violation.revision, violation.received_at)
                     && matches_namespace(&violation.namespace)
                     && matches_service(&violation.service)
             });
-            found
-                .map(|violation| violation.revision)
-                .take(page.limit + 1)
-                .collect()
+            let found = found.map(|violation| violation.revision);
+            Ok(found.take(page.limit + 1).collect())
         });
         let (events, next_before_revision) = found.await?;
         Ok(ListViolationsResponse {
@@ -93,15 +108,16 @@ impl Api {
         let page = PageQuery::parse(&request.namespace, since, before, request.limit)?;
         let kind = anomaly_kind(request.kind)?;
         let found = self.event_page(&call, &page, |state| {
+            let listed = state.anomalies();
+            let listed = listed.filter_map(|anomaly| anomaly.namespace.as_ref());
+            page.check_namespace(state, listed)?;
             let found = state.anomalies().filter(|anomaly| {
                 page.contains(anomaly.revision, anomaly.received_at)
                     && (page.namespace.is_none() || anomaly.namespace == page.namespace)
                     && kind.is_none_or(|wanted| anomaly.kind == wanted)
             });
-            found
-                .map(|anomaly| anomaly.revision)
-                .take(page.limit + 1)
-                .collect()
+            let found = found.map(|anomaly| anomaly.revision);
+            Ok(found.take(page.limit + 1).collect())
         });
         let (events, next_before_revision) = found.await?;
         Ok(ListAnomaliesResponse {
@@ -119,10 +135,10 @@ impl Api {
         &self,
         call: &Call,
         page: &PageQuery,
-        find: impl FnOnce(&State) -> Vec<Revision>,
+        find: impl FnOnce(&State) -> Result<Vec<Revision>, Rejection>,
     ) -> Result<(Vec<v1::Event>, Revision), Failure> {
         let need = Requirement::over(Permission::Audit, page.namespace.as_ref());
-        let mut revisions = self.read(call, need, |state, _| Ok(find(state))).await?;
+        let mut revisions = self.read(call, need, |state, _| find(state)).await?;
         let more = revisions.len() > page.limit;
         revisions.truncate(page.limit);
         let oldest = revisions.last().copied().filter(|_| more);
