@@ -33,3 +33,5 @@ pub const MAX_STATISTICS_LAG: u64 = 200_000;
 pub const TRACE_READS_PER_BATCH: usize = 256;
 /// Maximum number of journal reads for tracing one violation to the requests that it violates.
 pub const MAX_TRACE_READS: usize = 256;
+/// Number of cached event revisions at which the cache for tracing violations is cleared.
+pub const MAX_TRACE_CACHE_EVENTS: usize = 65_536;

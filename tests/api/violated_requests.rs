@@ -125,3 +125,22 @@ async fn history_that_is_too_long_to_trace_is_reported() {
     let statistics = get(&shop.node, "/admin/v1/statistics").await.ok();
     assert_eq!(statistics["truncated"], true);
 }
+
+#[tokio::test]
+async fn violations_about_people_with_many_identifiers_are_counted_within_deadline() {
+    let shop = Shop::start().await;
+    let phone = |number| json!({ "type": "phone", "value": format!("+1202{number}") });
+    let person = |index: u32| (0..16).map(move |own| phone(3_000_000 + index * 16 + own));
+    let people: Vec<Vec<Value>> = (0..160).map(|index| person(index).collect()).collect();
+    for identifiers in &people {
+        let body = json!({ "identifiers": identifiers, "preferences": { "sale": "out" } });
+        (call(&shop.node, "PATCH", "/v1/default/preferences", &body).await).ok();
+    }
+    shop.clock.0.fetch_add(2 * DAY_MS, Relaxed);
+    let now = shop.clock.now().timestamp().to_string();
+    let report = |person| json!({ "identifiers": person, "purpose": "sale", "processed_at": now });
+    let reports: Vec<Value> = people.iter().map(report).collect();
+    let body = json!({ "service": "shop", "reports": reports });
+    (call(&shop.node, "POST", "/v1/default/processing", &body).await).ok();
+    assert_eq!(shop.counts("").await, (json!(160), json!(160)));
+}

@@ -24,7 +24,10 @@ use tokio::{
     time::{Instant, sleep, timeout_at},
 };
 
-use self::{index::Index, trace::Trace};
+use self::{
+    index::Index,
+    trace::{RevisionCache, Trace},
+};
 use super::{Feed, FeedError, events, export::select_event};
 use crate::limits;
 
@@ -92,12 +95,12 @@ impl Feed {
 
 /// Counts the next batch of events, up to revision `to`.
 fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(), FeedError> {
-    let mut reads = 0;
+    let (mut reads, mut revisions) = (0, RevisionCache::new());
     for event in events(journal, index.revision + 1, to)? {
         if reads >= limits::TRACE_READS_PER_BATCH {
             break;
         }
-        reads += trace_violations(journal, index, &event)?;
+        reads += trace_violations(journal, index, &mut revisions, &event)?;
         let terms = if event.kind == EventKind::OverrideBegan {
             select_event(journal, event.clone(), None)?.and_then(|(_, terms)| terms)
         } else {
@@ -112,6 +115,7 @@ fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(),
 fn trace_violations(
     journal: &Journal,
     index: &mut Index,
+    revisions: &mut RevisionCache,
     event: &Event,
 ) -> Result<usize, FeedError> {
     let Detail::Violations(found) = &event.detail else {
@@ -125,6 +129,7 @@ fn trace_violations(
         let mut trace = Trace {
             journal,
             ranges: &index.id_ranges,
+            revisions,
             until: event.revision,
             reads: 0,
         };

@@ -4,10 +4,15 @@
 //! linked identifier or a child namespace, and it may repeat earlier requests. The requests are
 //! read from the journal, because keeping each in memory would cost far more than the aggregates.
 
+use std::collections::HashMap;
+
 use refrain_domain::{Change, Event, EventId, Millis, PurposeName, Revision, Token};
 use refrain_storage::journal::Journal;
 
-use crate::{FeedError, events, limits::MAX_TRACE_READS};
+use crate::{
+    FeedError, events,
+    limits::{MAX_TRACE_CACHE_EVENTS, MAX_TRACE_READS},
+};
 
 /// The number of events per block, which matches the journal's bundles.
 const BLOCK_EVENTS: u64 = 256;
@@ -38,10 +43,15 @@ impl IdRanges {
     }
 }
 
+/// The revisions of the events that earlier searches have read. Without this cache, every sample of
+/// a violation would decode a whole block to find one event.
+pub type RevisionCache = HashMap<EventId, Revision>;
+
 /// The search for one person's violated requests.
 pub struct Trace<'a> {
     pub journal: &'a Journal,
     pub ranges: &'a IdRanges,
+    pub revisions: &'a mut RevisionCache,
     /// The revision of the violation event.
     pub until: Revision,
     /// The number of journal reads so far.
@@ -115,6 +125,9 @@ impl Trace<'_> {
     }
 
     fn find(&mut self, id: EventId) -> Result<Option<Event>, FeedError> {
+        if let Some(&revision) = self.revisions.get(&id) {
+            return Ok(self.read(revision, revision)?.pop());
+        }
         let ranges = self.ranges;
         for mut next in ranges.candidates(id) {
             let last = self.until.min(next + BLOCK_EVENTS - 1);
@@ -124,6 +137,12 @@ impl Trace<'_> {
                     return Ok(None);
                 }
                 next += events.len() as u64;
+                if self.revisions.len() >= MAX_TRACE_CACHE_EVENTS {
+                    self.revisions.clear();
+                }
+                for event in &events {
+                    self.revisions.entry(event.id).or_insert(event.revision);
+                }
                 if let Some(event) = events.into_iter().find(|event| event.id == id) {
                     return Ok(Some(event));
                 }
