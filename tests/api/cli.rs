@@ -428,8 +428,11 @@ async fn cluster_add_learner_reports_actual_role() {
     let add = format!("cluster add {}", second.running.peer_address);
     let add_learner = format!("{add} --learner");
     for (line, role) in [(&add_learner, "as learner"), (&add, "as voter")] {
-        let (status, stdout, stderr) = run(&mut command_for(&first, line)).await;
-        assert!(status == 0 && stdout.contains(role), "{stdout}{stderr}");
+        for result in ["added ", "is already a member"] {
+            let (status, stdout, stderr) = run(&mut command_for(&first, line)).await;
+            let is_expected = stdout.contains(result) && stdout.contains(role);
+            assert!(status == 0 && is_expected, "{stdout}{stderr}");
+        }
     }
     let (status, stdout, stderr) = run(&mut command_for(&first, &add_learner)).await;
     assert_eq!((status, stdout.as_str()), (77, ""), "{stderr}");

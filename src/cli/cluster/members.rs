@@ -1,15 +1,21 @@
 //! `refrain cluster`: cluster initialization and membership changes.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use futures::StreamExt as _;
 use refrain::proto::v1::{AddRequest, RemoveRequest};
 use serde_json::json;
+use tokio::time::timeout;
 
 use super::{bring_in, replaced, status};
 use crate::cli::shared::{
     CommandResult, Failure, Good, Session, exit, group_digits, json, print_stderr, sanitize_line,
     spinner,
 };
+
+/// Maximum time that `add` waits for the list of existing members.
+const PRIOR_STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
@@ -242,6 +248,9 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
     let spinner = spinner();
     let peer_label = sanitize_line(peer);
     spinner.set_message(format!("adding {peer_label}"));
+    // The status affects only the wording of the result, so it must not block the request.
+    let before = timeout(PRIOR_STATUS_TIMEOUT, session.client.cluster_status()).await;
+    let before = before.ok().and_then(Result::ok).unwrap_or_default();
     let mut progress = session.client.cluster_add(AddRequest {
         peer_address: peer.to_owned(),
         learner,
@@ -256,7 +265,13 @@ async fn add(peer: &str, learner: bool, session: &Session) -> CommandResult {
             }
             let added = output.paint.text(Good, "added");
             let json = json!({ "node_id": node, "peer_address": peer, "role": role });
-            return output.show(format!("{added} {peer} as {role} {node}"), json);
+            let mut members = before.members.iter();
+            let text = if members.any(|member| member.node_id == node && member.role == role) {
+                format!("{peer} is already a member, as {role} {node}")
+            } else {
+                format!("{added} {peer} as {role} {node}")
+            };
+            return output.show(text, json);
         }
         let (stage, lag) = (update.stage, group_digits(update.lag));
         spinner.set_message(format!(
