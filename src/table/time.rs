@@ -189,32 +189,121 @@ fn read_number(whole: &str, text: &str) -> Option<String> {
     }
 }
 
+/// The morning and afternoon markers that precede the time in Chinese, Japanese and Korean.
+const LEADING_MARKERS: [(&str, &str); 6] = [
+    ("上午", "AM"),
+    ("午前", "AM"),
+    ("오전", "AM"),
+    ("下午", "PM"),
+    ("午後", "PM"),
+    ("오후", "PM"),
+];
+
+const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday montag dienstag \
+    mittwoch donnerstag freitag samstag sonntag lundi mardi mercredi jeudi vendredi samedi \
+    dimanche lunes martes miercoles jueves viernes sabado domingo";
+
+/// The other words that may occur in a date.
+const DATE_WORDS: &str = "a am as at de del den el er la las le nd of om on rd st t th the um \
+    年 月 日 년 월 일";
+
+/// The words after a time that do not affect it: zone names without a known offset, and `Uhr`.
+const NEUTRAL_WORDS: &str = "ACDT ACST ADT AEDT AEST AKDT AKST ART AST AWST BRT BST CAT CLT COT \
+    CT EAT EEST EET ET GST HKT HST ICT IDT IST JST KST MESZ MEZ MSK MT MYT NDT NST NZDT NZST PHT \
+    PKT PT SAST SGT TRT WAT WEST WET WIB CENTRAL DAYLIGHT EASTERN EUROPEAN LOCAL MOUNTAIN PACIFIC \
+    STANDARD SUMMER TIME H HRS UHR";
+
+/// The first parts of IANA time zone names, such as `Europe/Paris`.
+const ZONE_AREAS: &str = "AFRICA AMERICA ASIA ATLANTIC AUSTRALIA CANADA ETC EUROPE INDIAN PACIFIC \
+    US";
+
+fn is_listed(list: &str, word: &str) -> bool {
+    list.split(' ').any(|entry| entry == word)
+}
+
 /// Separates the date from the time of day and its UTC offset.
+///
+/// Returns `None` if the time is accompanied by unknown text, which could mean "in the afternoon".
 fn split_time(text: &str) -> Option<(String, String)> {
-    // Drop a comment such as `(Central European Time)` or `[Europe/Paris]`.
-    let text = text.split(['(', '[']).next()?;
-    let Some(colon) = text.find(':') else {
-        return Some((text.to_owned(), String::new()));
+    let comment = text.find(['(', '[']).unwrap_or(text.len());
+    let Some(colon) = text[..comment].find(':') else {
+        return Some((text[..comment].to_owned(), String::new()));
     };
     let before = text[..colon].trim_end_matches(|c: char| c.is_ascii_digit());
-    let mut rest = text[before.len()..].split_whitespace();
-    let (mut date, mut time) = (
-        before.to_owned(),
-        rest.next()?.trim_end_matches(',').to_owned(),
-    );
-    for word in rest {
-        let word = word.to_ascii_uppercase().replace('.', "");
-        let offset = word.trim_start_matches("GMT").trim_start_matches("UTC");
-        match &*word {
-            "AM" | "PM" => time.push_str(&word),
-            _ if is_number(&word) => date = format!("{date} {word}"),
-            _ if time.contains(['Z', '+', '-']) => {}
-            _ if offset.starts_with(['+', '-']) && offset.len() > 2 => time.push_str(offset),
-            // Without an offset, the time is read as the latest possible instant.
-            zone => time.push_str(zone_offset(zone).unwrap_or_default()),
+    let (date, mut marker) = LEADING_MARKERS
+        .into_iter()
+        .find_map(|(word, marker)| Some((before.trim_end().strip_suffix(word)?, marker)))
+        .unwrap_or((before, ""));
+    let mut date_words = date.split(|c: char| !c.is_alphabetic());
+    if !date_words.all(|word| word.is_empty() || is_date_word(word)) {
+        return None;
+    }
+    let (rest, comment) = (&text[before.len()..comment], &text[comment..]);
+    let is_clock = |c: char| c.is_ascii_digit() || ":.,".contains(c);
+    let (clock, rest) = rest.split_at(rest.find(|c| !is_clock(c)).unwrap_or(rest.len()));
+    let mut words = time_words(rest);
+    // After an offset, a comment such as `(Central European Time)` names the zone in any language.
+    let has_offset = words.iter().any(|word| numeric_offset(word).is_some());
+    let is_relevant = |word: &String| !has_offset || word == "AM" || word == "PM";
+    words.extend(time_words(comment).into_iter().filter(is_relevant));
+
+    let (mut date, mut zone, mut offset) = (date.to_owned(), "", None);
+    for word in &words {
+        match (&**word, numeric_offset(word)) {
+            ("AM" | "A", _) if marker != "PM" => marker = "AM",
+            ("PM" | "P", _) if marker != "AM" => marker = "PM",
+            _ if is_number(word) => date = format!("{date} {word}"),
+            // Some formats repeat the offset in a shorter form, as in `+0300 +03`.
+            (_, Some(found)) if offset.get_or_insert(found).starts_with(found) => {}
+            _ if is_neutral(word) => {}
+            _ => zone = zone_offset(word)?,
         }
     }
-    Some((date, time))
+    // Without a complete offset, the time is read as the latest possible instant.
+    let offset = offset.map_or(zone, |offset| if offset.len() > 2 { offset } else { "" });
+    let clock = clock.trim_end_matches([',', '.']);
+    Some((date, format!("{clock}{marker}{offset}")))
+}
+
+fn is_neutral(word: &str) -> bool {
+    match word.split_once('/') {
+        Some((area, _)) => is_listed(ZONE_AREAS, area),
+        None => is_listed(NEUTRAL_WORDS, word),
+    }
+}
+
+fn is_date_word(word: &str) -> bool {
+    let key = simplified(word);
+    is_listed(DATE_WORDS, word)
+        || is_listed(DATE_WORDS, &key)
+        || month_number(word).is_some()
+        || (key.len() > 1 && WEEKDAYS.split(' ').any(|day| day.starts_with(&key)))
+}
+
+/// Splits the text after a time into uppercase words without periods. `p. m.` is one word.
+fn time_words(text: &str) -> Vec<String> {
+    let text = text.to_ascii_uppercase().replace('.', "");
+    let parts = text.split(|c: char| c.is_whitespace() || "()[],".contains(c));
+    // Separate an offset from the word before it, as in `GMT+0100`. The sign in a zone name such
+    // as `Etc/GMT+6` has the opposite meaning.
+    let parts = parts.flat_map(|part| {
+        let sign = part.find(['+', '-']).filter(|_| !part.contains('/'));
+        <[&str; 2]>::from(part.split_at(sign.unwrap_or_default()))
+    });
+    let mut words: Vec<String> = Vec::new();
+    for part in parts.filter(|part| !part.is_empty()) {
+        match words.last_mut() {
+            Some(last) if part == "M" && (last == "A" || last == "P") => last.push('M'),
+            _ => words.push(part.to_owned()),
+        }
+    }
+    words
+}
+
+/// Returns `word` if it is a signed offset, such as `+01:00` or `-0600`.
+fn numeric_offset(word: &str) -> Option<&str> {
+    let digits = word.strip_prefix(['+', '-'])?;
+    digits.split(':').all(is_number).then_some(word)
 }
 
 /// Returns the offset of a zone name from RFC 2822, or of Central European Time.

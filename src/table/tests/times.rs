@@ -78,3 +78,57 @@ fn date_order_comes_from_the_whole_column() {
     let contradicted = format!("{ambiguous}{day_first}");
     question(contradicted, &mapping(EMAIL, "date_format = 'month-first'"));
 }
+
+#[test]
+fn afternoon_marker_is_read() {
+    for time in [
+        "09:14 p. m. -06:00",
+        "09:14\u{a0}p.\u{a0}m. -06:00",
+        "9:14p.m. CST",
+        "9:14p -0600",
+        "09:14 (PM) -06:00",
+        "09:14 -06:00 (PM)",
+        "下午 09:14 -06:00",
+        "오후 9:14 -06:00",
+        "午後9:14 -06:00",
+        "21:14 GMT -0600",
+    ] {
+        let text = format!("email,unsub_time\na@example.com,2026-03-02 {time}\n");
+        assert_eq!(times(&text, ""), [exact("2026-03-03T03:14:59Z")], "{time}");
+    }
+}
+
+#[test]
+fn known_words_around_time_are_accepted() {
+    for time in [
+        "2026-03-02 09:14 a. m.",
+        "2026年3月2日 上午9:14",
+        "Montag 2. März 2026 um 09:14 Uhr",
+        "lunes 2 de marzo de 2026 a las 9:14",
+        "lundi 2 mars 2026 à 9:14",
+        "2026-03-02 09:14 America/New_York",
+        "2026-03-02 09:14 (Pacific Standard Time)",
+        "2026-03-02 09:14 GMT-6",
+    ] {
+        let text = format!("email,unsub_time\na@example.com,{time}\n");
+        assert_eq!(times(&text, ""), [exact("2026-03-02T21:14:59Z")], "{time}");
+    }
+}
+
+#[test]
+fn unknown_text_around_time_warns() {
+    for time in [
+        "09:14 banana",
+        "09:14 at night",
+        "09:14 UTC ch",
+        "09:14 (abends)",
+        "09:14 +01:00 -06:00 CET",
+        "du. 9:14",
+        "晚上9:14",
+    ] {
+        let text = format!(
+            "email,unsub_time\na@example.com,2026-03-02 {time}\nb@example.com,2026-03-02\n"
+        );
+        assert!(times(&text, "")[0].1, "{time}");
+    }
+}
