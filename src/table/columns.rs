@@ -63,6 +63,11 @@ impl ColumnKind {
         matches!(self, Self::Value(_) | Self::Sha256(_) | Self::Id)
     }
 
+    /// Returns whether the column has plaintext identifiers of a type other than email or phone.
+    pub fn is_custom(&self) -> bool {
+        matches!(self, Self::Value(kind) if kind != "email" && kind != "phone")
+    }
+
     /// Returns the identifier type of the column, unless each cell states its own.
     pub fn identifier_type(&self) -> Option<&str> {
         match self {

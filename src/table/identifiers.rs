@@ -24,6 +24,8 @@ pub struct Parsed {
     pub text: String,
     pub result: Result<Identifier, &'static str>,
     pub filler: Filler,
+    /// Whether the value is a phone number that depends on an unrecognized country.
+    pub has_unknown_country: bool,
 }
 
 /// Parses each value in a cell. A cell that is empty or marks a missing value has none.
@@ -67,6 +69,7 @@ fn unsplit(text: &str, result: Result<Identifier, &'static str>) -> Parsed {
         text: text.to_owned(),
         result,
         filler: Filler::No,
+        has_unknown_country: false,
     }
 }
 
@@ -106,6 +109,7 @@ pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
     };
     Parsed {
         result: result.map(|value| by_value(kind, value)),
+        has_unknown_country: kind == "phone" && countries.is_uncertain_for(&text),
         text,
         filler,
     }
@@ -268,4 +272,11 @@ pub fn resembles_number(text: &str) -> bool {
 pub fn is_address(text: &str) -> bool {
     let first = text.split([' ', ',', ';']).next().unwrap_or_default();
     detect_type(first) == Some("email")
+}
+
+/// Returns whether a cell is an identifier behind a comment marker, such as `# ada@example.com`.
+/// A comment that only mentions an identifier does not count.
+pub fn is_commented_out(text: &str) -> bool {
+    let rest = text.trim_start_matches(['#', ' ', '\t']);
+    text.starts_with('#') && (is_address(rest) || detect_type(rest) == Some("phone"))
 }

@@ -4,7 +4,7 @@ use refrain_domain::escaped;
 use refrain_proto::v1::ImportRow;
 
 use super::{
-    Input, Mapping, Question, ROW_ABOVE_FIRST, ROW_TOO_LONG, RejectedRow, TableError,
+    Input, Mapping, Question, ROW_ABOVE_FIRST, ROW_TOO_LONG, RejectedRow, RowError, TableError,
     cell::is_comment,
     columns::{ColumnKind, position, simplified},
     identifiers::may_be_identifier,
@@ -14,6 +14,12 @@ use super::{
     records::{Record, Records},
     source::{Cancellation, Source},
 };
+
+const ENCLOSED_ROWS: RowError = (
+    "ROW_QUOTE_OPEN",
+    "the line is part of a quoted field that starts on the previous line and seems to contain \
+     other rows, which were not imported; remove the stray quotation marks",
+);
 
 #[derive(Debug, PartialEq)]
 pub enum Line {
@@ -38,6 +44,9 @@ pub enum Remark {
     UnusableTime(&'static str),
     /// One of the row's identifiers is invalid, ignored or possibly misread.
     UnusableIdentifier(&'static str),
+    /// Like [`Self::UnusableIdentifier`], but the list must be corrected, because the identifier is
+    /// probably real and was not opted out as intended.
+    MissedIdentifier(&'static str),
 }
 
 /// A list to import. Each line is accepted as a row, rejected, or skipped with an explanation.
@@ -238,6 +247,13 @@ impl Table {
         } else {
             self.reader.read(&record)
         };
+        if self
+            .reader
+            .has_enclosed_rows(&record, self.layout.separator)
+        {
+            let rejected = RejectedRow::new(record.line + 1, ENCLOSED_ROWS);
+            self.pending.push(Line::Rejected(rejected));
+        }
         let line = match outcome {
             Outcome::Row(row, remarks, unlinked) => {
                 self.pending.extend(unlinked.into_iter().map(|identifier| {

@@ -10,18 +10,21 @@ use super::{
     columns::ColumnKind,
     fillers::Filler,
     identifiers::{
-        GUESSED_ENCODING, by_value, detect_cell_type, detect_type, is_address, may_be_identifier,
-        parse_cell, push_unique,
+        GUESSED_ENCODING, by_value, detect_cell_type, detect_type, is_address, is_commented_out,
+        may_be_identifier, parse_cell, push_unique,
     },
     layout::Layout,
     mapping::{Resolved, Selection, Verdict},
     now,
-    phones::{self, Countries},
+    phones::{self, Countries, UNKNOWN_COUNTRY},
     records::Record,
     time::{self, TimeError},
 };
 
 const FILLER: &str = "the value is a placeholder that does not identify a person";
+
+const COMMENTED_OUT: &str =
+    "the line starts with `#` and an identifier; remove the `#` to import it, or delete the line";
 
 pub enum Outcome {
     /// A row, its warnings, and the identifiers to import without linking them to it.
@@ -77,6 +80,28 @@ impl RowReader {
             Outcome::UnknownValue(rule) => Some(rule),
             _ => None,
         }
+    }
+
+    /// Returns whether a multiline field seems to consist of rows between two stray quotation
+    /// marks. One of its lines then has an identifier at the position of an identifier column.
+    pub fn has_enclosed_rows(&self, record: &Record, separator: u8) -> bool {
+        let is_read = |index: usize| {
+            (self.columns.iter()).any(|column| column.0 == index && column.1.is_identifier())
+        };
+        let separator = char::from(separator);
+        let is_row = |first_column: usize, line: &str| {
+            let mut cells = (first_column..).zip(line.split(separator));
+            line.contains(separator)
+                && cells.any(|(index, text)| {
+                    detect_cell_type(text.trim(), self.region).is_some() && is_read(index)
+                })
+        };
+        record.fields.iter().enumerate().any(|(index, field)| {
+            field.split_once(['\r', '\n']).is_some_and(|(first, rest)| {
+                let mut lines = rest.split(['\r', '\n']);
+                !is_read(index) && (is_row(index, first) || lines.any(|line| is_row(0, line)))
+            })
+        })
     }
 
     pub fn read(&mut self, record: &Record) -> Outcome {
@@ -181,7 +206,11 @@ impl RowReader {
             let text = cell(&record.fields, *index);
             let is_foreign_id =
                 *kind == ColumnKind::Id && !text.contains(':') && self.has_typed_column;
-            if is_foreign_id || (*index == 0 && text.starts_with('#') && !is_address(text)) {
+            let is_marked = *index == 0 && text.starts_with('#') && !is_address(text);
+            if is_marked && is_commented_out(text) {
+                remarks.push(Remark::MissedIdentifier(COMMENTED_OUT));
+            }
+            if is_foreign_id || is_marked {
                 continue;
             }
             for parsed in parse_cell(kind, text, countries) {
@@ -196,6 +225,13 @@ impl RowReader {
                 match parsed.result.or_else(national) {
                     _ if parsed.filler == Filler::Yes => {
                         remarks.push(Remark::UnusableIdentifier(FILLER));
+                    }
+                    // The number may belong to someone else, so it must not be linked to the row.
+                    result if parsed.has_unknown_country => {
+                        remarks.push(Remark::MissedIdentifier(UNKNOWN_COUNTRY));
+                        if let Ok(identifier) = result {
+                            push_unique(&mut unlinked, identifier);
+                        }
                     }
                     Ok(identifier) if parsed.filler == Filler::Possibly => {
                         push_unique(&mut unlinked, identifier);
@@ -241,7 +277,11 @@ impl RowReader {
         is_shifted: bool,
     ) -> Outcome {
         let fields = &record.fields;
-        if is_comment(&fields[0]) && !fields[1..].iter().any(|field| may_be_identifier(field)) {
+        let is_commented_out = is_commented_out(&fields[0]);
+        if is_comment(&fields[0])
+            && !is_commented_out
+            && !fields[1..].iter().any(|field| may_be_identifier(field))
+        {
             return Outcome::Skipped(Remark::Comment);
         }
         // A full export often has contacts without an address, and they need no attention.
@@ -252,7 +292,10 @@ impl RowReader {
             return Outcome::Skipped(Remark::NotOptedOut);
         }
         Outcome::Rejected(match remarks.last() {
-            Some(Remark::UnusableIdentifier(reason)) => ("IDENTIFIER_INVALID", reason),
+            Some(Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason)) => {
+                ("IDENTIFIER_INVALID", reason)
+            }
+            _ if is_commented_out => ("IDENTIFIER_INVALID", COMMENTED_OUT),
             _ if record.has_unclosed_quote => {
                 ("ROW_QUOTE_OPEN", "the line has an unclosed quotation mark")
             }

@@ -31,11 +31,14 @@ pub mod records;
 mod scrub;
 mod source;
 mod time;
+mod unique_keys;
 mod utf16;
 
 use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_domain::escaped;
+use sha2::{Digest as _, Sha256};
+use unicode_normalization::UnicodeNormalization as _;
 
 #[cfg(any(test, feature = "test-util"))]
 pub use self::fuzz::tables;
@@ -80,16 +83,30 @@ const ROW_ABOVE_FIRST: RowError = (
 
 const ROW_TOO_LONG: RowError = ("ROW_TOO_LONG", "the line is longer than 65,536 bytes");
 
-/// Derives a list name from a file name. Digits are removed because export file names often contain
-/// a date.
-pub fn list_name(file: &str) -> String {
+/// Derives a list name from the names of a file and its directory, which may be empty. Digits are
+/// removed because export file names often contain a date.
+///
+/// A list name is ASCII. If the file name has letters outside the Latin script, the list name ends
+/// with a hash of the omitted characters, so that different lists do not share a name.
+pub fn list_name(directory: &str, file: &str) -> String {
     /// Maximum length of a list name in bytes.
     const NAME_BYTES_MAX: usize = 128;
-    let words = file.split(|c: char| !c.is_ascii_alphabetic());
+    let path = format!("{directory} {file}");
+    let words = path.split(|c: char| !c.is_ascii_alphabetic());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let mut name = words.join("-");
     name.truncate(NAME_BYTES_MAX);
-    name
+    let is_latin = |c: char| matches!(c, '\0'..='\u{24f}' | '\u{1e00}'..='\u{1eff}');
+    if file.chars().all(|c| is_latin(c) || !c.is_alphabetic()) {
+        return name;
+    }
+    // File systems differ in whether they store composed or decomposed characters.
+    let is_omitted = |c: &char| !c.is_ascii() && !c.is_numeric() && !c.is_whitespace();
+    let omitted: String = path.nfc().filter(is_omitted).collect();
+    let hash = hex::encode(&Sha256::digest(omitted)[..4]);
+    name.truncate(NAME_BYTES_MAX - hash.len() - 1);
+    let prefix = if name.is_empty() { "list" } else { &name };
+    format!("{prefix}-{hash}")
 }
 
 /// Returns the current time, truncated to whole seconds.

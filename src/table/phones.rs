@@ -4,7 +4,10 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use refrain_domain::{Region, is_valid_phone, national_suffix, region_for_calling_code};
 
-use super::{columns::simplified, normalize::normalized};
+use super::{
+    columns::{is_placeholder, simplified},
+    normalize::normalized,
+};
 
 const LOST_DIGITS: &str = "the number is in scientific notation and has lost digits, probably in \
     a spreadsheet; export the list again with the column formatted as text";
@@ -12,17 +15,40 @@ const LOST_DIGITS: &str = "the number is in scientific notation and has lost dig
 const INVALID_IN_COUNTRY: &str = "the phone number is not valid in the assumed country; add its \
     country code, or correct the row's country (see --country-column)";
 
+pub const UNKNOWN_COUNTRY: &str = "the row's country is not recognized, and the phone number has \
+    no country code; use an ISO country code such as MX, or exclude the column with --column \
+    ignore=NAME";
+
 /// The countries in which a number without a country code is interpreted.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Countries {
     pub row: Option<Region>,
     pub default: Option<Region>,
+    /// Whether the row states a country that is not recognized.
+    is_row_unknown: bool,
 }
 
 impl Countries {
     pub fn new(row: &str, default: Option<Region>) -> Self {
-        let row = parse_country(row);
-        Self { row, default }
+        let country = parse_country(row);
+        Self {
+            row: country,
+            default,
+            is_row_unknown: country.is_none() && !is_placeholder(row),
+        }
+    }
+
+    /// Returns whether the number `text` falls back to the default country only because the row's
+    /// country is not recognized.
+    pub fn is_uncertain_for(self, text: &str) -> bool {
+        let is_international = || {
+            let number = normalized("phone", text, self.default);
+            has_plus(text) || number.is_ok_and(|number| has_exit_code(text, &number))
+        };
+        self.is_row_unknown
+            && self.default.is_some()
+            && text.contains(char::is_numeric)
+            && !is_international()
     }
 
     /// Returns the countries in order of preference.

@@ -155,6 +155,8 @@ fn ambiguous_file_sends_nothing_until_a_flag_resolves_it() {
     for misuse in [
         format!("--mapping {list}"),
         format!("{flags} --save-mapping {list}"),
+        format!("{flags} --report {list}"),
+        format!("--mapping {saved} --report {saved}"),
     ] {
         let output = csv.import(&node, &misuse);
         assert_eq!(status(&output), 64, "{}", stderr(&output));

@@ -87,6 +87,12 @@ impl MappingArgs {
         Ok(mapping)
     }
 
+    /// Returns the mapping files that are read or written.
+    pub fn paths(&self) -> impl Iterator<Item = &Path> {
+        let paths = self.mapping.iter().chain(&self.save_mapping);
+        paths.map(PathBuf::as_path)
+    }
+
     /// Writes `mapping` to the file given with `--save-mapping`, which must not be `input`.
     pub fn save(&self, mapping: &Mapping, input: &Path) -> Result<(), Failure> {
         let Some(path) = &self.save_mapping else {

@@ -19,6 +19,7 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
 use refrain::{client::Import, proto::v1::ImportHeader};
+use refrain_command::target::canonical_path;
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
 use refrain_table::{Mapping, Table, TableError, list_name};
@@ -44,8 +45,8 @@ const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file
     column names and values. If the file is ambiguous, the command sends nothing, prints the flag \
     that resolves the ambiguity, and exits with status 65. Use --dry-run to see the \
     mapping.\n\nEach rejected row is reported with its line number and the reason. If a row is \
-    rejected or has an unreadable time, the remaining rows are still imported and the exit status \
-    is 65. A row with a valid email address is imported even if its phone number is \
+    rejected or has an unreadable time or country, the remaining rows are still imported and the \
+    exit status is 65. A row with a valid email address is imported even if its phone number is \
     invalid.\n\nTo resume an interrupted import, run the same command again. Progress is saved \
     in FILE.refrain-import, and no row is imported twice. Resuming fails if the input file or \
     the namespace's phone country has changed. \
@@ -122,6 +123,7 @@ impl ImportArgs {
         }
         let output = &session.output;
         let mut mapping = self.mapping()?;
+        self.check_report_path()?;
         let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
@@ -221,6 +223,24 @@ impl ImportArgs {
         self.file.as_deref().unwrap_or(Path::new("-"))
     }
 
+    /// Rejects a `--report` file that would overwrite the list or a mapping file.
+    fn check_report_path(&self) -> Result<(), Failure> {
+        let resolve = |path: &Path| canonical_path(path).ok();
+        let Some(report) = self.report.as_deref().and_then(resolve) else {
+            return Ok(());
+        };
+        let mut others = self
+            .mapping
+            .paths()
+            .chain([self.file()])
+            .filter_map(resolve);
+        if (report.is_file() || !report.exists()) && others.any(|other| other == report) {
+            let message = format!("{} is used more than once", report.display());
+            return Err(Failure::usage(message).advise("use a different path for --report"));
+        }
+        Ok(())
+    }
+
     /// Returns the name of the opt-out list: the value of `--list`, or a default name.
     ///
     /// A deletion list from DROP (California's deletion request platform) has a fixed default name.
@@ -245,7 +265,7 @@ impl ImportArgs {
             &file
         };
         let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-        list_name(&format!("{dir} {stem}"))
+        list_name(&dir, &stem)
     }
 
     /// If the input is a deletion list from DROP (California's deletion request platform), returns

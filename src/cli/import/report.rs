@@ -55,6 +55,8 @@ pub struct RowReport {
     untimed: LineWarnings,
     /// Invalid identifiers that were ignored because the same row also has a valid identifier.
     unusable: LineWarnings,
+    /// Whether one of the `unusable` identifiers requires a correction of the list.
+    has_missed_identifier: bool,
     /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
     subscribed: u64,
@@ -133,6 +135,10 @@ impl RowReport {
             Remark::NotOptedOut => self.subscribed += 1,
             Remark::UnusableTime(reason) => self.untimed.add(line, reason),
             Remark::UnusableIdentifier(reason) => self.unusable.add(line, reason),
+            Remark::MissedIdentifier(reason) => {
+                self.unusable.add(line, reason);
+                self.has_missed_identifier = true;
+            }
         }
     }
 
@@ -196,7 +202,7 @@ impl RowReport {
 
     /// Returns the exit status of an import that ran to the end.
     pub fn exit_status(&self) -> u8 {
-        if self.count == 0 && self.untimed.count == 0 {
+        if self.count == 0 && self.untimed.count == 0 && !self.has_missed_identifier {
             exit::OK
         } else {
             exit::DATA

@@ -1,5 +1,7 @@
 //! Completes the user's mapping from a known export format and by inference.
 
+use refrain_domain::escaped;
+
 use super::{
     Mapping, Rule, Survey, check_entries,
     exports::{self, Export},
@@ -83,7 +85,7 @@ pub fn resolve(
     mapping.time_column = time_column.map(name);
     mapping.country_column = country_column.map(name);
     mapping.date_format = mapping.date_format.or(survey.dates.order());
-    let mut notes = Vec::new();
+    let mut notes = mistyped_columns(names, &columns, &survey);
     let builder = RuleBuilder {
         names,
         survey: &survey,
@@ -91,6 +93,9 @@ pub fn resolve(
         mapping: &mapping,
         export,
     };
+    for (column, values) in &user.only_if {
+        notes.extend(builder.absent_values(column, values));
+    }
     mapping.rules = if mapping.all_rows {
         Vec::new()
     } else {
@@ -108,6 +113,23 @@ pub fn resolve(
     };
     resolved.check_dates()?;
     Ok(resolved)
+}
+
+/// Returns a warning for each column of a custom type that contains mostly email addresses.
+fn mistyped_columns(names: &[String], columns: &Columns, survey: &Survey) -> Vec<String> {
+    let is_mistyped = |(index, kind): &&(usize, ColumnKind)| {
+        let column = &survey.columns[*index];
+        kind.is_custom() && column.addresses * 2 > column.filled
+    };
+    let warning = |(index, kind): &(usize, ColumnKind)| {
+        let (name, kind) = (column_name(names, *index), kind.to_string());
+        let (name, kind) = (escaped(&name), escaped(&kind));
+        format!(
+            "`{name}` contains email addresses, but has the type `{kind}`, so checks by email \
+             address will not find these opt-outs unless you pass --column 'email={name}'"
+        )
+    };
+    columns.iter().filter(is_mistyped).map(warning).collect()
 }
 
 /// Adds the settings of `export` that the user did not override, and returns its rules.

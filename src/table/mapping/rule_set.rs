@@ -43,7 +43,9 @@ impl RuleBuilder<'_> {
         };
         let mut rules = self.mapping.rules.clone();
         rules.retain(|rule| !is_ignored(rule));
-        notes.extend(rules.iter().flat_map(|rule| self.absent_values(rule)));
+        for rule in rules.iter().filter(|rule| rule.words.is_none()) {
+            notes.extend(self.absent_values(&rule.column, &rule.opted_out));
+        }
         let has_user_rules = !rules.is_empty();
         let candidates = self.candidates(&rules, export_rules, notes)?;
 
@@ -217,10 +219,10 @@ impl RuleBuilder<'_> {
         })
     }
 
-    /// Returns a warning for each value that `rule` selects and no row has, which suggests a typo.
-    fn absent_values(&self, rule: &Rule) -> Vec<String> {
-        let column = self.column(rule);
-        if column.is_truncated || !self.survey.is_complete || rule.words.is_some() {
+    /// Returns a warning for each of `values` that the column lacks, which suggests a typo.
+    pub fn absent_values(&self, name: &str, values: &[String]) -> Vec<String> {
+        let column = &self.survey.columns[position(self.names, name).unwrap_or_default()];
+        if column.is_truncated || !self.survey.is_complete {
             return Vec::new();
         }
         let keys: Vec<String> = column.values().iter().map(|value| key(value.0)).collect();
@@ -230,10 +232,10 @@ impl RuleBuilder<'_> {
             format!(
                 "no row has the value `{}` in `{}`",
                 escaped(value),
-                escaped(&rule.column)
+                escaped(name)
             )
         };
-        rule.opted_out
+        values
             .iter()
             .filter(is_absent)
             .take(LISTED_VALUES_MAX)

@@ -12,6 +12,7 @@ use crate::{
     identifiers::detect_type,
     mapping::{country_column, named_columns},
     records::{RECORD_BYTES_MAX, Record},
+    unique_keys::{DUPLICATE_KEY, UniqueKeys},
 };
 
 /// Maximum total length in bytes of the dotted paths in one object, each of which repeats the keys
@@ -59,10 +60,11 @@ impl JsonLinesReader {
             return Ok(ScrubRow::rejected(self.lines, ROW_TOO_LONG));
         }
         let object = match serde_json::from_slice(&raw) {
-            Ok(Value::Object(object)) => Value::Object(object),
+            Ok(UniqueKeys(Value::Object(object))) => Value::Object(object),
+            Err(error) if error.is_data() => return reject("ROW_NOT_JSON", DUPLICATE_KEY),
             read => {
                 let is_document = match read {
-                    Ok(value) => value.is_array(),
+                    Ok(UniqueKeys(value)) => value.is_array(),
                     Err(error) => error.is_eof(),
                 };
                 if is_document && !self.has_seen_object {

@@ -14,7 +14,7 @@ use crate::{
         parse_value, push_unique,
     },
     normalize::normalized,
-    phones::{self, Countries},
+    phones::{self, Countries, UNKNOWN_COUNTRY},
     records::Record,
 };
 
@@ -134,6 +134,9 @@ impl IdentifierCollector {
                     }
                     Err(error) => self.identifier_error = Some(error),
                 }
+                if parsed.has_unknown_country {
+                    self.identifier_error = Some(UNKNOWN_COUNTRY);
+                }
                 if record.has_guessed_encoding && !parsed.text.is_ascii() {
                     self.identifier_error = Some(GUESSED_ENCODING);
                 }
@@ -141,6 +144,14 @@ impl IdentifierCollector {
                     && (self.identifier_error.is_some() || self.countries.iter().count() > 1)
                 {
                     self.add_national_readings(&parsed.text);
+                }
+            }
+            // An account name is often an email address, and the type may be a typo.
+            if kind.is_custom() && (text.contains('@') || text.starts_with('+')) {
+                let email = ColumnKind::Value("email".to_owned());
+                let found = parse_cell(&email, text, self.countries).into_iter();
+                for identifier in found.filter_map(|parsed| parsed.result.ok()) {
+                    push_unique(&mut self.identifiers, identifier);
                 }
             }
         }
@@ -201,6 +212,9 @@ impl IdentifierCollector {
             match detect_cell_type(text, None).or_else(national) {
                 Some("phone") if self.countries.iter().next().is_some() => {
                     self.add_national_readings(text);
+                    if self.countries.is_uncertain_for(text) {
+                        self.identifier_error = Some(UNKNOWN_COUNTRY);
+                    }
                 }
                 Some(kind) => push_unique(&mut self.identifiers, by_value(kind, text)),
                 _ if has_extra_fields => {

@@ -20,6 +20,9 @@ pub type Zip = ZipArchive<Stored>;
 pub fn open(stored: Stored) -> Result<Zip, TableError> {
     let mut remaining = stored.size;
     let zip = ZipArchive::new(stored).map_err(unreadable)?;
+    if zip.has_duplicate_names() {
+        return Err(unreadable("several members have the same name"));
+    }
     // Members that share their data could expand far beyond the ratio that deflate can reach.
     for index in 0..zip.len() {
         let member = zip.by_index_data(index).map_err(unreadable)?;

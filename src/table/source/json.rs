@@ -20,6 +20,7 @@ use crate::{
     Part, Question, TableError,
     identifiers::detect_type,
     records::{BYTE_ORDER_MARK, RECORD_BYTES_MAX},
+    unique_keys::{self, DUPLICATE_KEY, UniqueKeys},
 };
 
 /// Number of array elements that are buffered before deciding whether they are rows.
@@ -131,8 +132,8 @@ impl Converter<'_> {
             let rest = rest.map_err(|error| match self.write_error.take() {
                 Some(cause) => TableError::Unreadable(cause),
                 None if error.is_io() => TableError::Unreadable(error.into()),
-                // The parser's message for a data error could quote a value.
-                None if error.is_data() => TableError::invalid("invalid JSON"),
+                // The visitors accept every value, so a data error has only one cause.
+                None if error.is_data() => TableError::invalid(DUPLICATE_KEY),
                 None => TableError::Invalid(format!("invalid JSON: {error}")),
             })?;
             if self.selected.is_none() {
@@ -332,7 +333,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
                 self.converter.buffered.set(0);
             } else {
                 is_in_person |= has_identifier_field(&name, &value);
-                fields.insert(name, value);
+                unique_keys::insert(&mut fields, name, value)?;
             }
         }
         Ok(Value::Object(fields))
@@ -356,7 +357,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
             },
             None if self.path.is_empty() => {}
             None => loop {
-                let Some(item) = array.next_element::<Value>()? else {
+                let Some(UniqueKeys(item)) = array.next_element()? else {
                     return Ok(Value::Array(items));
                 };
                 let is_row = is_other_person(&self.path, &item, self.is_in_person)
@@ -371,7 +372,7 @@ impl<'de> Visitor<'de> for Walk<'_, '_> {
         items
             .into_iter()
             .try_for_each(|item| self.write(item, retained))?;
-        while let Some(item) = array.next_element()? {
+        while let Some(UniqueKeys(item)) = array.next_element()? {
             self.write(item, retained)?;
         }
         Ok(Value::Null)

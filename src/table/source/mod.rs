@@ -28,7 +28,7 @@ pub use super::layout::SourceFormat;
 use super::{
     Mapping, Part, Question, TableError,
     columns::{name_words, simplified},
-    identifiers::may_be_identifier,
+    identifiers::{detect_type, may_be_identifier},
     layout::Layout,
     mapping::words::Word,
     records::Records,
@@ -251,7 +251,17 @@ impl Source {
         }
         // Bare national numbers need a region or a header, but they must not go unnoticed.
         let has_number = |line: &&String| line.split([',', ';']).any(may_be_identifier);
-        Ok(lines.iter().filter(has_number).count() * 2 > lines.len())
+        let mut has_people = lines.iter().filter(has_number).count() * 2 > lines.len();
+        if !has_people && !records.is_fully_buffered() {
+            // The first identifier may come after the buffered lines.
+            records.scan(|fields| {
+                let mut cells = fields
+                    .iter()
+                    .flat_map(|field| field.split([';', '\t', '|']));
+                has_people = has_people || cells.any(|cell| detect_type(cell.trim()).is_some());
+            })?;
+        }
+        Ok(has_people)
     }
 }
 

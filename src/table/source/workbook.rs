@@ -24,6 +24,9 @@ const SHEET_LIMITS: (u32, u32) = (1 << 20, 1 << 14);
 /// Maximum number of sheets that are converted to find the list.
 const MAX_INSPECTED_SHEETS: usize = 256;
 
+/// The text for a formula whose result was not saved. An empty cell would go unnoticed.
+const UNCALCULATED: &str = "#UNCALCULATED!";
+
 pub fn is_workbook(zip: &Zip) -> bool {
     let names = member_names(zip).unwrap_or_default();
     names
@@ -74,8 +77,11 @@ fn convert_sheet<R: Read + Seek>(
 ) -> Result<Stored, TableError> {
     let mut lines = ScratchCsv::new(budget)?;
     let (mut row, mut fields, mut bytes): (u32, Vec<String>, usize) = (0, Vec::new(), 0);
-    while let Some(cell) = cells.next_cell().map_err(unreadable)? {
-        let (cell_row, column) = cell.get_position();
+    while let Some(cell) = cells
+        .next_cell_with_formula_metadata()
+        .map_err(unreadable)?
+    {
+        let (cell_row, column) = cell.pos;
         if cell_row >= SHEET_LIMITS.0 || column >= SHEET_LIMITS.1 {
             return Err(TableError::invalid(
                 "a cell is outside Excel's row or column limits; save the sheet as CSV",
@@ -86,7 +92,10 @@ fn convert_sheet<R: Read + Seek>(
             fields.clear();
             (row, bytes) = (row + 1, 0);
         }
-        let text = format_cell(cell.get_value());
+        let text = match &cell.value {
+            DataRef::Empty if cell.formula.is_some() => UNCALCULATED.to_owned(),
+            value => format_cell(value),
+        };
         // Many cells can refer to the same long shared string.
         bytes += text.len();
         if bytes > TEXT_BYTES_MAX {

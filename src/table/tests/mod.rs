@@ -4,6 +4,7 @@ mod exports;
 mod formats;
 mod identifiers;
 mod limits;
+mod losses;
 mod packed;
 mod properties;
 mod selection;
@@ -180,7 +181,7 @@ fn malformed_lines_do_not_affect_other_rows() {
     text.extend(format!("{long}\n").into_bytes()); // line 7: too long
     text.extend(b",sale\n"); // line 8: no identifier
     text.extend(b"a@example.com,\n"); // line 9: no purpose
-    text.extend(b"# a@example.com,sale\n"); // line 10: comment
+    text.extend(b"# ask a@example.com,sale\n"); // line 10: comment
     text.extend(b"\"d@example.com\",\"sale\""); // line 11: no line ending
     let lines = read(&text, &[]);
     let expected = [

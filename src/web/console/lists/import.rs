@@ -172,7 +172,7 @@ fn summarize(
                          instead, which overrides any newer consent"
                     )
                 }
-                Remark::UnusableIdentifier(reason) => {
+                Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => {
                     format!("some of the row's identifiers might not be opted out ({reason})")
                 }
             };
@@ -240,7 +240,7 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
         namespace: upload.namespace.to_string(),
         schema_version: upload.visitor.schema_version().await?,
         list: match form.fields.get("list") {
-            "" => list_name(form.file.stem()),
+            "" => list_name("", form.file.stem()),
             named => named.to_owned(),
         },
     };
