@@ -94,6 +94,9 @@ pub fn cell(fields: &[String], index: usize) -> &str {
     fields.get(index).map_or("", |field| unwrap_cell(field))
 }
 
+/// The text for a formula whose result was not saved. An empty cell would go unnoticed.
+pub const UNCALCULATED: &str = "#UNCALCULATED!";
+
 /// Returns whether the first cell of a line looks like the start of a comment. Spreadsheet error
 /// values such as `#N/A` and `#REF!` are not comments.
 ///

@@ -6,7 +6,7 @@ use refrain_domain::{Region, is_plain_address, national_suffix, value_sha256};
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{
-    cell::unescape_separators,
+    cell::{UNCALCULATED, unescape_separators},
     columns::{ColumnKind, is_placeholder},
     fillers::{Filler, address_filler, phone_filler},
     normalize::normalized,
@@ -15,6 +15,9 @@ use super::{
 
 pub const GUESSED_ENCODING: &str = "the character encoding is unknown, so non-ASCII characters may \
     have been misread; save the list as UTF-8";
+
+pub const NO_RESULT: &str =
+    "the cell is a formula without a saved result; open the workbook and save it again";
 
 const WHOLE_DOMAIN: &str =
     "the entry is a whole domain or lacks `@`; opt-outs apply only to individual addresses";
@@ -33,6 +36,7 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
     let text = &*unescape_separators(text);
     match kind {
         _ if text.is_empty() => Vec::new(),
+        _ if text == UNCALCULATED && kind.is_identifier() => vec![unsplit(text, Err(NO_RESULT))],
         ColumnKind::Value(kind) if kind == "email" && is_plain_address(text) => {
             vec![parse_value(kind, text.to_owned(), countries)]
         }

@@ -18,7 +18,7 @@ use super::{
 const ENCLOSED_ROWS: RowError = (
     "ROW_QUOTE_OPEN",
     "the line is part of a quoted field that starts on the previous line and seems to contain \
-     other rows, which were not imported; remove the stray quotation marks",
+     other rows, which were not imported; if so, remove the stray quotation marks",
 );
 
 #[derive(Debug, PartialEq)]

@@ -6,12 +6,12 @@ use refrain_proto::v1::{Identifier, ImportRow};
 
 use super::{
     DateOrder, Remark, RowError,
-    cell::{cell, is_comment},
+    cell::{UNCALCULATED, cell, is_comment},
     columns::ColumnKind,
     fillers::Filler,
     identifiers::{
-        GUESSED_ENCODING, by_value, detect_cell_type, detect_type, is_address, is_commented_out,
-        may_be_identifier, parse_cell, push_unique,
+        GUESSED_ENCODING, NO_RESULT, by_value, detect_cell_type, detect_type, is_address,
+        is_commented_out, may_be_identifier, parse_cell, push_unique,
     },
     layout::Layout,
     mapping::{Resolved, Selection, Verdict},
@@ -206,6 +206,10 @@ impl RowReader {
             let text = cell(&record.fields, *index);
             let is_foreign_id =
                 *kind == ColumnKind::Id && !text.contains(':') && self.has_typed_column;
+            if text == UNCALCULATED && kind.is_identifier() {
+                remarks.push(Remark::MissedIdentifier(NO_RESULT));
+                continue;
+            }
             let is_marked = *index == 0 && text.starts_with('#') && !is_address(text);
             if is_marked && is_commented_out(text) {
                 remarks.push(Remark::MissedIdentifier(COMMENTED_OUT));

@@ -223,7 +223,8 @@ fn is_listed(list: &str, word: &str) -> bool {
 
 /// Separates the date from the time of day and its UTC offset.
 ///
-/// Returns `None` if the time is accompanied by unknown text, which could mean "in the afternoon".
+/// Unknown text could mean "in the afternoon". If it accompanies a time before 13:00 without AM or
+/// PM, the result is the end of the day.
 fn split_time(text: &str) -> Option<(String, String)> {
     let comment = text.find(['(', '[']).unwrap_or(text.len());
     let Some(colon) = text[..comment].find(':') else {
@@ -235,9 +236,7 @@ fn split_time(text: &str) -> Option<(String, String)> {
         .find_map(|(word, marker)| Some((before.trim_end().strip_suffix(word)?, marker)))
         .unwrap_or((before, ""));
     let mut date_words = date.split(|c: char| !c.is_alphabetic());
-    if !date_words.all(|word| word.is_empty() || is_date_word(word)) {
-        return None;
-    }
+    let mut has_unknown_text = !date_words.all(|word| word.is_empty() || is_date_word(word));
     let (rest, comment) = (&text[before.len()..comment], &text[comment..]);
     let is_clock = |c: char| c.is_ascii_digit() || ":.,".contains(c);
     let (clock, rest) = rest.split_at(rest.find(|c| !is_clock(c)).unwrap_or(rest.len()));
@@ -255,13 +254,22 @@ fn split_time(text: &str) -> Option<(String, String)> {
             _ if is_number(word) => date = format!("{date} {word}"),
             // Some formats repeat the offset in a shorter form, as in `+0300 +03`.
             (_, Some(found)) if offset.get_or_insert(found).starts_with(found) => {}
+            // A second, different offset leaves the zone open.
+            (_, Some(_)) => offset = Some("?"),
             _ if is_neutral(word) => {}
-            _ => zone = zone_offset(word)?,
+            _ => match zone_offset(word) {
+                Some(found) => zone = found,
+                None => has_unknown_text = true,
+            },
         }
     }
     // Without a complete offset, the time is read as the latest possible instant.
     let offset = offset.map_or(zone, |offset| if offset.len() > 2 { offset } else { "" });
-    let clock = clock.trim_end_matches([',', '.']);
+    let mut clock = clock.trim_end_matches([',', '.']);
+    let hour: u32 = clock.split(':').next()?.parse().ok()?;
+    if has_unknown_text && marker.is_empty() && hour < 13 {
+        clock = "23:59:59";
+    }
     Some((date, format!("{clock}{marker}{offset}")))
 }
 

@@ -212,7 +212,10 @@ impl IdentifierCollector {
             match detect_cell_type(text, None).or_else(national) {
                 Some("phone") if self.countries.iter().next().is_some() => {
                     self.add_national_readings(text);
-                    if self.countries.is_uncertain_for(text) {
+                    // The value may be an order number, so a possible length is not enough.
+                    if self.countries.is_uncertain_for(text)
+                        && phones::parse(text, self.countries).is_ok()
+                    {
                         self.identifier_error = Some(UNKNOWN_COUNTRY);
                     }
                 }

@@ -16,16 +16,13 @@ use super::{
     select_part,
     workbook_parts::{PartReader, Parts, TEXT_BYTES_MAX, oversized_text},
 };
-use crate::{Mapping, Part, Question, TableError};
+use crate::{Mapping, Part, Question, TableError, cell::UNCALCULATED};
 
 /// Maximum number of rows and columns in a worksheet (ECMA-376).
 const SHEET_LIMITS: (u32, u32) = (1 << 20, 1 << 14);
 
 /// Maximum number of sheets that are converted to find the list.
 const MAX_INSPECTED_SHEETS: usize = 256;
-
-/// The text for a formula whose result was not saved. An empty cell would go unnoticed.
-const UNCALCULATED: &str = "#UNCALCULATED!";
 
 pub fn is_workbook(zip: &Zip) -> bool {
     let names = member_names(zip).unwrap_or_default();

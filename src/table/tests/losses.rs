@@ -49,6 +49,30 @@ fn number_with_unknown_country_is_not_linked() {
 }
 
 #[test]
+fn order_number_with_unknown_country_is_allowed() {
+    let text = "email,order,country\na@example.com,1002345678,Other\n";
+    assert_eq!(scrubbed(text, &mapping(SMS, "region = 'US'")).len(), 1);
+}
+
+#[test]
+fn uncalculated_cell_is_no_identifier_of_any_type() {
+    let text = "email,Customer\na@example.com,#UNCALCULATED!\n#UNCALCULATED!,7\n";
+    let mapping = mapping(EMAIL, "columns = { Customer = 'account' }");
+    assert_eq!(opted_out(text, &mapping), ["a@example.com", "7"]);
+    let found = remarks(text, &mapping);
+    assert!(
+        matches!(
+            found[..],
+            [
+                (2, Remark::MissedIdentifier(_)),
+                (3, Remark::MissedIdentifier(_))
+            ]
+        ),
+        "{found:?}"
+    );
+}
+
+#[test]
 fn commented_identifier_is_rejected() {
     let text = b"email,name\na@example.com,A\n# b@example.com,B\n# +1 202 555 0101\n# 2026-03-02\n";
     let lines = read(text, &["sale"]);
@@ -173,7 +197,7 @@ fn formula_without_result_is_rejected() {
         read(&zip(&parts.collect::<Vec<_>>()), &["sale"])
     };
     for cell in ["<c><f>B1</f></c>", "<c><f>B1</f><v></v></c>"] {
-        assert_eq!(rejections(&sheet(cell)), [(2, "ROW_WITHOUT_IDENTIFIER")]);
+        assert_eq!(rejections(&sheet(cell)), [(2, "IDENTIFIER_INVALID")]);
     }
     assert_eq!(sheet(r#"<c t="str"><f>B1</f><v></v></c>"#), []);
 }

@@ -116,19 +116,20 @@ fn known_words_around_time_are_accepted() {
 }
 
 #[test]
-fn unknown_text_around_time_warns() {
-    for time in [
-        "09:14 banana",
-        "09:14 at night",
-        "09:14 UTC ch",
-        "09:14 (abends)",
-        "09:14 +01:00 -06:00 CET",
-        "du. 9:14",
-        "晚上9:14",
+fn unknown_text_gives_the_latest_possible_time() {
+    let end_of_day = "2026-03-03T11:59:59Z";
+    for (time, expected) in [
+        ("09:14 banana", end_of_day),
+        ("09:14 at night", end_of_day),
+        ("09:14 (abends)", end_of_day),
+        ("du. 9:14", end_of_day),
+        ("晚上9:14", end_of_day),
+        ("09:14 UTC ch", "2026-03-02T23:59:59Z"),
+        ("09:14 +01:00 -06:00 CET", "2026-03-02T21:14:59Z"),
+        ("09:14 AM India Standard Time", "2026-03-02T21:14:59Z"),
+        ("21:14 +0800 WITA", "2026-03-02T13:14:59Z"),
     ] {
-        let text = format!(
-            "email,unsub_time\na@example.com,2026-03-02 {time}\nb@example.com,2026-03-02\n"
-        );
-        assert!(times(&text, "")[0].1, "{time}");
+        let text = format!("email,unsub_time\na@example.com,2026-03-02 {time}\n");
+        assert_eq!(times(&text, ""), [exact(expected)], "{time}");
     }
 }
