@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use refrain::proto::v1::pending_change::Change;
 use refrain::proto::v1::{
     AddNamespaceRequest, ApproveChangeRequest, ApproveOverrideRequest, ConfigureNamespaceRequest,
-    ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest, ListPurposesRequest,
-    ListServicesRequest, NamespaceSettings, OverrideScope, OverrideState, PendingChange,
-    ProposeChangeRequest, ProposeOverrideRequest, Purpose, PutPurposeRequest, Reason,
-    RemoveNamespaceRequest, RemovePurposeRequest, RenamePurposeRequest, RevokeOverrideRequest,
-    SchemaFloor, SetSchemaFloorRequest, WithdrawChangeRequest,
+    GetPhoneCountryRequest, ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest,
+    ListPurposesRequest, ListServicesRequest, NamespaceSettings, OverrideScope, OverrideState,
+    PendingChange, ProposeChangeRequest, ProposeOverrideRequest, Purpose, PutPurposeRequest,
+    Reason, RemoveNamespaceRequest, RemovePurposeRequest, RenamePurposeRequest,
+    RevokeOverrideRequest, SchemaFloor, SetSchemaFloorRequest, WithdrawChangeRequest,
     override_service_client::OverrideServiceClient, registry_service_client::RegistryServiceClient,
 };
 
@@ -40,6 +40,14 @@ pub async fn registry(fixture: &Fixture) {
     let all = all.into_inner();
     assert_eq!(all.namespaces, ["default", "shop"]);
     assert_eq!(all.settings[1].gpc_purposes, settings.gpc_purposes);
+    let namespace = "shop".to_owned();
+    let country = far
+        .get_phone_country(GetPhoneCountryRequest { namespace })
+        .await;
+    assert_eq!(
+        country.unwrap().get_ref().phone_country,
+        all.settings[1].phone_country
+    );
 
     let post = Purpose {
         name: "marketing.post".to_owned(),
