@@ -47,7 +47,8 @@ impl Api {
             channel: request.channel,
             reference: request.reference,
         };
-        Ok(self.set_preferences(call, request).await?.into())
+        // tonic moves a handler's future several times, so keep it small.
+        Ok(Box::pin(self.set_preferences(call, request)).await?.into())
     }
 
     pub async fn set_opt_in(

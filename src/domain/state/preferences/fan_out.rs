@@ -41,17 +41,20 @@ impl State {
         new: usize,
         children: &TokensByNamespace,
     ) -> bool {
-        if (tokens.iter()).any(|subject| self.link_count(subject.token) > limits::INLINE_LINKS) {
+        let Ok(id) = self.namespaces.id(namespace) else {
+            return false;
+        };
+        let is_on_many_lists =
+            |one: &SubjectToken| self.link_count(one.token) > limits::INLINE_LINKS;
+        if self.namespaces.has_lists(id) && tokens.iter().any(is_on_many_lists) {
             return true;
         }
         if children.is_empty() {
             return false;
         }
         // Each token in a child also receives the person's existing opt-outs.
-        let existing = self.namespaces.id(namespace).ok().and_then(|id| {
-            let records = |subject: &SubjectToken| self.records.get(&Key::new(id, subject.token));
-            tokens.iter().map(|one| records(one).iter().count()).max()
-        });
+        let records = |subject: &SubjectToken| self.records.get(&Key::new(id, subject.token));
+        let existing = tokens.iter().map(|one| records(one).iter().count()).max();
         child_tokens(children) * new.max(existing.unwrap_or(0)) > limits::INLINE_CHILD_RECORDS
     }
 }
