@@ -284,7 +284,7 @@ def settings(binary: Path) -> Iterator[str]:
 
 
 def permissions() -> Iterator[str]:
-    source, access = rust("src/admission/permission.rs"), rust("src/api/middleware/access.rs")
+    source, access = rust("src/auth/permission.rs"), rust("src/api/middleware/access.rs")
     calls = {"Metrics": ["GET /metrics"], "Audit": ["GET /tile/{path}"]}
     for arm in find(r'((?:b"[\w/]+"[\s|]*)+)=> \{?\s*&\[(.*?)\]', access):
         for variant in arm[2].split(", "):

@@ -36,14 +36,14 @@ pub mod node {
         net::{Connector, Listener},
     };
 
-    pub use refrain_admission as admission;
+    pub use refrain_auth as auth;
     pub use refrain_base::limits;
     pub use refrain_config as config;
     pub use refrain_doctor as doctor;
     pub use refrain_domain as domain;
     pub use refrain_formats::{json, labels, receipt};
+    pub use refrain_lists as lists;
     pub use refrain_server as server;
-    pub use refrain_table as table;
     pub use refrain_telemetry::metrics;
 
     pub mod api {

@@ -4,7 +4,7 @@ use std::{cell::RefCell, fs, time::Duration};
 
 use anyhow::Context as _;
 use prost::Message;
-use refrain::{client::Client, node::admission::Permission, proto::v1};
+use refrain::{client::Client, node::auth::Permission, proto::v1};
 use tempfile::TempDir;
 use tonic::{Request, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;

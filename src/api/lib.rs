@@ -35,9 +35,7 @@ mod view;
 use std::{sync::Arc, time::Duration};
 
 use axum::http::{Extensions, HeaderMap};
-use refrain_admission::{
-    AuthenticationError, Caller, Pool, PrincipalStore, RateLimiter, Requirements,
-};
+use refrain_auth::{AuthenticationError, Caller, Pool, PrincipalStore, RateLimiter, Requirements};
 use refrain_authority::Authority;
 use refrain_base::clock::{Clock, Entropy};
 use refrain_config::{Deadlines, pages::Pages, proxies::Rules};

@@ -3,7 +3,7 @@
 
 use std::ops::ControlFlow;
 
-use refrain_admission::Requirements;
+use refrain_auth::Requirements;
 use refrain_domain::{Millis, Rejection, State};
 use refrain_storage::Pacer;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use futures::{Stream, StreamExt as _};
-use refrain_admission::{Pool, PoolSlot};
+use refrain_auth::{Pool, PoolSlot};
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{

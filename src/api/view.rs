@@ -3,7 +3,7 @@
 
 use std::mem;
 
-use refrain_admission::{AccessScope, Caller, Permission, Requirement};
+use refrain_auth::{AccessScope, Caller, Permission, Requirement};
 use refrain_domain::{Detail, Event, EventKind, Namespace, PurposeName, Registry, Revision};
 use refrain_feed::{FeedError, Head};
 use refrain_proto::v1;

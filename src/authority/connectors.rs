@@ -1,6 +1,6 @@
 //! Authorized access to the connectors' reports.
 
-use refrain_admission::{Caller, Permission, PermissionDenied, Requirement};
+use refrain_auth::{Caller, Permission, PermissionDenied, Requirement};
 use refrain_consensus::ConnectorError;
 use refrain_proto::v1::{Connector, ConnectorStatus};
 

@@ -1,6 +1,6 @@
 //! Authorized access to the state for gates: registration, snapshots and leases.
 
-use refrain_admission::{Caller, Permission, PermissionDenied, Requirements};
+use refrain_auth::{Caller, Permission, PermissionDenied, Requirements};
 use refrain_base::limits;
 use refrain_domain::{
     Body, ChangeGates, Proposal, Rejection, ServiceName, SharedTable, State, Subscription,

@@ -10,7 +10,7 @@ mod shares;
 
 use std::sync::Arc;
 
-use refrain_admission::{
+use refrain_auth::{
     self as admission, AccessScope, AuthorizationError, Caller, Permission, PermissionDenied,
     Requirement, Requirements,
 };

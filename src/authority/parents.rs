@@ -1,6 +1,6 @@
 //! Authorization of settings that name a parent namespace.
 
-use refrain_admission::{self as admission, Caller};
+use refrain_auth::{self as admission, Caller};
 use refrain_domain::{NamespaceSettings, Parent};
 use tokio::time::Instant;
 

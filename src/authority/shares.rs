@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use refrain_admission::{self as admission, AccessScope, Caller, Permission, Requirement};
+use refrain_auth::{self as admission, AccessScope, Caller, Permission, Requirement};
 use refrain_domain::{Body, Namespace, Principal, SharedTable};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},

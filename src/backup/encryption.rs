@@ -13,7 +13,7 @@ use age::{
     secrecy::ExposeSecret as _,
     x25519::{Identity, Recipient},
 };
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::error::damaged;
 

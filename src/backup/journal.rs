@@ -4,7 +4,7 @@
 //! events reach 1 MiB, their segment is closed and never merged again. Each event is therefore
 //! rewritten a logarithmic number of times, and only about a dozen small segments exist at a time.
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_proof::merkle::{Peaks, leaf_hash};
 use refrain_proto::v1::{BackupPart, StoredEvent};
 

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_storage::{data_dir::DataDir, files::Files as _};
 
 use super::store::RemoteStore;

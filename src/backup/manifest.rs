@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_proof::merkle::{Hash, Peaks};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use prost::Message as _;
-use refrain_command::{Failure, exit};
+use refrain_cli_support::{Failure, exit};
 use refrain_domain::{DataKey, Event};
 use refrain_proof::merkle::{Peaks, leaf_hash};
 use refrain_proto::v1::{BackupPart, StoredEvent};

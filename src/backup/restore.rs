@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use refrain_base::clock::{Clock as _, Entropy as _, Millis, SystemClock, SystemEntropy};
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_config::SecretSource;
 use refrain_domain::{Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
 use refrain_proto::v1::StoredEvent;

@@ -5,7 +5,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_proto::v1::{BackupPart, StateHead};
 use refrain_server::StoredState;
 

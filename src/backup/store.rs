@@ -7,7 +7,7 @@ use object_store::{
     aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder, parse_url,
     path::Path,
 };
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use url::Url;
 
 /// Prefixes of the environment variables that configure endpoints and credentials.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_domain::Evidence;
 use refrain_proof::{Checkpoint, VerifierKeys};
 use refrain_server::StoredState;

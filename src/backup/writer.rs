@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, mem, time::Duration};
 
 use futures::StreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
+use refrain_cli_support::{Failure, exit};
 use refrain_client::Client;
-use refrain_command::{Failure, exit};
 use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
 use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};

@@ -1,6 +1,6 @@
 //! Parsing of `[principal.limits]`, which sets a principal's per-node quota.
 
-use refrain_admission::Allowance;
+use refrain_auth::Allowance;
 use toml::Table;
 
 use super::{

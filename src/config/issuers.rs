@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use refrain_admission::{Issuer, OIDC_CALLBACK_PATH, is_endpoint_url, is_issuer_url};
+use refrain_auth::{Issuer, OIDC_CALLBACK_PATH, is_endpoint_url, is_issuer_url};
 use toml::{Table, Value};
 
 use super::layers::{Layers, describe_invalid, scalar_text, suggestion, tables};

@@ -32,7 +32,7 @@ pub use self::{
     settings::{PRINCIPAL, PROXIED, WITHOUT_SERVICES},
 };
 
-use refrain_admission::Principals;
+use refrain_auth::Principals;
 use refrain_base::limits;
 
 use self::layers::Layers;

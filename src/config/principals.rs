@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
-use refrain_admission::{
+use refrain_auth::{
     Claim, Grant, Issuer, OidcIdentity, Permission, Permissions, PrincipalEntry,
     PrincipalEntryError, Principals, TokenHash,
 };

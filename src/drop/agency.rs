@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ::http::Uri;
 use futures::TryStreamExt as _;
-use refrain_command::{Failure, exit};
+use refrain_cli_support::{Failure, exit};
 use refrain_domain::escaped;
 use refrain_net::{http, tls::Trust};
 use reqwest::{Body, Client, Method, RequestBuilder, Response, StatusCode, header};

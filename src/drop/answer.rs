@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::{
     Progress,

@@ -10,7 +10,7 @@ use std::{
     path::PathBuf,
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::{
     atomic_file::AtomicFile,

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use refrain_base::clock::Millis;
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use reqwest::{Method, Response, StatusCode, header};
 use zip::ZipArchive;
 

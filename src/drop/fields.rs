@@ -1,6 +1,6 @@
 //! Maps column names in the broker's records to consumer fields.
 
-use refrain_table::columns::{ColumnKind, simplified};
+use refrain_lists::columns::{ColumnKind, simplified};
 
 /// The consumer attribute that a column contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,11 +7,11 @@ use std::{
 
 use futures::stream;
 use refrain_base::clock::{Clock as _, SystemClock, said};
+use refrain_cli_support::Failure;
 use refrain_client::{Client, ImportStep, TaggedRow, identifier};
-use refrain_command::Failure;
 use refrain_formats::labels::group_digits;
+use refrain_lists::{RejectedRow, now};
 use refrain_proto::v1::{ImportHeader, ImportRow};
-use refrain_table::{RejectedRow, now};
 
 use super::{
     Progress,

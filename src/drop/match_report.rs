@@ -8,11 +8,11 @@ use std::{
     path::Path,
 };
 
-use refrain_command::{
+use refrain_cli_support::{
     Failure,
     target::{Target, canonical_path, finish},
 };
-use refrain_table::escape_formula;
+use refrain_lists::escape_formula;
 
 use super::{
     entry::Status, lists::List, matching::match_statuses, records::RecordOptions,

@@ -5,7 +5,7 @@ use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
 };
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use refrain_formats::labels::pluralize;
 
 use super::{

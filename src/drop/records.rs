@@ -3,13 +3,13 @@
 
 use std::{fs::File, path::PathBuf};
 
+use refrain_cli_support::Failure;
 use refrain_client::identifier;
-use refrain_command::Failure;
-use refrain_proto::v1::{Identifier, identifier::Form};
-use refrain_table::{
+use refrain_lists::{
     columns::{is_placeholder, simplified},
     records::{Record, Records},
 };
+use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
 
 use super::{

@@ -6,7 +6,7 @@ use std::{
     fmt::Display,
 };
 
-use refrain_table::RejectedRow;
+use refrain_lists::RejectedRow;
 
 use super::history::StoredList;
 

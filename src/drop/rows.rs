@@ -3,8 +3,8 @@
 use std::{fs::File, io, path::Path};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use refrain_command::Failure;
-use refrain_table::{RejectedRow, records::Records};
+use refrain_cli_support::Failure;
+use refrain_lists::{RejectedRow, records::Records};
 
 use super::lists::{FileName, List};
 

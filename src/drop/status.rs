@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, io::Write as _, path::Path};
 
 use refrain_base::clock::{Clock as _, SystemClock};
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::{
     atomic_file::AtomicFile,

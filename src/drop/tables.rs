@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, path::PathBuf};
 
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::{
     Progress,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use refrain_command::{Failure, exit};
+use refrain_cli_support::{Failure, exit};
 use refrain_domain::escaped;
 use reqwest::{
     Method, StatusCode,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use refrain_base::clock::{Clock as _, Millis, SystemClock};
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 use super::{
     atomic_file::remove_temp_files,

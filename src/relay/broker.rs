@@ -3,7 +3,7 @@
 use std::{error::Error, fmt, path::PathBuf};
 
 use anyhow::Result;
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 
 /// Maximum number of messages that are checked and acknowledged together. The prefetch count is
 /// twice this value.

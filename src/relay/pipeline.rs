@@ -5,7 +5,7 @@ use std::{collections::HashSet, time::Duration};
 
 use anyhow::{Context as _, Result};
 use futures::FutureExt as _;
-use refrain_command::Failure;
+use refrain_cli_support::Failure;
 use tokio::{
     task::unconstrained,
     time::{Instant, sleep, timeout},

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, ensure};
-use refrain_admission::{DiscoveryDocument, Issuer, IssuerKeys, PrincipalStore, parse_max_age};
+use refrain_auth::{DiscoveryDocument, Issuer, IssuerKeys, PrincipalStore, parse_max_age};
 use refrain_net::web::{Web, loggable};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use refrain_admission::{NoPrincipalsLeft, PrincipalStore};
+use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
 use refrain_base::clock::Clock;
 use refrain_config::{Config, ConfigError, PROXIED, ServeArgs};
 use refrain_consensus::{CONFIG_REJECTED, Setting, SettingsFn};
@@ -202,7 +202,7 @@ fn to_single_line(text: &str) -> String {
 mod tests {
     use std::path::Path;
 
-    use refrain_admission::{PrincipalEntry, TokenHash};
+    use refrain_auth::{PrincipalEntry, TokenHash};
     use refrain_base::clock::SystemClock;
     use refrain_domain::Principal;
 

@@ -4,8 +4,8 @@ use std::{fs::File, path::Path};
 
 use anyhow::{Context as _, Result, anyhow};
 use futures::StreamExt as _;
+use refrain_lists::{Input, Mapping, ScrubReader, ScrubRow};
 use refrain_proto::v1::{Identifier, identifier::Form};
-use refrain_table::{Input, Mapping, ScrubReader, ScrubRow};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 

@@ -1,7 +1,7 @@
 //! Isolation between brands: principals whose grants cover different namespaces.
 
 use refrain::{
-    node::admission::{Permission, Principals},
+    node::auth::{Permission, Principals},
     proto::v1::{
         ApproveChangeRequest, Event, ExportRequest, ListPendingChangesRequest, NamespaceChange,
         NamespaceSettings, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
 use refrain::node::{
-    admission::{Permission, TokenHash},
+    auth::{Permission, TokenHash},
     config::Config,
 };
 use tokio::process::Command;

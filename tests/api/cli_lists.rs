@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;

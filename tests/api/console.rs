@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use refrain::{
     node::{
-        admission::{Grant, Permission, Permissions},
+        auth::{Grant, Permission, Permissions},
         limits,
         storage::{log::MemoryLog, memory::MemoryFiles},
     },

@@ -5,7 +5,7 @@ use std::io::{Cursor, Write as _};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use refrain::{
     node::{
-        admission::{Permission, Principals},
+        auth::{Permission, Principals},
         limits,
     },
     proto::v1::{AddNamespaceRequest, Decision},

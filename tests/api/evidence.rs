@@ -2,7 +2,7 @@
 
 use refrain::{
     node::{
-        admission::Permission,
+        auth::Permission,
         config::Config,
         storage::{log::MemoryLog, memory::MemoryFiles},
     },

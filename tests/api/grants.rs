@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use refrain::{
-    node::admission::Permission,
+    node::auth::Permission,
     proto::v1::{
         AddNamespaceRequest, Event, EventKind, Evidence, GetScoresRequest,
         ListPendingChangesRequest, ListServicesRequest, OverrideScope, Pending, PendingChange,

@@ -2,7 +2,7 @@
 //! approval.
 
 use refrain::{
-    node::admission::Permission,
+    node::auth::Permission,
     proto::v1::{
         ApproveChangeRequest, CheckRequest, Decision, GetPreferencesRequest, Identifier,
         LinkIdentifiersRequest, LinkIdentifiersResponse, LinkedIdentifiers, ListEventsRequest,

@@ -1,7 +1,7 @@
 //! Journal verification over gRPC and REST: checkpoints, keys, tiles and receipts.
 
 use refrain::{
-    node::{admission::Permission, receipt},
+    node::{auth::Permission, receipt},
     proof::{
         Checkpoint, VerifierKeys,
         merkle::leaf_hash,

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use refrain::{
-    node::admission::{Permission, PrincipalEntry},
+    node::auth::{Permission, PrincipalEntry},
     proto::v1::{
         ApproveChangeRequest, ConfigureNamespaceRequest, Decision, Evidence, GetPreferencesRequest,
         Identifier, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows, NamespaceSettings,

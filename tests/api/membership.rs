@@ -2,7 +2,7 @@
 //! not recorded.
 
 use refrain::{
-    node::{admission::Permission, config::Config},
+    node::{auth::Permission, config::Config},
     proto::v1::{
         AddRequest, Event, EventKind, ExportRequest, MembershipAct, RemoveRequest, WatchRequest,
         audit_service_client::AuditServiceClient, watch_response::Item,

@@ -1,6 +1,6 @@
 //! The `/metrics` endpoint: series names, access control and the absence of identifiers.
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use serde_json::json;
 
 use super::{

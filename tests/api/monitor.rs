@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use refrain::{
-    node::admission::Permission,
+    node::auth::Permission,
     proto::v1::{
         AddNamespaceRequest, CheckRequest, Event, GetScoresRequest, ListViolationsRequest,
         Processing, ReportProcessingRequest, ReportProcessingResponse, ServiceScore, ViolationKind,

@@ -8,7 +8,7 @@ use std::sync::{
 use refrain::{
     clock::{Clock, Millis, SystemClock},
     node::{
-        admission::Permission::{Check, OptIn, OptOut},
+        auth::Permission::{Check, OptIn, OptOut},
         storage::{log::MemoryLog, memory::MemoryFiles},
     },
     proto::v1::{CreatePageLinkRequest, ListEventsRequest, Reason},

@@ -2,7 +2,7 @@
 
 use refrain::{
     node::{
-        admission::{Grant, Permission, Permissions, PrincipalEntry, TokenHash},
+        auth::{Grant, Permission, Permissions, PrincipalEntry, TokenHash},
         domain::{Namespace, Principal, PurposeName},
     },
     proto::v1::{

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use refrain::{
-    node::admission::Permission::{Check, Watch},
+    node::auth::Permission::{Check, Watch},
     proto::v1::{Evidence, SetOptInRequest, SetOptOutRequest},
 };
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use refrain::{
-    node::admission::{Allowance, Permission, PrincipalEntry},
+    node::auth::{Allowance, Permission, PrincipalEntry},
     proto::v1::{BatchCheckRequest, WatchRequest},
 };
 use tonic::{Code, Status};

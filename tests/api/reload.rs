@@ -2,7 +2,7 @@
 
 use refrain::{
     node::{
-        admission::{Permission, Principals},
+        auth::{Permission, Principals},
         config::Config,
     },
     proto::v1::{WatchRequest, watch_response::Item},

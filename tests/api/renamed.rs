@@ -1,7 +1,7 @@
 //! Grants, links, stamps and watches that refer to a renamed purpose by its old name.
 
 use refrain::{
-    node::admission::Permission,
+    node::auth::Permission,
     proto::v1::{
         CheckResponse, CreateLinkRequest, Decision, ListPurposesRequest, Purpose,
         PutPurposeRequest, RenamePurposeRequest, WatchRequest, watch_response::Item,

@@ -1,7 +1,7 @@
 //! Tests that one principal cannot exhaust the streams and snapshot reads that others need.
 
 use refrain::{
-    node::{admission::Permission, limits},
+    node::{auth::Permission, limits},
     proto::v1::{
         AppendOptOutsRequest, ExportRequest, GetStateRequest, ImportRow, WatchRequest,
         WatchResponse, audit_service_client::AuditServiceClient,

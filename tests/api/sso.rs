@@ -7,7 +7,7 @@ use std::{
 };
 
 use refrain::node::{
-    admission::{Claim, Issuer, OidcIdentity, Permission, PrincipalEntry},
+    auth::{Claim, Issuer, OidcIdentity, Permission, PrincipalEntry},
     domain::Principal,
 };
 use tonic::Code;

@@ -6,7 +6,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::{
     clock::{Clock as _, DAY_MS, Millis},
     node::{
-        admission::Permission,
+        auth::Permission,
         storage::{files::Files as _, log::MemoryLog, memory::MemoryFiles},
     },
     proto::v1::{

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use refrain::{
     node::{
-        admission::{Permission, PrincipalEntry},
+        auth::{Permission, PrincipalEntry},
         domain::ServiceName,
     },
     proto::v1::{

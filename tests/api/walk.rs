@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use prost_types::FileDescriptorSet;
 use refrain::{
-    node::admission::{Permission, Permissions},
+    node::auth::{Permission, Permissions},
     proto::v1::DESCRIPTORS,
 };
 use tokio::{

@@ -278,7 +278,7 @@ async fn access_tokens_are_never_stored_or_logged() {
         path.to_str().unwrap().to_owned()
     };
     let (known, unknown) = ("token-that-is-known-4711", "token-of-nobody-4711");
-    let hash = refrain::node::admission::TokenHash::of(known.as_bytes()).to_hex();
+    let hash = refrain::node::auth::TokenHash::of(known.as_bytes()).to_hex();
     let collector = Collector::start().await;
     let settings = written(
         "refrain.toml",

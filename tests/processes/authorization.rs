@@ -9,7 +9,7 @@ use std::sync::{
 
 use axum::{Router, http::HeaderMap};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},

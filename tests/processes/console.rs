@@ -8,7 +8,7 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 
 use crate::python::{live, python};
 use crate::skip::skip;

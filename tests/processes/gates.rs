@@ -123,7 +123,7 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         identifiers: vec![email("bob@example.com")],
         purpose: "marketing".to_owned(),
         decision_id: responses[0].as_ref().unwrap().answer().decision_id.clone(),
-        processed_at: Some(refrain::node::table::now()),
+        processed_at: Some(refrain::node::lists::now()),
         ..Default::default()
     };
     let judged = client
@@ -353,7 +353,7 @@ async fn gate_decides_under_former_purpose_names() {
         identifiers: vec![email("bob@example.com")],
         purpose: "marketing.email".to_owned(),
         decision_id: allowed.answer().decision_id.clone(),
-        processed_at: Some(refrain::node::table::now()),
+        processed_at: Some(refrain::node::lists::now()),
         ..Default::default()
     };
     let request = v1::ReportProcessingRequest {

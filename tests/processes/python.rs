@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 
 use crate::skip::skip;
 use crate::support::{Node, REFRAIN, eventually, expect, principal, token_key};

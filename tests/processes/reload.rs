@@ -6,7 +6,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use refrain::node::admission::{Permission, TokenHash};
+use refrain::node::auth::{Permission, TokenHash};
 use refrain::proto::v1::{
     StatusRequest, StatusResponse, cluster_service_client::ClusterServiceClient,
 };

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_authority::Unavailable;
 use refrain_domain::{Namespace, Rejection, Revision};
 use refrain_feed::ExportFilter;

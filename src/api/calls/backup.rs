@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use futures::{Stream, StreamExt as _};
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{Rejection, State};
 use refrain_feed::Entry;
 use refrain_proto::v1::{

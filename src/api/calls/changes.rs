@@ -1,6 +1,6 @@
 //! Two-person approval for changes that could turn a DENY into an ALLOW.
 
-use refrain_admission::{self as admission, Permission, Requirement};
+use refrain_auth::{self as admission, Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
     Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Rejection, RequestId,

@@ -2,7 +2,7 @@
 //! caller has no permission to see.
 
 use futures::TryFutureExt as _;
-use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference, Signal};
 use refrain_feed::{FeedError, Head};

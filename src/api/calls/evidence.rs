@@ -1,6 +1,6 @@
 //! Audited reads and permanent erasure of opt-in evidence.
 
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_domain::{Body, CommandOutcome, EraseEvidence, ReadEvidence, Rejection};
 use refrain_proto::v1::{
     self, EraseEvidenceRequest, EraseEvidenceResponse, ReadEvidenceRequest, ReadEvidenceResponse,

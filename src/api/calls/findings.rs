@@ -1,7 +1,7 @@
 //! Compliance monitoring calls: violations, anomalies, anomaly settings and service scores.
 
 use prost_types::Timestamp;
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
     AnomalyKind, Body, ConfigureAnomalies, Millis, Namespace, Rejection, ReportCounts, Revision,
     ServiceName, State, ViolationKind,

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use futures::Stream;
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{Body, ChangeGates, NodeId, Rejection, Subscription};
 use refrain_net::sealed::seal;
 use refrain_proto::v1;

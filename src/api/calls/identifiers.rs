@@ -1,6 +1,6 @@
 //! Linking of identifiers that belong to the same person.
 
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_domain::{Body, LinkIdentifiers};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
-use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{
     Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection, RequestId,

@@ -1,7 +1,7 @@
 //! `JournalService`: checkpoints, verifier keys, receipts and Merkle tree tiles.
 
 use bytes::Bytes;
-use refrain_admission::{Permission, PermissionDenied, Requirement};
+use refrain_auth::{Permission, PermissionDenied, Requirement};
 use refrain_domain::{Event, JournalKey, Namespace, NodeId, Recorded, Rejection, Revision};
 use refrain_formats::receipt;
 use refrain_proof::{

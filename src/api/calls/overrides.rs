@@ -1,6 +1,6 @@
 //! `OverrideService`: temporary, audited suspension of opt-outs, subject to two-person approval.
 
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
     ChangeKind, EventId, Millis, Override, OverrideTerms, Pending, Principal, ProposedChange,
     PurposeName, ServiceName,

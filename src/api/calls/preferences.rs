@@ -1,6 +1,6 @@
 //! Read-only calls for a subject's preferences, event history and subject tokens.
 
-use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
+use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
     DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,

@@ -1,7 +1,7 @@
 //! `RegistryService`: purposes, namespaces, schema floors and service usage.
 
 use prost::Message as _;
-use refrain_admission::{self as admission, AccessScope, Permission, Requirement};
+use refrain_auth::{self as admission, AccessScope, Permission, Requirement};
 use refrain_domain::{
     AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
     Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,

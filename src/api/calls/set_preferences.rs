@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_authority::AckLevel;
 use refrain_domain::{CommandOutcome, Namespace, Rejection, ServiceName, SetPreference};
 use refrain_proto::v1::{

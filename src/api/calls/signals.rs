@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_domain::{
     Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
 };

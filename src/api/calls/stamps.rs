@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
     Decision, IdentifierType, Millis, NodeId, PurposeName, ServiceName, StampKey, SubjectToken,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_base::clock::DAY_MS;
 use refrain_domain::{Millis, Namespace, PeopleCounts, Rejection, Revision, State};
 use refrain_feed::StatisticsQuery;

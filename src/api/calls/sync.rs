@@ -1,6 +1,6 @@
 //! `SyncService`: audience checks, appended opt-outs and the connectors' reports.
 
-use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_domain::{
     AppendRows, Body, CheckPlan, CommandOutcome, DecisionQuery, IdentifierType, ImportRow,

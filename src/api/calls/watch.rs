@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
+use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{Rejection, Revision, ServiceName};
 use refrain_feed::{self as feed, Filter, Item};

@@ -6,7 +6,7 @@
 
 use std::{ops::Deref, slice};
 
-use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{
     Body, CommandOutcome, IdentifierRef, Namespace, Rejection, State, SubjectToken, TokenKey,

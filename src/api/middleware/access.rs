@@ -2,7 +2,7 @@
 //!
 //! The access check runs before the request body is read, so messages from unauthenticated callers
 //! are never decoded. The check verifies only that the caller has a permission for this kind of
-//! call. The `admission` crate checks namespaces and purposes after the message is decoded.
+//! call. The `auth` crate checks namespaces and purposes after the message is decoded.
 //!
 //! For gRPC, the path identifies the call. For REST, the call is not known until the request has
 //! been routed. The access check therefore only authenticates a REST caller, and the route's
@@ -21,7 +21,7 @@ use futures::{
     FutureExt as _,
     future::{self, BoxFuture},
 };
-use refrain_admission::{
+use refrain_auth::{
     AuthenticationError, Bearer, Caller,
     Permission::{
         self, Audit, Backup, Check, Cluster, Erase, Evidence, Gate, Import, OptIn, OptOut,

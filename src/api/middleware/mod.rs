@@ -24,7 +24,7 @@ use futures::{
     FutureExt as _, TryFutureExt as _,
     future::{self, BoxFuture, Either},
 };
-use refrain_admission::{AuthenticationError, Pool, StreamKind};
+use refrain_auth::{AuthenticationError, Pool, StreamKind};
 use refrain_authority::Unavailable;
 use refrain_config::Deadlines;
 use refrain_telemetry::metrics::Meters;

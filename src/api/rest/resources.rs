@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::get,
 };
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_telemetry::metrics::MetricsPage;
 use serde_json::{Value, json};
 

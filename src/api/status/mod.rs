@@ -9,7 +9,7 @@ mod transport;
 
 use std::{collections::HashMap, time::Duration};
 
-use refrain_admission::{AuthenticationError, PermissionDenied, RateLimitExceeded};
+use refrain_auth::{AuthenticationError, PermissionDenied, RateLimitExceeded};
 use refrain_authority::{AccessError, AdminError, Unavailable, WriteError};
 use refrain_domain::{PurposeName, Recorded, Rejection};
 use refrain_feed::FeedError;

@@ -1,6 +1,6 @@
 //! The mapping from each failure to its status code, reason, outcome and suggested next step.
 
-use refrain_admission::AuthenticationError;
+use refrain_auth::AuthenticationError;
 use refrain_authority::{AdminError, Unavailable, WriteError};
 use refrain_domain::{Rejection, RejectionKind};
 use refrain_feed::FeedError;

@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use axum::response::IntoResponse as _;
-use refrain_admission::Permission;
+use refrain_auth::Permission;
 use refrain_domain::{Principal, RejectionKind};
 use refrain_stamp::StampError;
 use tonic::Code;

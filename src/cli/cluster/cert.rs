@@ -14,7 +14,7 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 use refrain::clock::{Clock as _, SystemClock};
-use refrain_command::target::{Target, finish};
+use refrain_cli_support::target::{Target, finish};
 use refrain_net::tls::certificate::check_issued;
 use serde_json::json;
 use zeroize::Zeroizing;

@@ -11,7 +11,7 @@ use refrain::{
     client::{Client, identifier},
     proto::v1::{AddRequest, Evidence, ImportHeader, Processing, SetOptInRequest},
 };
-use refrain_table::{Input, Mapping, Table};
+use refrain_lists::{Input, Mapping, Table};
 
 use super::{
     DEMO_TIMEOUT, client_builder,

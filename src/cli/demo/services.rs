@@ -8,7 +8,7 @@ use refrain::{
     },
 };
 use refrain_base::limits::{MAX_PAGE_LINK_MINUTES, VIOLATION_GRACE_MS};
-use refrain_table::now;
+use refrain_lists::now;
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
 use super::load::{PURPOSE, VISITOR, check_request};

@@ -1,7 +1,7 @@
 //! `refrain import --dry-run`: previews an import without sending anything.
 
 use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
-use refrain_table::{Table, TableError};
+use refrain_lists::{Table, TableError};
 use serde_json::json;
 
 use super::report::RowReport;

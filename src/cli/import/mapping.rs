@@ -8,7 +8,7 @@ use std::{
 
 use clap::Args;
 use refrain_base::limits::MAX_MAPPING_BYTES;
-use refrain_table::{DateOrder, Mapping, Rule, parse_condition};
+use refrain_lists::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
 
 use crate::cli::shared::{Failure, TableArgs};

@@ -19,10 +19,10 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
 use refrain::{client::Import, proto::v1::ImportHeader};
-use refrain_command::target::canonical_path;
+use refrain_cli_support::target::canonical_path;
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
-use refrain_table::{Mapping, Table, TableError, list_name};
+use refrain_lists::{Mapping, Table, TableError, list_name};
 use serde_json::json;
 
 use self::{

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use refrain_domain::Region;
-use refrain_table::{Line, Mapping, Table};
+use refrain_lists::{Line, Mapping, Table};
 
 use super::{
     ImportArgs,

@@ -4,7 +4,7 @@
 use std::{fs::File, path::Path};
 
 use refrain::proto::v1::ImportRow;
-use refrain_table::{Line, RejectedRow, Remark};
+use refrain_lists::{Line, RejectedRow, Remark};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{Failure, escape_formula, exit, pluralize};

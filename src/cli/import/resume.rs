@@ -8,7 +8,7 @@ use std::{
 };
 
 use refrain::client::ImportStep;
-use refrain_table::RejectedRow;
+use refrain_lists::RejectedRow;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 

@@ -10,7 +10,7 @@ use refrain::{
     client::{Client, Error, Import, ImportStep, TaggedRow},
     proto::v1::ImportHeader,
 };
-use refrain_table::{Line, RejectedRow, Table, TableError};
+use refrain_lists::{Line, RejectedRow, Table, TableError};
 use tokio::sync::mpsc;
 
 use super::report::RowReport;

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
 use refrain::proto::v1::{Event, ExportRequest, ExportResponse};
-use refrain_table::events;
+use refrain_lists::events;
 use serde_json::json;
 
 use crate::cli::shared::{

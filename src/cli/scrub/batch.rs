@@ -4,7 +4,7 @@ use refrain::{
     client::{Client, Error},
     proto::v1::CheckRequest,
 };
-use refrain_table::{
+use refrain_lists::{
     RowFormat, ScrubRow,
     partition::{PartitionedRows, check_requests, is_row_error},
 };

@@ -15,8 +15,8 @@ use clap::Args;
 use futures::{StreamExt as _, stream};
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::proto::v1::CheckRequest;
-use refrain_command::target::is_pipe;
-use refrain_table::{
+use refrain_cli_support::target::is_pipe;
+use refrain_lists::{
     Mapping, ScrubReader, ScrubRow,
     partition::{Counts, PartitionedRows, ROWS_PER_BATCH},
 };

@@ -1,6 +1,6 @@
 //! The summary that `refrain scrub` prints when it finishes.
 
-use refrain_table::partition::Counts;
+use refrain_lists::partition::Counts;
 use serde_json::{Value, json};
 
 use super::targets::ScrubOutputs;
@@ -33,7 +33,7 @@ impl ScrubSummary {
             "revision": revision,
             "time": time,
         });
-        let path_suffix = |target: Option<&refrain_command::target::Target>| {
+        let path_suffix = |target: Option<&refrain_cli_support::target::Target>| {
             let destination = target.and_then(|target| target.destination());
             destination.map_or_else(String::new, |path| format!(": {}", path.display()))
         };

@@ -8,8 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use refrain_command::target::{Target, canonical_path, finish, is_pipe};
-use refrain_table::partition::PartitionedRows;
+use refrain_cli_support::target::{Target, canonical_path, finish, is_pipe};
+use refrain_lists::partition::PartitionedRows;
 use tokio::task::spawn_blocking;
 
 use super::ScrubArgs;

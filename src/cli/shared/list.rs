@@ -4,9 +4,9 @@ use std::{fs::File, io, path::Path};
 
 use clap::Args;
 use indicatif::ProgressBar;
-use refrain_command::target::is_pipe;
+use refrain_cli_support::target::is_pipe;
 use refrain_domain::Region;
-use refrain_table::{Input, Mapping, TableError};
+use refrain_lists::{Input, Mapping, TableError};
 
 use super::{Failure, progress};
 

@@ -17,12 +17,12 @@ mod shutdown;
 pub mod time;
 pub mod token;
 
-pub use refrain_command::{Failure, code_name, exit};
+pub use refrain_cli_support::{Failure, code_name, exit};
 pub use refrain_formats::{
     json::{with, without},
     labels::{group_digits, pluralize, rfc3339, short_enum_name, size},
 };
-pub use refrain_table::escape_formula;
+pub use refrain_lists::escape_formula;
 
 pub use self::{
     client::ClientArgs,

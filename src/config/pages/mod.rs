@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use refrain_admission::is_issuer_url;
+use refrain_auth::is_issuer_url;
 use refrain_base::limits;
 use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;

@@ -1,6 +1,6 @@
 //! Tests for parsing `[[principal]]` and `[[issuer]]`, and for their error messages.
 
-use refrain_admission::{Bearer, Permission, PresentedCredentials, TokenHash};
+use refrain_auth::{Bearer, Permission, PresentedCredentials, TokenHash};
 use refrain_domain::Millis;
 
 use super::{load, load_error, with_file};

@@ -3,8 +3,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::{Audit, Override, Registry};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::{Audit, Override, Registry};
 use refrain_formats::labels;
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveOverrideRequest, ListPendingChangesRequest, OverrideState,

@@ -2,12 +2,12 @@
 //! floors (minimum schema versions) and namespaces.
 
 use maud::{Markup, html};
-use refrain_admission::{AccessScope, Permission, Requirement};
 use refrain_api::{
     convert::{self, responses},
     middleware::access::CallPolicy,
     status::Failure,
 };
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{Namespace, PurposeName, State};
 use refrain_formats::labels;
 use refrain_proto::v1::{

@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Cluster;
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::Cluster;
 use refrain_doctor::{Severity, TrialCheck, examine, unready};
 use refrain_domain::{Namespace, Rejection};
 use refrain_formats::labels::size;

@@ -11,8 +11,8 @@ use axum::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use prost_types::Timestamp;
-use refrain_admission::Permission;
 use refrain_api::status::{Failure, Input};
+use refrain_auth::Permission;
 use refrain_base::clock;
 use refrain_formats::labels;
 use sha2::{Digest as _, Sha256};

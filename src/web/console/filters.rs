@@ -1,7 +1,7 @@
 //! Filter controls that the audit log and the reports share.
 
 use maud::{Markup, html};
-use refrain_admission::Permission::{Audit, Check};
+use refrain_auth::Permission::{Audit, Check};
 use refrain_formats::labels;
 use refrain_proto::v1::{Channel, Signal};
 

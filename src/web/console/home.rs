@@ -3,8 +3,8 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Audit;
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::Audit;
 use refrain_formats::labels::{self, group_digits, pluralize};
 use refrain_proto::v1::{
     Connector, Event, GetStatisticsRequest, GetStatisticsResponse, ListConnectorsRequest, Override,
@@ -27,7 +27,7 @@ use super::{
 pub const NAV_ITEM: NavItem = NavItem {
     path: "/console",
     name: "Overview",
-    permissions: &refrain_admission::Permission::ALL,
+    permissions: &refrain_auth::Permission::ALL,
     equivalents: &[
         "refrain statistics",
         "refrain changes list",

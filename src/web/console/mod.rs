@@ -38,8 +38,8 @@ use axum::{
     routing::{get, post},
 };
 
-use refrain_admission::OIDC_CALLBACK_PATH;
 use refrain_api::EXPORT_PATH;
+use refrain_auth::OIDC_CALLBACK_PATH;
 
 pub use self::lists::slots::UploadSlots;
 use self::{components::NavItem, icons::Icon, visitor::Visitor};

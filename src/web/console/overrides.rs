@@ -3,11 +3,11 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::{Audit, Override as MayOverride};
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Input},
 };
+use refrain_auth::Permission::{Audit, Override as MayOverride};
 use refrain_base::limits;
 use refrain_formats::labels;
 use refrain_proto::v1::{

@@ -2,11 +2,11 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Check;
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Input},
 };
+use refrain_auth::Permission::Check;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     ListPurposesRequest, Purpose, PutPurposeRequest, SchemaFloor, SetSchemaFloorRequest,

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_admission::Permission::Audit;
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::Audit;
 use refrain_formats::labels;
 use refrain_proto::v1::{
     Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore, ServiceSeen,

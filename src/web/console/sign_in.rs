@@ -8,8 +8,8 @@ use axum::{
     response::Response,
 };
 use maud::{Markup, html};
-use refrain_admission::{Bearer, Issuer, PresentedCredentials};
 use refrain_api::status::Failure;
+use refrain_auth::{Bearer, Issuer, PresentedCredentials};
 use refrain_base::limits;
 use refrain_domain::Millis;
 use zeroize::Zeroizing;

@@ -9,7 +9,7 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use form_urlencoded::byte_serialize;
-use refrain_admission::{DiscoveryDocument, Issuer};
+use refrain_auth::{DiscoveryDocument, Issuer};
 use refrain_base::limits::{ISSUER_TIMEOUT, MAX_ISSUER_RESPONSE_BYTES, SSO_LOGIN_TTL_MS};
 use refrain_domain::Millis;
 use refrain_net::web::Web;

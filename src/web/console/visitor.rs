@@ -6,14 +6,12 @@ use axum::{
     middleware::Next,
     response::Response,
 };
-use refrain_admission::{
-    AccessScope, AuthenticationError, Bearer, Caller, Permission, Requirement,
-};
 use refrain_api::{
     Call, convert,
     middleware::access::{self, CallPolicy},
     status::{Failure, Transport},
 };
+use refrain_auth::{AccessScope, AuthenticationError, Bearer, Caller, Permission, Requirement};
 use refrain_base::limits;
 
 use super::{session, sign_in};

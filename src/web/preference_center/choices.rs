@@ -3,7 +3,6 @@
 
 use axum::{body::Body, http::StatusCode, response::Response};
 use maud::{Markup, html};
-use refrain_admission::Caller;
 use refrain_api::{
     Call,
     calls::link::page_link_permissions,
@@ -11,6 +10,7 @@ use refrain_api::{
     signed::link::{PageLink, UnsubscribeLink},
     status::{Failure, Input},
 };
+use refrain_auth::Caller;
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{CommandOutcome, Signal, SubjectToken};
 use refrain_proto::v1::{Evidence, SetOptInRequest};

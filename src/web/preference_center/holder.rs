@@ -1,7 +1,7 @@
 //! Read access to a person's preferences through a short-lived link.
 
-use refrain_admission::{Permission, Requirement};
 use refrain_api::{Call, convert::responses, signed::link::PageLink, status::Failure};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{DecisionQuery, Namespace, PurposeName, ServiceName, SubjectToken};
 use refrain_proto::v1::GetPreferencesResponse;
 

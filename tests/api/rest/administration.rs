@@ -1,7 +1,7 @@
 //! Admin routes: purposes, namespaces, schema floors, services and two-person approval.
 
 use refrain::{
-    node::admission::Permission,
+    node::auth::Permission,
     proto::v1::{ListNamespacesRequest, ListPurposesRequest},
 };
 use serde_json::{Value, json};

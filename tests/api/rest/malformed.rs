@@ -1,6 +1,6 @@
 //! Malformed requests. Each returns problem details and leaves the state unchanged.
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 
 use super::{

@@ -1,6 +1,6 @@
 //! The permissions required by each non-public route.
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 
 /// Routes grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough. The authorization tests fail if a route is missing from this table.

@@ -2,7 +2,7 @@
 
 use refrain::{
     node::{
-        admission::Permission,
+        auth::Permission,
         storage::{log::MemoryLog, memory::MemoryFiles, secrets::STAMPS},
     },
     stamp::{Claims, SigningKey, Stamped},

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::join_all;
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 
 use super::expected::{Exchange, Expected, call, cluster};

@@ -8,10 +8,10 @@ use axum::{
     body::{Body, to_bytes},
     http::{HeaderValue, Request, Response, StatusCode, Uri, header},
 };
-use refrain_admission::{
+use refrain_api::{ApiParts, ApiServer};
+use refrain_auth::{
     Grant, Permission, Permissions, PrincipalEntry, PrincipalStore, Principals, TokenHash,
 };
-use refrain_api::{ApiParts, ApiServer};
 use refrain_authority::Authority;
 use refrain_base::{
     clock::{SystemClock, SystemEntropy},

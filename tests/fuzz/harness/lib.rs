@@ -27,5 +27,5 @@ pub use self::{
 };
 pub use refrain_api::signed::fuzzed::links;
 pub use refrain_config::settings;
+pub use refrain_lists::tables;
 pub use refrain_storage::log::fuzz::log_records;
-pub use refrain_table::tables;

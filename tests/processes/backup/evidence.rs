@@ -3,7 +3,7 @@
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 use refrain::proto::v1::{ExportEvidenceKeysRequest, backup_service_client::BackupServiceClient};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use refrain::node::admission::{Permission, TokenHash};
+use refrain::node::auth::{Permission, TokenHash};
 use refrain::proto::v1::{
     AddRequest, CheckRequest, CheckResponse, Identifier, Reason, SetOptOutRequest,
     SetOptOutResponse, StatusRequest, cluster_service_client::ClusterServiceClient,

@@ -5,7 +5,7 @@ use std::{
     net::TcpStream,
 };
 
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 
 use super::{Connector, cli, mail_server::MailServer, start_with_principals};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use prost_types::Timestamp;
-use refrain::node::admission::Permission;
+use refrain::node::auth::Permission;
 
 use super::{Connector, cli, database::Database, start_with_principals};
 use crate::{

@@ -1,6 +1,6 @@
 //! Operator helpers for scenarios that require authentication.
 
-use refrain::node::admission::{Grant, Permission, Permissions, PrincipalEntry, TokenHash};
+use refrain::node::auth::{Grant, Permission, Permissions, PrincipalEntry, TokenHash};
 use refrain::node::config::Config;
 use refrain::node::domain::Principal;
 use refrain::proto::v1::{

@@ -6,7 +6,7 @@
 use std::{cell::OnceCell, mem, sync::Arc};
 
 use prost::Message as _;
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{CheckPlan, Millis, Rejection, Revision, State, Tokenizer, Verdict};
 use refrain_proto::v1::CheckRequest;
 use refrain_storage::Pacer;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use refrain_admission::{AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
     DecisionQuery, Millis, Namespace, PurposeName, Region, Rejection, Revision, ServiceName, State,

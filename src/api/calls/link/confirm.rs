@@ -1,7 +1,7 @@
 //! Double opt-in: an opt-in takes effect only after the person confirms it through a link sent to
 //! their address.
 
-use refrain_admission::{Caller, Permission, Requirement};
+use refrain_auth::{Caller, Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
     Body, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName, SetPreference,

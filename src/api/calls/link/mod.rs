@@ -4,7 +4,7 @@
 
 mod confirm;
 
-use refrain_admission::{Caller, Permission, Requirement, Requirements};
+use refrain_auth::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
     Body, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal, State,

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use refrain_admission::{AccessScope, Permission, Requirement, Requirements};
+use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::Unavailable;
 use refrain_domain::{Event, Millis, ProcessingReport, Rejection, ReportVerdict, State};
 use refrain_feed::Head;

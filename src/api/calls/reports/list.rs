@@ -1,7 +1,7 @@
 //! `ListProcessing`: lists the reported uses of one person's data and the decisions that allowed
 //! them.
 
-use refrain_admission::{Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_domain::{Millis, Token, TokenRole};
 use refrain_proto::v1::{ListProcessingRequest, ListProcessingResponse, ReportedProcessing};
 

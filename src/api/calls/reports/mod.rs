@@ -9,7 +9,7 @@ mod summary;
 use std::time::Instant;
 
 use futures::{FutureExt as _, Stream, StreamExt as _};
-use refrain_admission::{Permission, Requirements};
+use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_domain::{
     ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,

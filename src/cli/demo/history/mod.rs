@@ -18,7 +18,7 @@ use refrain::{
     clock::{Clock, DAY_MS, Millis, SystemClock, SystemEntropy},
     net::{Connector, Listener},
 };
-use refrain_admission::{Permission, TokenHash};
+use refrain_auth::{Permission, TokenHash};
 use refrain_config::{Config, ServeArgs};
 use refrain_server::{NodeDependencies, disk::Disk};
 use refrain_storage::data_dir::DataDir;

@@ -2,7 +2,7 @@
 //! consecutive probes.
 
 use maud::{Markup, html};
-use refrain_admission::Permission::Audit;
+use refrain_auth::Permission::Audit;
 use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind, Signal};
 

@@ -6,13 +6,13 @@ mod folding;
 use axum::{body::Body, response::Response};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use maud::{Markup, html};
-use refrain_admission::{Permission::Audit, StreamKind};
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Transport},
 };
+use refrain_auth::{Permission::Audit, StreamKind};
 use refrain_formats::json;
-use refrain_table::events::{readable_header, readable_line};
+use refrain_lists::events::{readable_header, readable_line};
 use tokio::task::yield_now;
 
 use self::{

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, HashSet};
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_admission::{Permission, Requirements};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::{Permission, Requirements};
 use refrain_base::limits;
 use refrain_domain::PurposeName;
 use refrain_formats::labels::{group_digits, pluralize};
+use refrain_lists::{Line, Mapping, RejectedRow, Remark, Table, list_name};
 use refrain_proto::v1::{ImportHeader, ImportRefusal, ImportRow, ImportRows, identifier::Form};
-use refrain_table::{Line, Mapping, RejectedRow, Remark, Table, list_name};
 
 use super::{
     question,

@@ -16,11 +16,11 @@ mod upload;
 use axum::response::Response;
 use futures::FutureExt as _;
 use maud::{Markup, html};
-use refrain_admission::Permission::{Check, Import};
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Transport},
 };
+use refrain_auth::Permission::{Check, Import};
 use refrain_base::limits;
 use refrain_proto::v1::{ListPurposesRequest, Purpose, UndoImport, pending_change::Change};
 

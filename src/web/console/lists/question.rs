@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use refrain_formats::labels::pluralize;
-use refrain_table::{DateOrder, Effect, Mapping, Part, Question, Rule, parse_condition};
+use refrain_lists::{DateOrder, Effect, Mapping, Part, Question, Rule, parse_condition};
 
 use crate::{
     console::components::{capitalize, with_code_spans},

@@ -2,8 +2,8 @@
 //! lists.
 
 use maud::{Markup, html};
-use refrain_admission::{Permission, Requirement};
 use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
+use refrain_auth::{Permission, Requirement};
 use refrain_base::limits;
 use refrain_formats::labels::{day, group_digits, pluralize};
 use refrain_proto::v1::{ListImportsRequest, ListedImport};

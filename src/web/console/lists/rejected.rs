@@ -4,7 +4,7 @@
 use maud::{Markup, html};
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
-use refrain_table::{RejectedRow, csv_line};
+use refrain_lists::{RejectedRow, csv_line};
 
 use super::upload::without_flags;
 use crate::{

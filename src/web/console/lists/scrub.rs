@@ -3,20 +3,20 @@
 
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
-use refrain_admission::Permission;
 use refrain_api::{
     calls::check::{Decided, RawChecks},
     convert,
     middleware::access::CallPolicy,
     status::Failure,
 };
+use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
-use refrain_proto::v1::{CheckRequest, Decision};
-use refrain_table::{
+use refrain_lists::{
     ScrubReader, ScrubRow,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, check_requests, is_row_error},
 };
+use refrain_proto::v1::{CheckRequest, Decision};
 
 use super::{
     rejected::RejectedRows,

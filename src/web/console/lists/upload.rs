@@ -16,17 +16,17 @@ use std::{
 use axum::{extract::Request, response::Response};
 use futures::{FutureExt as _, stream};
 use maud::{Markup, html};
-use refrain_admission::{Permission, Requirements};
 use refrain_api::{
     Call, convert,
     middleware::access::CallPolicy,
     status::{Failure, Transport},
 };
+use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_domain::{Namespace, Region};
 use refrain_formats::labels::pluralize;
-use refrain_table::{Cancellation, Input, Mapping, TableError};
+use refrain_lists::{Cancellation, Input, Mapping, TableError};
 use tokio::{
     select,
     sync::mpsc,

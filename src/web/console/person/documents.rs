@@ -7,19 +7,19 @@ use std::io::{Cursor, Write as _};
 
 use axum::response::Response;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use refrain_admission::Permission::{Audit, Check, Evidence, OptOut};
 use refrain_api::{
     middleware::access::CallPolicy,
     status::{Failure, Input},
 };
+use refrain_auth::Permission::{Audit, Check, Evidence, OptOut};
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
 use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt, signed_file};
+use refrain_lists::events::{readable_header, readable_line};
 use refrain_proto::v1::{
     Event, GetPreferencesResponse, GetReceiptRequest, Identifier, ReadEvidenceRequest, Reason,
     identifier::Form,
 };
-use refrain_table::events::{readable_header, readable_line};
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{

@@ -13,14 +13,14 @@ use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
 
 pub use self::lookup::PersonQuery;
-use refrain_admission::{
-    Permission::{Check, Erase},
-    Requirement,
-};
 use refrain_api::{
     convert::{self, responses},
     middleware::access::CallPolicy,
     status::Failure,
+};
+use refrain_auth::{
+    Permission::{Check, Erase},
+    Requirement,
 };
 use refrain_domain::SubjectToken;
 use refrain_formats::labels;

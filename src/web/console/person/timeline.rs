@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use prost_types::Timestamp;
-use refrain_admission::Permission;
 use refrain_api::{EXPORT_PATH, middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_proto::v1::{
     Event, EventKind, GetPreferencesResponse, ListEventsRequest, ListEventsResponse,

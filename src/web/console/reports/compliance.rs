@@ -4,8 +4,8 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::status::Failure;
 use refrain_formats::{labels, statistics as report};
+use refrain_lists::csv_line;
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts};
-use refrain_table::csv_line;
 
 use super::{
     NAV_ITEM, Period, link, purpose_name, request, sources_table, statistics, truncation_notice,

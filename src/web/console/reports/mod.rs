@@ -5,8 +5,8 @@ mod period;
 
 use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
-use refrain_admission::Permission::Audit;
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::Audit;
 use refrain_formats::labels::{self, day, group_digits};
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
 
