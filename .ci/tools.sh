@@ -89,6 +89,8 @@ have_linters() {
     actionlint -version >/dev/null && cargo-deny --version && shellcheck --version >/dev/null
 }
 
+have_mdbook() { conda_install mdbook mdbook=0.5 lychee=0.23 && mdbook --version && lychee --version; }
+
 have_helm() { conda_install helm kubernetes-helm=4 kubernetes-client && helm version --short && kubectl version --client >/dev/null; }
 
 have_kubernetes() { ((EUID == 0)) && conda_install kubernetes kubernetes-server etcd && kube-apiserver --version; }
