@@ -6,12 +6,12 @@
 //! | `core` | State shared by all components of a node. |
 //! | `writes`, `reads` | The write path and linearizable reads. |
 //! | `gates` | Gate leases, and making writes wait for their holders. |
-//! | `evidence`, `key_replication` | Evidence decryption, and replication of the wrapping keys. |
-//! | `report_lookup` | Collecting processing reports from all members. |
-//! | [`spool`] | Opt-outs spooled to disk while there is no quorum. |
+//! | `keys` | Signing keys, wrapping keys, and the decryption and erasure of evidence. |
+//! | `reports` | Processing reports and violations. |
+//! | [`spool`] | Opt-outs spooled to disk while there is no quorum, and overwritten opt-outs. |
 //! | `read_index` | The quorum check that confirms leadership for reads. |
 //! | `members` | Forming a cluster, adding and removing nodes, and transferring leadership. |
-//! | `tasks` | Background tasks. |
+//! | `tasks` | The other background tasks. |
 //! | `status` | Node status, cluster status and alarms. |
 //! | `restored` | The initial state of a node restored from a backup. |
 //! | `raft` | The openraft integration: types, log store, state machine and snapshots. |
@@ -19,19 +19,16 @@
 
 mod core;
 mod errors;
-mod evidence;
 mod gates;
-mod key_replication;
+mod keys;
 mod limits;
 mod members;
 mod peers;
 mod raft;
 mod read_index;
 mod reads;
-mod report_lookup;
-mod resend;
+mod reports;
 pub mod restored;
-mod salvage;
 mod service;
 pub mod spool;
 mod start;
@@ -51,18 +48,18 @@ pub use self::core::{
     Core, Parts, SettingsFn,
     connectors::ConnectorError,
     drift::{NodeSettings, drift},
-    report_store::Retention,
     usage::Usage,
 };
 pub use errors::{AdminError, Health, Unavailable, WriteError};
+pub use keys::signing::Signer;
 pub use members::{AddProgress, AddStage};
 pub use raft::{settings::Timing, types::Peer};
 pub use refrain_proto::peer::{ReportedReply, Setting};
-pub use resend::ReplacedOptOut;
-pub use salvage::{Salvaged, salvage_replaced};
+pub use reports::store::Retention;
+pub use spool::resend::ReplacedOptOut;
+pub use spool::salvage::{Salvaged, salvage_replaced};
 pub use start::StartError;
 pub use status::{CONFIG_REJECTED, ClusterStatus, Member, NodeStats, Role};
-pub use tasks::signing::Signer;
 pub use writes::AckLevel;
 
 use refrain_proto::peer::peer_server::PeerServer;

@@ -10,7 +10,7 @@ use refrain_base::clock::Entropy;
 use refrain_domain::{Sealer, State};
 use refrain_storage::{files::Files, journal::JournalFrontier, log::Log, space::DiskSpace};
 
-use super::core::keyring::Keyring;
+use super::keys::keyring::Keyring;
 use super::raft::snapshots::{SnapshotContent, Snapshots};
 use super::raft::types::{Peer, SnapshotMeta, StoredMembership, log_id, term_and_index};
 

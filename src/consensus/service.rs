@@ -30,7 +30,7 @@ use tracing::Instrument as _;
 
 use super::core::Core;
 use super::errors::{Unavailable, WriteError};
-use super::key_replication;
+use super::keys::replication;
 use super::members::{self, changes};
 use super::raft::snapshot_space::SnapshotOperation;
 use super::raft::snapshots::SnapshotData;
@@ -464,7 +464,7 @@ impl Peer for PeerService {
     ) -> Result<Response<StoreWrappingKeyReply>, Status> {
         let StoreWrappingKeyRequest { envelope, key } = request.into_inner();
         self.check_member(envelope).await?;
-        let key = key.as_ref().and_then(key_replication::from_wire);
+        let key = key.as_ref().and_then(replication::from_wire);
         let key = key.ok_or_else(|| Status::invalid_argument("a wrapping key must be 32 bytes"))?;
         self.0.store_key(key).await.map_err(|error| {
             tracing::error!(%error, "cannot store a wrapping key received from a peer");
@@ -484,7 +484,7 @@ impl Peer for PeerService {
         // unauthenticated.
         let shared = self.0.with_state(refrain_domain::State::has_durable_proof);
         keys.retain(|key| shared && ids.iter().any(|id| id[..] == key.id().0));
-        let keys = keys.iter().map(key_replication::to_wire).collect();
+        let keys = keys.iter().map(replication::to_wire).collect();
         Ok(Response::new(FetchWrappingKeysReply { keys }))
     }
 

@@ -16,17 +16,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::core::{
-    Core, Parts,
-    clocks::Clocks,
-    connectors::ConnectorTable,
-    keyring::Keyring,
-    keys::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret},
-    leader_contact::LeaderContact,
-    peer_table::PeerTable,
-    read_queue::ReadQueue,
-    report_store::ReportStore,
-    usage::Usage,
-    violations::ViolationBuffer,
+    Core, Parts, clocks::Clocks, connectors::ConnectorTable, leader_contact::LeaderContact,
+    peer_table::PeerTable, read_queue::ReadQueue, usage::Usage,
 };
 use super::errors::Unavailable;
 use super::peers::{Peers, log_loss::LossDetector, network::Network};
@@ -39,7 +30,10 @@ use super::raft::{
     state_machine::StateMachine,
 };
 use super::{Consensus, reads, restored, tasks};
-use crate::spool::Spool;
+use crate::keys::keyring::Keyring;
+use crate::keys::secrets::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret};
+use crate::reports::{store::ReportStore, violations::ViolationBuffer};
+use crate::spool::{Spool, replay::initial_key_fingerprint};
 
 /// Number of events from which the journal is verified on a separate thread during startup.
 const PARALLEL_START_EVENTS: u64 = 1 << 14;
@@ -147,8 +141,7 @@ impl Consensus {
         let report_store =
             ReportStore::open(files.clone(), parts.report_retention, parts.clock.now())
                 .map_err(open_error("reports"))?;
-        let initial_key_fingerprint =
-            tasks::spool::initial_key_fingerprint(&*log).map_err(open_error("log"))?;
+        let initial_key_fingerprint = initial_key_fingerprint(&*log).map_err(open_error("log"))?;
         let replaced = ReplacedStore::open(files, journal).map_err(open_error("replaced"))?;
         let peers = Peers::new(
             parts.connector.clone(),

@@ -96,6 +96,25 @@ const RENAMED: [(&str, &str); 20] = [
     ("refrain_web::people", "refrain_web::preference_center"),
 ];
 
+/// Former and current paths of the modules that log and have moved within `refrain_consensus`.
+/// Unlike a renamed module, each must also match the filters for its former parent.
+const REGROUPED: [(&str, &str); 9] = [
+    ("core::report_store", "reports::store"),
+    ("evidence", "keys::evidence"),
+    ("resend", "spool::resend"),
+    ("tasks::erasure", "keys::erasure"),
+    ("tasks::gates", "gates::eviction"),
+    ("tasks::keyring", "keys::maintenance"),
+    ("tasks::reports", "reports::flush"),
+    ("tasks::signing", "keys::signing"),
+    ("tasks::spool", "spool::replay"),
+];
+
+/// Splits a directive into its target and the remainder, such as `=debug`.
+fn split_target(directive: &str) -> (&str, &str) {
+    directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()))
+}
+
 /// Lets a log filter use module paths as well as log targets. For each directive with a module path
 /// such as `refrain::consensus::reads`, adds a directive for the corresponding target,
 /// `refrain_consensus::reads`.
@@ -107,7 +126,7 @@ fn with_crate_targets(filter: &str) -> String {
             continue;
         };
         directives.push(format!("refrain_{rest}"));
-        let (path, level) = rest.split_at(rest.find(['[', '=']).unwrap_or(rest.len()));
+        let (path, level) = split_target(rest);
         for (module, target) in MOVED {
             // Log filters match targets by prefix, so handle two cases: `path` is inside the moved
             // module, or `path` is an ancestor of that module.
@@ -127,7 +146,18 @@ fn with_crate_targets(filter: &str) -> String {
             *directive = renamed;
         }
     }
-    directives.join(",")
+    // The last directive for a target wins, so put the aliases first, from least to most specific.
+    let mut paths: Vec<_> = (directives.iter())
+        .filter_map(|directive| directive.trim().strip_prefix("refrain_consensus::"))
+        .map(split_target)
+        .collect();
+    paths.sort_by_key(|(path, _)| path.len());
+    let mut aliases = Vec::new();
+    for (path, level) in paths {
+        let matched = REGROUPED.iter().filter(|(old, _)| old.starts_with(path));
+        aliases.extend(matched.map(|(_, new)| format!("refrain_consensus::{new}{level}")));
+    }
+    [aliases, directives].concat().join(",")
 }
 
 /// Guard that flushes the log when dropped, waiting at most `LOG_FLUSH_TIMEOUT`.
@@ -247,6 +277,26 @@ mod tests {
     }
 
     #[test]
+    fn filter_with_former_path_matches_regrouped_module() {
+        let enables = |filter: &str, module: &str| {
+            let filter = with_crate_targets(&filter.replace('@', "refrain::consensus::"));
+            let targets: Targets = filter.parse().unwrap();
+            targets.would_enable(&format!("refrain_consensus::{module}"), &Level::DEBUG)
+        };
+        for (former, current) in REGROUPED {
+            let parent = former.split("::").next().unwrap();
+            for path in [former, parent, &parent.replace("tasks", "duties")] {
+                assert!(enables(&format!("@{path}=debug"), current), "{path}");
+                assert!(!enables(&format!("debug,@{path}=off"), current), "{path}");
+            }
+        }
+        assert!(enables("@duties::kept=debug,@tasks=off", "spool::replay"));
+        assert!(enables("@resending=debug", "spool::resend"));
+        assert!(enables("@keys::signing=debug,@tasks=off", "keys::signing"));
+        assert!(!enables("@tasks=debug", "keys::evidence"));
+    }
+
+    #[test]
     fn filter_accepts_module_paths_and_crate_names() {
         for (filter, target, enabled) in [
             ("refrain=debug", "refrain_consensus::reads", true),
@@ -281,7 +331,7 @@ mod tests {
             ("refrain::storage=debug", "refrain_consensus::spool", true),
             (
                 "refrain_consensus::duties=debug",
-                "refrain_consensus::tasks::gates",
+                "refrain_consensus::tasks::health",
                 true,
             ),
             (

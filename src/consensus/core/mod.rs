@@ -5,15 +5,10 @@ pub mod clocks;
 pub mod connectors;
 pub mod describe;
 pub mod drift;
-pub mod keyring;
-pub mod keys;
 pub mod leader_contact;
-pub mod leases;
 pub mod peer_table;
 pub mod read_queue;
-pub mod report_store;
 pub mod usage;
-pub mod violations;
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
@@ -34,16 +29,8 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    clocks::Clocks,
-    keyring::Keyring,
-    keys::{SecretKeys, SigningKeys, WrappingKey},
-    leader_contact::LeaderContact,
-    leases::Leases,
-    peer_table::PeerTable,
-    read_queue::ReadQueue,
-    report_store::{ReportStore, Retention},
+    clocks::Clocks, leader_contact::LeaderContact, peer_table::PeerTable, read_queue::ReadQueue,
     usage::Usage,
-    violations::ViolationBuffer,
 };
 use super::errors::{Health, Unavailable};
 use super::peers::{Peers, log_loss::LossDetector};
@@ -55,6 +42,11 @@ use super::raft::{
     state_machine::StateMachine,
     types::{LogId, Peer, Types, term_and_index},
 };
+use crate::gates::leases::Leases;
+use crate::keys::keyring::Keyring;
+use crate::keys::secrets::{SecretKeys, SigningKeys, WrappingKey};
+use crate::reports::store::{ReportStore, Retention};
+use crate::reports::violations::ViolationBuffer;
 use crate::spool::Spool;
 
 /// Callback that returns the node's effective settings, which are compared across members to detect

@@ -14,8 +14,9 @@ use refrain_domain::{
 use tokio::time::{Instant, timeout};
 
 use crate::{
-    core::{Core, keys::SigningKind},
+    core::Core,
     errors::WriteError,
+    keys::secrets::SigningKind,
     limits::{
         JOINT_CONSENSUS_TIMEOUT, KEY_RETIREMENT_INTERVAL, MEMBERSHIP_RECORD_TIMEOUT, TASK_INTERVAL,
         UNRECORDED_CHANGE_DELAY,

@@ -1,21 +1,16 @@
-//! Background tasks that run for the lifetime of a node.
+//! Background tasks that run for the lifetime of a node. `spawn` also starts the tasks in `gates`,
+//! `keys`, `reports` and `spool`.
 
 mod backfill;
 mod compaction;
-mod erasure;
 pub mod failover;
-mod gates;
 mod handover;
 mod health;
 mod import_undo;
-mod keyring;
 mod leader;
 mod log_ring;
 pub mod peer_encryption;
 pub mod recovery;
-mod reports;
-pub mod signing;
-pub mod spool;
 mod status_log;
 
 use std::sync::Arc;
@@ -24,7 +19,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::core::Core;
+use crate::keys::{erasure, maintenance, signing};
+use crate::{core::Core, gates, reports::flush, spool};
 
 pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(health::watch(core.clone()));
@@ -39,20 +35,20 @@ pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(peer_encryption::enforce(core.clone()));
     tasks.spawn(log_ring::enable(core.clone()));
     tasks.spawn(erasure::erase(core.clone()));
-    tasks.spawn(keyring::maintain(core.clone()));
-    tasks.spawn(spool::replay(core.clone()));
-    tasks.spawn(reports::report_usage(core.clone()));
-    tasks.spawn(reports::commit_violations(core.clone()));
-    tasks.spawn(reports::store_reports(core.clone()));
+    tasks.spawn(maintenance::maintain(core.clone()));
+    tasks.spawn(spool::replay::replay(core.clone()));
+    tasks.spawn(flush::report_usage(core.clone()));
+    tasks.spawn(flush::commit_violations(core.clone()));
+    tasks.spawn(flush::store_reports(core.clone()));
     tasks.spawn(backfill::run(core.clone()));
     tasks.spawn(import_undo::run(core.clone()));
-    tasks.spawn(gates::evict_silent(core.clone()));
+    tasks.spawn(gates::eviction::evict_silent(core.clone()));
     tasks.spawn(status_log::run(core.clone()));
 }
 
 /// Returns an interval whose first tick is immediate. A missed tick delays the following ones
 /// instead of causing a burst.
-fn ticks(period: Duration) -> Interval {
+pub fn ticks(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks

@@ -9,8 +9,8 @@ use refrain_domain::{
 };
 use tokio::time::Instant;
 
-use super::core::Core;
-use super::errors::{Unavailable, WriteError};
+use crate::core::Core;
+use crate::errors::{Unavailable, WriteError};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplacedOptOut {

@@ -1,5 +1,10 @@
 //! Grants leases to gates, and delays each write's acknowledgment until every gate has applied the
 //! write or lost its lease. See `docs/design/leases.md` for the design.
+//!
+//! This file contains the calls, `leases` the leader's state, and `eviction` the background task.
+
+pub mod eviction;
+pub mod leases;
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,10 +18,11 @@ use refrain_proto::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::core::{Core, leases::Leases};
-use super::errors::Unavailable;
-use super::read_index::LeaderState;
+use self::leases::Leases;
+use crate::core::Core;
+use crate::errors::Unavailable;
 use crate::limits::{DESCRIBE_TIMEOUT, READ_ROUND_TIMEOUT};
+use crate::read_index::LeaderState;
 
 /// The minimum number of renewals per lease duration while there are no writes.
 const RENEWALS: u32 = 8;
@@ -67,7 +73,7 @@ impl Core {
     }
 
     /// Handles a gate's lease renewal on the leader.
-    pub(super) async fn renew_lease_as_leader(
+    pub(crate) async fn renew_lease_as_leader(
         &self,
         principal: &str,
         request: &RenewLeaseRequest,
@@ -156,7 +162,7 @@ impl Core {
     /// before the entry expires.
     ///
     /// Must be called on the leader that committed and applied the entry.
-    pub(super) async fn await_gates(&self, (term, index): (u64, u64)) {
+    pub(crate) async fn await_gates(&self, (term, index): (u64, u64)) {
         if !self.with_state(State::has_gates) {
             return;
         }
@@ -172,7 +178,7 @@ impl Core {
     ///
     /// A gate is marked as backlogged only when it sends a request, so a dead gate does not slow
     /// down the import.
-    pub(super) async fn await_backlogged(&self, (term, index): (u64, u64)) {
+    pub(crate) async fn await_backlogged(&self, (term, index): (u64, u64)) {
         let gates = self.with_leases(term, |leases, _, _, _| leases.backlogged());
         self.await_gates_applied(gates, index).await;
     }
@@ -224,7 +230,7 @@ impl Core {
             .unwrap_or(Err(Unavailable::Deadline))
     }
 
-    pub(super) async fn local_gate_statuses(
+    pub(crate) async fn local_gate_statuses(
         &self,
     ) -> Result<HashMap<u64, GateStatus>, Unavailable> {
         Ok(
@@ -237,7 +243,7 @@ impl Core {
 
     /// Waits until all committed entries are applied, and returns the term in which this node is
     /// the leader. Leadership is based on local state only and is not confirmed with a quorum.
-    pub(super) async fn leader_term(&self) -> Result<u64, Unavailable> {
+    pub(crate) async fn leader_term(&self) -> Result<u64, Unavailable> {
         let leadership = LeaderState::current(&self.raft)
             .await?
             .ok_or(Unavailable::NoQuorum)?;
@@ -251,7 +257,7 @@ impl Core {
     /// The lock serializes lease grants with writes. If a write is applied first, a gate must apply
     /// that write before it can use a lease granted by `f`. If the lease is granted first, the
     /// write finds the lease in the table and waits for the gate.
-    pub(super) fn with_leases<T: Default>(
+    pub(crate) fn with_leases<T: Default>(
         &self,
         term: u64,
         f: impl FnOnce(&mut Leases, &State, &ChangeLog, Duration) -> T,

@@ -10,7 +10,7 @@ use refrain_proto::peer::{ReportedReply, ReportedRequest};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout_at};
 
-use super::core::Core;
+use crate::core::Core;
 use crate::limits;
 
 impl Core {
@@ -66,7 +66,7 @@ impl Core {
     }
 
     /// Searches this node's reports. Returns `None` if the node is shutting down.
-    pub(super) async fn find_local_reports(
+    pub(crate) async fn find_local_reports(
         &self,
         request: ReportedRequest,
     ) -> Option<ReportedReply> {

@@ -17,14 +17,12 @@ use refrain_storage::{off_thread, secrets::Secret, space::is_disk_full};
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 
-use super::ticks;
+use super::secrets::{WrappingKey, new_secret};
 use crate::{
-    core::{
-        Core,
-        keys::{WrappingKey, new_secret},
-    },
+    core::Core,
     limits::{ERASURE_INTERVAL, MAX_WRAPPING_KEYS, REWRAP_TIMEOUT, TASK_INTERVAL},
     status::pending_erasure,
+    tasks::ticks,
 };
 
 pub async fn erase(core: Arc<Core>) {

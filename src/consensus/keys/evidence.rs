@@ -18,8 +18,8 @@ use refrain_storage::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::core::Core;
-use super::errors::{Unavailable, WriteError};
+use crate::core::Core;
+use crate::errors::{Unavailable, WriteError};
 use crate::limits::{DESCRIBE_TIMEOUT, EXPORT_RECORD_MS, EXPORTED_KEYS};
 
 /// Unwraps a data key. Returns `None` if its wrapping key is not among `held`.

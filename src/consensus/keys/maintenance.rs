@@ -7,10 +7,10 @@ use std::sync::Arc;
 use refrain_domain::{State, WrappingId};
 use tokio::time::{Instant, sleep};
 
-use super::ticks;
 use crate::{
     core::Core,
     limits::{KEY_FETCH_INTERVAL, TASK_INTERVAL},
+    tasks::ticks,
 };
 
 pub async fn maintain(core: Arc<Core>) {

@@ -50,7 +50,7 @@ impl Core {
     }
 
     /// Returns whether this node can currently spool another opt-out.
-    pub(super) fn can_spool(&self) -> bool {
+    pub(crate) fn can_spool(&self) -> bool {
         self.ensure_replayable().is_ok() && !self.spool.is_full()
     }
 

@@ -7,6 +7,16 @@
 //!         the encoded proposal
 //! ```
 //! All numbers are big-endian. Replayed records are removed by rewriting the file.
+//!
+//! | file | contents |
+//! | --- | --- |
+//! | `replay` | The call that spools an opt-out, and the task that replays the spool. |
+//! | `resend` | Calls that list and resend opt-outs whose log entries were overwritten. |
+//! | `salvage` | Reading those opt-outs from the data directory of a stopped node. |
+
+pub(crate) mod replay;
+pub(crate) mod resend;
+pub(crate) mod salvage;
 
 use std::collections::{HashSet, VecDeque};
 use std::io;

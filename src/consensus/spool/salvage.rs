@@ -8,7 +8,8 @@ use std::sync::Arc;
 use refrain_domain::{Body, Command, RequestId};
 use refrain_storage::{files::Files, replaced::ReplacedEntries};
 
-use crate::{raft::replaced::commands, resend::opt_outs};
+use super::resend::opt_outs;
+use crate::raft::replaced::commands;
 
 #[derive(Default)]
 pub struct Salvaged {

@@ -60,7 +60,7 @@ impl Core {
     }
 
     /// Returns this node's newest wrapping key.
-    pub(super) fn own_key(&self) -> Option<Sealer> {
+    pub(crate) fn own_key(&self) -> Option<Sealer> {
         let newest = self.wrapping_keys.all().pop();
         newest.map(|(_, key)| key.sealer)
     }
@@ -70,7 +70,7 @@ impl Core {
     /// A key is deleted only after the replicated state marks it as retired. Keys that are still in
     /// use therefore cannot be deleted while the caller holds the state lock. However, the result
     /// does not include keys that this node has never received.
-    pub(super) fn held_keys(&self) -> Vec<Sealer> {
+    pub(crate) fn held_keys(&self) -> Vec<Sealer> {
         let own = self.wrapping_keys.all().into_iter();
         own.map(|(_, key)| key.sealer)
             .chain(self.keyring.keys())
@@ -78,7 +78,7 @@ impl Core {
     }
 
     /// Returns the wrapping keys that are in use but missing from this node.
-    pub(super) fn missing_keys(&self) -> Vec<WrappingId> {
+    pub(crate) fn missing_keys(&self) -> Vec<WrappingId> {
         self.with_state(|state| {
             let held = self.held_keys();
             let used = state.wrapping_keys().keys().copied();
@@ -100,7 +100,7 @@ impl Core {
 
     /// Sends this node's wrapping key to the members that have not yet confirmed that they stored
     /// it. Stops when the `enough` callback returns `true` or all calls have finished.
-    pub(super) async fn send_key(&self, key: &Sealer, enough: impl Fn() -> bool) {
+    pub(crate) async fn send_key(&self, key: &Sealer, enough: impl Fn() -> bool) {
         let mut members = self.other_members();
         members.retain(|(id, ..)| !self.keyring.is_confirmed(key.id(), *id));
         let calls = members.iter().map(|(id, peer, _)| async move {
@@ -124,7 +124,7 @@ impl Core {
 
     /// Asks the other members for the wrapping keys that this node is missing. Unreachable members
     /// are skipped.
-    pub(super) async fn fetch_keys(self: &Arc<Self>) -> io::Result<()> {
+    pub(crate) async fn fetch_keys(self: &Arc<Self>) -> io::Result<()> {
         let missing = self.missing_keys();
         if missing.is_empty() || !self.with_state(State::has_durable_proof) {
             return Ok(());
@@ -155,7 +155,7 @@ impl Core {
     }
 
     /// Stores a copy of a wrapping key durably.
-    pub(super) async fn store_key(self: &Arc<Self>, key: Sealer) -> io::Result<()> {
+    pub(crate) async fn store_key(self: &Arc<Self>, key: Sealer) -> io::Result<()> {
         let core = Arc::clone(self);
         let store = move || {
             core.keyring
@@ -166,7 +166,7 @@ impl Core {
 
     /// Returns this node's copies of the wrapping keys that are due for rotation. A key is due if
     /// the node that owns it has not rotated it since evidence was last erased.
-    pub(super) fn outdated_copies(&self) -> Vec<Sealer> {
+    pub(crate) fn outdated_copies(&self) -> Vec<Sealer> {
         let mut copies = self.keyring.keys();
         self.with_state(|state| {
             copies
@@ -181,7 +181,7 @@ impl Core {
     /// - the key created by a restore
     /// - keys that this node created while it was using a different sealing key
     /// - keys that the owning node has already replaced, but whose retirement this node missed
-    pub(super) fn orphaned_keys(&self) -> Vec<Sealer> {
+    pub(crate) fn orphaned_keys(&self) -> Vec<Sealer> {
         let (members, copies) = (self.member_ids(), self.keyring.keys());
         self.with_state(|state| {
             let is_orphan = |(at, key): &(usize, &Sealer)| {

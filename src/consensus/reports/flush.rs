@@ -9,11 +9,11 @@ use refrain_domain::{Body, ServiceName, State, Violations};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::ticks;
 use crate::{
     core::Core,
     errors::Unavailable,
     limits::{REPORT_FLUSH_INTERVAL, USAGE_REPORT_TIMEOUT, VIOLATION_FLUSH_INTERVAL},
+    tasks::ticks,
 };
 
 impl Core {

@@ -10,11 +10,9 @@ use refrain_stamp::SigningKey;
 use refrain_storage::{secrets::Secret, space::is_disk_full};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::secrets::{Renewal, SigningKeys, SigningKind, new_secret};
 use crate::{
-    core::{
-        Core,
-        keys::{Renewal, SigningKeys, SigningKind, new_secret},
-    },
+    core::Core,
     limits::{STAMP_KEY_RETRY_DELAY, STAMP_KEY_TIMEOUT, TASK_INTERVAL},
 };
 
