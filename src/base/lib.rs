@@ -1,5 +1,7 @@
-//! Clocks, IDs and limits shared by all other crates.
+//! Clocks, IDs, limits and atomic files shared by all other crates.
 
+#[cfg(unix)]
+pub mod atomic_file;
 pub mod clock;
 mod ids;
 pub mod limits;

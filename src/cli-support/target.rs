@@ -1,14 +1,14 @@
 //! Output targets: atomically created files, standard output and devices.
 
 use std::{
-    fs::{self, File, Permissions},
+    fs::{self, File},
     io,
-    os::{fd::AsFd as _, unix::fs::PermissionsExt as _},
+    os::fd::AsFd as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use tempfile::TempPath;
+use refrain_base::atomic_file::{AtomicFile, parent_dir, sync_dir};
 
 use crate::Failure;
 
@@ -16,8 +16,8 @@ pub struct Target {
     pub file: Arc<File>,
     /// Whether the target is standard output.
     pub is_pipe: bool,
-    /// The temporary file and its final path, if the target is a regular file.
-    destination: Option<(TempPath, PathBuf)>,
+    /// The temporary file, if the target is a regular file.
+    destination: Option<AtomicFile>,
 }
 
 /// Returns whether `path` refers to standard input or output.
@@ -56,17 +56,11 @@ impl Target {
             }
         }
         let destination = canonical_path(path).map_err(&unwritable)?;
-        let dir = destination.parent().unwrap_or(Path::new("/"));
-        let name = destination.file_name().unwrap_or_default();
-        let file = tempfile::Builder::new()
-            .prefix(&format!(".{}.", name.to_string_lossy()))
-            .permissions(Permissions::from_mode(mode | 0o600))
-            .tempfile_in(dir);
-        let (file, temp_path) = file.map_err(unwritable)?.into_parts();
+        let output = AtomicFile::create(&destination, mode | 0o600).map_err(&unwritable)?;
         Ok(Self {
-            file: Arc::new(file),
+            file: Arc::new(output.file.try_clone().map_err(unwritable)?),
             is_pipe: false,
-            destination: Some((temp_path, destination)),
+            destination: Some(output),
         })
     }
 
@@ -80,9 +74,7 @@ impl Target {
 
     /// Returns the final path, if the target is a regular file.
     pub fn destination(&self) -> Option<&Path> {
-        self.destination
-            .as_ref()
-            .map(|(_, destination)| destination.as_path())
+        self.destination.as_ref().map(AtomicFile::path)
     }
 }
 
@@ -91,10 +83,7 @@ pub fn canonical_path(path: &Path) -> io::Result<PathBuf> {
     if let Ok(canonical_path) = path.canonicalize() {
         return Ok(canonical_path);
     }
-    let dir = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    let dir = dir.unwrap_or(Path::new(".")).canonicalize()?;
+    let dir = parent_dir(path).canonicalize()?;
     let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
     Ok(dir.join(name))
 }
@@ -102,22 +91,18 @@ pub fn canonical_path(path: &Path) -> io::Result<PathBuf> {
 /// Syncs the temporary files and renames them into place, in order. If a rename fails, the files
 /// already renamed are removed.
 pub fn finish(targets: Vec<Target>) -> Result<(), Failure> {
-    let files = targets.iter().filter(|target| target.destination.is_some());
-    for target in files {
-        target.file.sync_all()?;
+    let files = targets.into_iter().filter_map(|target| target.destination);
+    let mut files: Vec<AtomicFile> = files.collect();
+    for output in &files {
+        output.file.sync_all()?;
     }
-    let mut persisted: Vec<PathBuf> = Vec::new();
-    for (temp_path, destination) in targets.into_iter().filter_map(|target| target.destination) {
-        if let Err(error) = temp_path.persist(&destination) {
-            for path in persisted {
-                fs::remove_file(path)?;
-            }
-            return Err(Failure::file("write", &destination)(error.error));
+    let mut renamed: Vec<&Path> = Vec::new();
+    for output in &mut files {
+        if let Err(error) = output.rename() {
+            renamed.iter().try_for_each(fs::remove_file)?;
+            return Err(Failure::file("write", output.path())(error));
         }
-        persisted.push(destination);
+        renamed.push(output.path());
     }
-    for dir in persisted.iter().filter_map(|path| path.parent()) {
-        File::open(dir)?.sync_all()?;
-    }
-    Ok(())
+    Ok(renamed.into_iter().map(parent_dir).try_for_each(sync_dir)?)
 }

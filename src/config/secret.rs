@@ -1,14 +1,12 @@
 //! Loading and generation of 32-byte secret keys.
 
 use std::{
-    fmt,
-    fs::{self, File, OpenOptions},
-    io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    fmt, fs, io,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
-use refrain_base::clock::Entropy;
+use refrain_base::{atomic_file, clock::Entropy};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::error::ConfigError;
@@ -209,26 +207,11 @@ fn generate(path: &Path, entropy: &dyn Entropy) -> Result<Secret, ConfigError> {
 }
 
 fn write(path: &Path, secret: &Secret) -> io::Result<()> {
-    let dir = match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => dir,
-        _ => Path::new("."),
-    };
-    fs::create_dir_all(dir)?;
-    // Write to a temporary file and rename it, so that a crash cannot leave a partial key file.
-    let temp_path = path.with_extension("key.new");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temp_path)?;
+    fs::create_dir_all(atomic_file::parent_dir(path))?;
     let text = Zeroizing::new(format!(
         "{}\n{}\n",
         hex::encode(secret.0),
         secret.checksum()
     ));
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&temp_path, path)?;
-    File::open(dir)?.sync_all()
+    atomic_file::write(path, 0o600, text.as_bytes())
 }

@@ -5,15 +5,15 @@
 
 use std::{
     collections::HashMap,
-    fs::File,
-    io::{BufRead as _, BufReader, Write as _},
+    fs::{self, File},
+    io::{BufRead as _, BufReader, BufWriter, Write as _},
     path::PathBuf,
 };
 
+use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE, parent_dir};
 use refrain_cli_support::Failure;
 
 use super::{
-    atomic_file::AtomicFile,
     entry::Status,
     history::{JournalEvent, StoredList},
     rows::{EntryId, ListEntry, parse_id},
@@ -28,7 +28,7 @@ pub struct AnswerFile {
     pub file: StoredList,
     name: String,
     /// The temporary output file, created when the first answer is written.
-    output: Option<AtomicFile>,
+    output: Option<BufWriter<AtomicFile>>,
     count: u64,
     pub has_opted_out: bool,
 }
@@ -50,13 +50,15 @@ impl AnswerFile {
         let output = match &mut self.output {
             Some(output) => output,
             none => {
-                let mut output = AtomicFile::create(path.clone()).map_err(&write_error)?;
-                writeln!(output.file, "{HEADER}").map_err(&write_error)?;
+                fs::create_dir_all(parent_dir(&path)).map_err(&write_error)?;
+                let file = AtomicFile::create(&path, DEFAULT_MODE).map_err(&write_error)?;
+                let mut output = BufWriter::new(file);
+                writeln!(output, "{HEADER}").map_err(&write_error)?;
                 none.insert(output)
             }
         };
         let id = String::from_utf8_lossy(&row.id);
-        writeln!(output.file, "{id},{}", status as u8).map_err(write_error)?;
+        writeln!(output, "{id},{}", status as u8).map_err(write_error)?;
         self.count += 1;
         self.has_opted_out |= status == Status::OptedOut;
         Ok(())
@@ -79,7 +81,10 @@ impl AnswerFile {
             return Ok(None);
         };
         let path = dir.answer_path(&self.file, &self.name);
-        output.finish().map_err(Failure::file("write", &path))?;
+        let flushed = output.into_inner().map_err(Into::into);
+        flushed
+            .and_then(AtomicFile::finish)
+            .map_err(Failure::file("write", &path))?;
         let (file, name) = (self.file, self.name);
         dir.record(JournalEvent::Answered { file, name, amends })?;
         Ok(Some((path, self.count)))

@@ -1,17 +1,18 @@
 //! Storage of list files in batches. Files that arrive together share a numbered directory.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{self, Read, Write as _},
+    os::unix::fs::PermissionsExt as _,
     path::PathBuf,
 };
 
+use refrain_base::atomic_file::{TEMP_PREFIX, sync_dir};
 use refrain_cli_support::Failure;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use super::{
-    atomic_file::{create_temp_dir, sync_dir},
     history::{FileDigest, JournalEvent, StoredList},
     lists::FileName,
     rows::ListReader,
@@ -50,7 +51,10 @@ pub enum StoreError {
 
 impl<'a> Batch<'a> {
     pub fn begin(dir: &'a WorkDir) -> Result<Self, Failure> {
-        let temp_dir = create_temp_dir(&dir.path);
+        let temp_dir = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o777))
+            .prefix(TEMP_PREFIX)
+            .tempdir_in(&dir.path);
         Ok(Self {
             dir,
             temp_dir: temp_dir.map_err(Failure::file("create a directory in", &dir.path))?,

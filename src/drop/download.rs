@@ -8,6 +8,7 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE};
 use refrain_base::clock::Millis;
 use refrain_cli_support::Failure;
 use reqwest::{Method, Response, StatusCode, header};
@@ -15,7 +16,6 @@ use zip::ZipArchive;
 
 use super::{
     agency::{Agency, AttemptError, classify_error, receive, response_body, response_message},
-    atomic_file::AtomicFile,
     batch::{Batch, StoreError, StoredBatch},
     history::{JournalEvent, StoredList},
     lists::FileName,
@@ -165,8 +165,8 @@ async fn fetch(agency: &Agency<'_>, to: &Path) -> Result<bool, AttemptError> {
 /// Streams the archive to disk, and checks that it can be opened as a ZIP file.
 async fn save(response: &mut Response, to: &Path) -> Result<(), AttemptError> {
     let failed = |error| AttemptError::Fatal(Failure::file("write", to)(error));
-    let mut output = AtomicFile::create(to.to_owned()).map_err(failed)?;
-    let write = |chunk: &[u8]| output.file.write_all(chunk).map_err(failed);
+    let mut output = AtomicFile::create(to, DEFAULT_MODE).map_err(failed)?;
+    let write = |chunk: &[u8]| output.write_all(chunk).map_err(failed);
     receive(response, ZIP_BYTES_MAX, write).await?;
     output.finish().map_err(failed)?;
     // The ZIP central directory is at the end of the file, so opening the archive detects

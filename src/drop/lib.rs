@@ -10,7 +10,6 @@
 mod agency;
 mod answer;
 mod answer_file;
-mod atomic_file;
 mod batch;
 mod download;
 mod entry;

@@ -1,12 +1,12 @@
 //! Computes when the next download is due, and which answers and imports are outstanding.
 
-use std::{fmt::Write as _, io::Write as _, path::Path};
+use std::{fmt::Write as _, fs, path::Path};
 
+use refrain_base::atomic_file::{self, DEFAULT_MODE, parent_dir};
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_cli_support::Failure;
 
 use super::{
-    atomic_file::AtomicFile,
     history::{DAY_SECONDS, DOWNLOAD_INTERVAL_DAYS, History, StoredList},
     rows::ListReader,
     work_dir::{read_history, untracked_lists},
@@ -103,11 +103,10 @@ impl PendingWork {
 pub fn status(path: &Path, metrics: Option<&Path>) -> Result<PendingWork, Failure> {
     let pending = PendingWork::load(path, &read_history(path)?)?;
     if let Some(file) = metrics {
-        let written = AtomicFile::create(file.to_owned()).and_then(|mut output| {
-            output.file.write_all(pending.metrics().as_bytes())?;
-            output.finish()
-        });
-        written.map_err(Failure::file("write", file))?;
+        // Other users, such as a metrics collector, must be able to read the file.
+        fs::create_dir_all(parent_dir(file))
+            .and_then(|()| atomic_file::write(file, DEFAULT_MODE, pending.metrics()))
+            .map_err(Failure::file("write", file))?;
     }
     Ok(pending)
 }

@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use refrain_base::atomic_file::remove_temp_files;
 use refrain_base::clock::{Clock as _, Millis, SystemClock};
 use refrain_cli_support::Failure;
 
 use super::{
-    atomic_file::remove_temp_files,
     history::{History, JournalEntry, JournalEvent, StoredList},
     lists::FileName,
 };
@@ -59,9 +59,10 @@ impl WorkDir {
         if text[..valid_len].last().is_some_and(|byte| *byte != b'\n') {
             journal.write_all(b"\n").map_err(failed)?;
         }
-        remove_temp_files(path).map_err(failed)?;
+        // Each file that an interrupted command left behind can occupy up to 16 GiB.
+        remove_temp_files(path, "").map_err(failed)?;
         for batch in history.batches() {
-            remove_temp_files(&path.join(batch).join(ANSWERS)).map_err(failed)?;
+            remove_temp_files(&path.join(batch).join(ANSWERS), "").map_err(failed)?;
         }
         Ok(Self {
             path: path.to_owned(),

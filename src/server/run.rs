@@ -1,7 +1,6 @@
 //! Runs a node as a process, with real sockets, a real disk and signal handling.
 
 use std::{
-    fs,
     io::{self, IsTerminal as _},
     net::SocketAddr,
     path::Path,
@@ -10,6 +9,7 @@ use std::{
 
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
+use refrain_base::atomic_file::{self, DEFAULT_MODE};
 use refrain_base::clock::{SystemClock, SystemEntropy};
 use refrain_config::{Config, ServeArgs};
 use refrain_domain::NodeId;
@@ -123,10 +123,7 @@ fn write_ready_file(path: &Path, running: &RunningNode) -> io::Result<()> {
         "node_id": NodeId(running.node_id).to_string(),
         "pid": std::process::id(),
     });
-    let mut temp_path = path.as_os_str().to_owned();
-    temp_path.push(".new");
-    fs::write(&temp_path, format!("{text}\n"))?;
-    fs::rename(&temp_path, path)
+    atomic_file::write(path, DEFAULT_MODE, format!("{text}\n"))
 }
 
 /// Raises the soft limit on open files (often 1,024 by default) to `OPEN_FILES` or the hard limit,

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use refrain_base::atomic_file::{self, DEFAULT_MODE};
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
@@ -75,13 +76,11 @@ impl SavedContexts {
         })
     }
 
-    /// Replaces the file atomically by writing a temporary file and renaming it.
+    /// Replaces the file atomically.
     pub fn write(&self, path: &Path) -> Result<(), Failure> {
-        let temp_path = path.with_extension("new");
         let result = path.parent().map_or(Ok(()), fs::create_dir_all);
         result
-            .and_then(|()| fs::write(&temp_path, serde_json::to_vec_pretty(self)?))
-            .and_then(|()| fs::rename(&temp_path, path))
+            .and_then(|()| atomic_file::write(path, DEFAULT_MODE, serde_json::to_vec_pretty(self)?))
             .map_err(|error| Failure::other(format!("cannot write {}: {error}", path.display())))
     }
 }

@@ -14,6 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use aws_lc_rs::digest::{Context, SHA256};
+use refrain_base::atomic_file::{AtomicFile, DEFAULT_MODE, remove_temp_files};
 use serde::{Deserialize, Serialize};
 
 use crate::{limits, provider::event::now};
@@ -232,11 +233,11 @@ impl Ledger {
         let records = (entries.chain(messages).chain(nonces))
             .chain(self.polled_at.map(Record::Polled))
             .chain([Record::Budget(self.budget)]);
-        let temporary = directory.join("ledger.new");
-        let file = File::create(&temporary)?;
+        remove_temp_files(directory, "ledger")?;
+        let output = AtomicFile::create(&directory.join("ledger"), DEFAULT_MODE)?;
+        let file = output.file.try_clone()?;
         write(&file, records)?;
-        fs::rename(temporary, directory.join("ledger"))?;
-        File::open(directory)?.sync_all()?;
+        output.finish()?;
         let size = self.entries.len() + self.messages.len() + self.nonces.len();
         Ok((file, size + limits::STEP_IDENTIFIERS))
     }

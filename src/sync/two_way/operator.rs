@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use refrain_base::atomic_file::{self, DEFAULT_MODE};
 
 use crate::limits::MAX_MESSAGES_TO_REVIEW;
 
@@ -17,9 +18,7 @@ pub struct StateDir(pub(crate) PathBuf);
 impl StateDir {
     /// Permits the connector to suppress `count` more addresses.
     pub fn confirm(&self, count: u64) -> Result<()> {
-        let temporary = self.0.join("confirmed.new");
-        let written = fs::write(&temporary, count.to_string());
-        (written.and_then(|()| fs::rename(temporary, self.0.join("confirmed"))))
+        atomic_file::write(&self.0.join("confirmed"), DEFAULT_MODE, count.to_string())
             .with_context(|| format!("cannot write to {}", self.0.display()))
     }
 

@@ -2,8 +2,6 @@
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
-    fs::File,
-    io::Write as _,
     path::Path,
 };
 
@@ -15,6 +13,7 @@ use refrain::proof::{
     tiles,
     tree::{consistency, extends, parts, range_root},
 };
+use refrain_base::atomic_file::{self, DEFAULT_MODE};
 use refrain_base::limits;
 use serde_json::json;
 
@@ -60,14 +59,9 @@ fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failu
     Ok(checkpoint)
 }
 
-/// Saves the checkpoint atomically by renaming a temporary file, so that a failed write cannot
-/// corrupt the previous checkpoint.
+/// Saves the checkpoint atomically, so that a failed write cannot corrupt the previous one.
 fn save(path: &Path, signed: &str) -> Result<(), Failure> {
-    let mut temp_path = path.as_os_str().to_owned();
-    temp_path.push(format!(".{}.new", std::process::id()));
-    File::create_new(&temp_path)
-        .and_then(|mut file| file.write_all(signed.as_bytes()))
-        .and_then(|()| std::fs::rename(&temp_path, path))
+    atomic_file::write(path, DEFAULT_MODE, signed)
         .map_err(Failure::file("write", path))
         .map_err(|failure| failure.with_status(exit::FAILED))
 }

@@ -1,0 +1,161 @@
+//! Atomic and durable creation of files, by writing under a temporary name and then renaming.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+};
+
+/// Name prefix of temporary files and directories.
+pub const TEMP_PREFIX: &str = ".refrain-unfinished-";
+
+/// The mode of an ordinary file, before the umask is applied.
+pub const DEFAULT_MODE: u32 = 0o666;
+
+/// A temporary file that `finish` moves to its final path, replacing any file there. Dropping it
+/// earlier removes the temporary file.
+pub struct AtomicFile {
+    pub file: File,
+    path: PathBuf,
+    temp_path: Option<PathBuf>,
+}
+
+impl AtomicFile {
+    /// Creates the temporary file next to `path`, with `mode` minus the umask.
+    pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        // Truncate the name to stay within the length limit of the file system.
+        let name = format!("{TEMP_PREFIX}{name:.48}.{:016x}", rand::random::<u64>());
+        let temp_path = parent_dir(path).join(name);
+        let mut options = File::options();
+        let options = options.write(true).create_new(true).mode(mode);
+        Ok(Self {
+            file: options.open(&temp_path)?,
+            path: path.to_owned(),
+            temp_path: Some(temp_path),
+        })
+    }
+
+    /// Returns the final path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Syncs the file, renames it, and syncs its directory.
+    pub fn finish(mut self) -> io::Result<()> {
+        self.file.sync_all()?;
+        self.rename()?;
+        sync_dir(parent_dir(&self.path))
+    }
+
+    /// Renames the file without syncing, for a caller that finishes several files together.
+    pub fn rename(&mut self) -> io::Result<()> {
+        if let Some(temp_path) = &self.temp_path {
+            fs::rename(temp_path, &self.path)?;
+        }
+        self.temp_path = None;
+        Ok(())
+    }
+}
+
+impl Write for AtomicFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Drop for AtomicFile {
+    fn drop(&mut self) {
+        if let Some(temp_path) = &self.temp_path {
+            // The write has already failed, and a leftover file is never read.
+            let _ = fs::remove_file(temp_path);
+        }
+    }
+}
+
+/// Creates or replaces the file at `path` with an [`AtomicFile`].
+pub fn write(path: &Path, mode: u32, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    let mut file = AtomicFile::create(path, mode)?;
+    file.write_all(contents.as_ref())?;
+    file.finish()
+}
+
+/// Removes the temporary files and directories that a crash left in `dir`, for all final names that
+/// start with `name`. No other process may be writing them.
+pub fn remove_temp_files(dir: &Path, name: &str) -> io::Result<()> {
+    let prefix = format!("{TEMP_PREFIX}{name}");
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if !entry.file_name().to_string_lossy().starts_with(&prefix) {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes the entries of a directory durable.
+pub fn sync_dir(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Returns the parent directory of `path`, or `.` for a bare file name.
+pub fn parent_dir(path: &Path) -> &Path {
+    match path.parent() {
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
+        _ => Path::new("."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn file_is_replaced_only_by_finish() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("n".repeat(255));
+        write(&path, DEFAULT_MODE, "old").unwrap();
+        let mut file = AtomicFile::create(&path, 0o600).unwrap();
+        file.write_all(b"new").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"old");
+        file.finish().unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn abandoned_or_failed_write_leaves_no_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("directory");
+        fs::create_dir(&path).unwrap();
+        drop(AtomicFile::create(&path, DEFAULT_MODE).unwrap());
+        write(&path, DEFAULT_MODE, "text").unwrap_err();
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn cleanup_removes_only_named_temp_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let create = |name| AtomicFile::create(&dir.path().join(name), DEFAULT_MODE).unwrap();
+        let (removed, kept) = (create("a"), create("b"));
+        remove_temp_files(dir.path(), "a").unwrap();
+        removed.finish().unwrap_err();
+        kept.finish().unwrap();
+    }
+}
