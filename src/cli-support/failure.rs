@@ -1,6 +1,6 @@
 //! The error type for commands, with an exit status, a message and hints.
 
-use std::{io, path::Path};
+use std::{collections::HashMap, io, path::Path};
 
 use refrain_client::{Error, Outcome, reason};
 use refrain_domain::escaped;
@@ -9,10 +9,6 @@ use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::exit;
-
-/// Suffix that identifies the server's boilerplate advice. Such advice is omitted from text output
-/// because it adds nothing to the error message.
-const GENERIC_ADVICE: &str = "will be rejected again";
 
 /// Maps the API field names in server error messages to the corresponding CLI flags.
 const FLAGS: [(&str, &str); 6] = [
@@ -111,10 +107,13 @@ impl Failure {
     }
 
     /// If the error is about an unknown purpose or namespace, returns its reason code and the
-    /// unknown name. The name is taken from the first pair of backticks in the message.
+    /// unknown name.
     pub fn unknown_name(&self) -> Option<(&str, &str)> {
-        let reason = self.client_error.as_ref()?.reason();
-        let name = self.message.split('`').nth(1)?;
+        let error = self.client_error.as_ref()?;
+        let (reason, name) = (
+            error.reason(),
+            unknown_name(error.metadata(), &self.message)?,
+        );
         matches!(reason, "PURPOSE_UNKNOWN" | "NAMESPACE_UNKNOWN").then_some((reason, name))
     }
 
@@ -158,6 +157,9 @@ impl Failure {
             "advice": advice,
         });
         if let Some(client_error) = &self.client_error {
+            // These keys only control how the CLI presents the error.
+            let mut metadata = client_error.metadata().clone();
+            metadata.retain(|key, _| key != "generic_advice" && key != "unknown_name");
             error = with(
                 error,
                 json!({
@@ -166,7 +168,7 @@ impl Failure {
                     "outcome": outcome(client_error),
                     "endpoints": client_error.tried(),
                     "attempts": client_error.attempts(),
-                    "metadata": client_error.metadata(),
+                    "metadata": metadata,
                 }),
             );
         }
@@ -204,14 +206,7 @@ impl From<Error> for Failure {
             // These messages already explain the fix.
             Code::InvalidArgument | Code::NotFound => {}
             _ if !error.opted_out().is_empty() => {}
-            _ => {
-                let server_advice = error.metadata().get("what_to_do");
-                advice.extend(
-                    server_advice
-                        .filter(|hint| !hint.ends_with(GENERIC_ADVICE))
-                        .cloned(),
-                );
-            }
+            _ => advice.extend(specific_advice(error.metadata()).cloned()),
         }
         match error.reason() {
             reason::CONNECTION_BROKEN => advice.push(format!(
@@ -257,6 +252,24 @@ impl From<Error> for Failure {
             ..Self::new(status_of(&error), message)
         }
     }
+}
+
+/// Returns the name that the server did not find. Older nodes and batch items provide it only in
+/// the first pair of backticks in the message.
+fn unknown_name<'a>(metadata: &'a HashMap<String, String>, message: &'a str) -> Option<&'a str> {
+    let name = metadata.get("unknown_name").map(String::as_str);
+    name.or_else(|| message.split('`').nth(1))
+}
+
+/// Returns the server's advice, unless it adds nothing to the error message.
+fn specific_advice(metadata: &HashMap<String, String>) -> Option<&String> {
+    let advice = metadata.get("what_to_do")?;
+    let is_generic = match metadata.get("generic_advice") {
+        Some(flag) => flag == "true",
+        // Older nodes do not send the flag.
+        None => advice.ends_with("will be rejected again"),
+    };
+    (!is_generic).then_some(advice)
 }
 
 /// Returns advice for a failed connection. Matches on the message text, because TLS errors do not
@@ -333,6 +346,19 @@ mod tests {
         assert_eq!(code_name(Code::NotFound), "NOT_FOUND");
         assert_eq!(code_name(Code::Ok), "OK");
         assert_eq!(code_name(Code::Unauthenticated), "UNAUTHENTICATED");
+    }
+
+    #[test]
+    fn metadata_takes_precedence_over_wording() {
+        let entry = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+        let mut metadata = HashMap::from([entry("what_to_do", "it will be rejected again")]);
+        assert_eq!(unknown_name(&metadata, "no `a` in `b`"), Some("a"));
+        assert_eq!(specific_advice(&metadata), None);
+        metadata.extend([entry("unknown_name", "b"), entry("generic_advice", "false")]);
+        assert_eq!(unknown_name(&metadata, "no `a` in `b`"), Some("b"));
+        assert!(specific_advice(&metadata).is_some());
+        metadata.extend([entry("what_to_do", "fix"), entry("generic_advice", "true")]);
+        assert_eq!(specific_advice(&metadata), None);
     }
 
     #[test]

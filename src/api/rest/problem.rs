@@ -55,6 +55,7 @@ impl Problem {
             outcome,
             what_to_do,
             details,
+            ..
         } = failure.info();
         Self {
             r#type: format!("urn:refrain:{reason}"),

@@ -13,6 +13,7 @@ pub struct FailureInfo {
     /// `not_applied`, `opt_outs_taken` or `unknown`.
     pub outcome: &'static str,
     pub what_to_do: &'static str,
+    pub generic_advice: bool,
     /// Machine-readable details with stable names.
     pub details: Vec<(&'static str, String)>,
 }
@@ -25,6 +26,7 @@ impl Failure {
             reason: row.reason,
             outcome: row.outcome.as_str(),
             what_to_do: row.what_to_do,
+            generic_advice: row.has_generic_advice(),
             details: self.details(),
         }
     }

@@ -121,6 +121,25 @@ impl Failure {
         }
     }
 
+    /// Returns the purpose or namespace that is not registered.
+    fn unknown_name(&self) -> Option<&str> {
+        match self {
+            Self::Partial(failure, _) => failure.unknown_name(),
+            Self::OptOutsTaken(partial) => partial.failure.unknown_name(),
+            Self::Rejected(
+                Rejection::PurposeUnknown { purpose: name }
+                | Rejection::NamespaceUnknown { namespace: name },
+            ) => Some(name),
+            // The peer protocol relays a rejection without its fields.
+            Self::Rejected(Rejection::Relayed {
+                reason: "PURPOSE_UNKNOWN" | "NAMESPACE_UNKNOWN",
+                message,
+                ..
+            }) => message.split('`').nth(1),
+            _ => None,
+        }
+    }
+
     fn detail(&self) -> Option<(&'static str, String)> {
         match self {
             Self::Unknown(cause)
@@ -163,8 +182,12 @@ impl From<Failure> for Status {
         let metadata = [
             ("outcome", row.outcome.as_str().to_owned()),
             ("what_to_do", row.what_to_do.to_owned()),
+            ("generic_advice", row.has_generic_advice().to_string()),
         ];
-        let metadata = metadata.into_iter().chain(failure.details());
+        let name = failure
+            .unknown_name()
+            .map(|name| ("unknown_name", name.to_owned()));
+        let metadata = metadata.into_iter().chain(name).chain(failure.details());
         let metadata: HashMap<String, String> = metadata
             .map(|(key, value)| (key.to_owned(), value))
             .collect();

@@ -38,6 +38,8 @@ pub struct StatusRow {
 }
 
 pub const CORRECT: &str = "correct the request, or it will be rejected again";
+const RESOLVE: &str =
+    "resolve the problem described in the message, or the request will be rejected again";
 pub const RETRY: &str = "retry with the same request_id, on this node or another one";
 const REPORT: &str = "this is a bug in Refrain; report it and include the node's log";
 
@@ -106,6 +108,11 @@ impl StatusRow {
             outcome: Effect::Unknown,
             ..Self::new(code, "OUTCOME_UNKNOWN", what_to_do)
         }
+    }
+
+    /// Returns whether `what_to_do` adds nothing to the error message.
+    pub fn has_generic_advice(&self) -> bool {
+        [CORRECT, RESOLVE].contains(&self.what_to_do)
     }
 
     pub fn of(failure: &Failure) -> Self {
@@ -186,8 +193,7 @@ fn rejection_row(rejection: &Rejection) -> StatusRow {
             namespaces must be registered before use";
         RejectionKind::AlreadyExists => AlreadyExists reason,
             "use a new request_id for each distinct request";
-        RejectionKind::Precondition => FailedPrecondition reason,
-            "resolve the problem described in the message, or the request will be rejected again";
+        RejectionKind::Precondition => FailedPrecondition reason, RESOLVE;
         RejectionKind::OutOfRange => OutOfRange reason,
             "resume from earliest_revision, or start from a snapshot";
         RejectionKind::Exhausted => ResourceExhausted reason,

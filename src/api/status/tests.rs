@@ -519,3 +519,19 @@ fn compaction_error_includes_earliest_revision() {
         );
     }
 }
+
+#[test]
+fn metadata_includes_unknown_name_and_marks_generic_advice() {
+    for local in rejections() {
+        let is_unknown = matches!(local.reason(), "PURPOSE_UNKNOWN" | "NAMESPACE_UNKNOWN");
+        let relayed = Rejection::relayed(local.reason(), local.to_string(), local.kind());
+        for rejection in [local, relayed] {
+            let status = Status::from(Failure::from(rejection));
+            let metadata = status.get_details_error_info().expect("info").metadata;
+            let name = metadata.get("unknown_name").map(String::as_str);
+            assert_eq!(name, is_unknown.then_some("x"), "{status}");
+            let is_generic = metadata["what_to_do"].ends_with("will be rejected again");
+            assert_eq!(metadata["generic_advice"], is_generic.to_string());
+        }
+    }
+}

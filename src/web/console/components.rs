@@ -157,7 +157,7 @@ pub fn error_message(failure: &Failure) -> Markup {
         // message. Omit the advice for an invalid request, because the error message already
         // describes the problem.
         @if advice.contains("retry") { p { "Try again in a moment." } }
-        @else if !matches!(failure, Failure::Rejected(_)) && !advice.ends_with("rejected again") {
+        @else if !matches!(failure, Failure::Rejected(_)) && !failure.info().generic_advice {
             p { (with_code_spans(&capitalize(advice))) "." }
         }
     }
