@@ -1,5 +1,5 @@
+import type { Answer } from "./answer.js";
 import { isObject, parse } from "./json.js";
-import type { Answer } from "./types.js";
 
 /**
  * The effect of a failed call. After `opt_outs_taken`, only the call's opt-outs were recorded.

@@ -1,5 +1,8 @@
+import type { Answer } from "./answer.js";
 import type { DeniedError, RefrainError } from "./errors.js";
 import type { Person } from "./identifier.js";
+
+export type { Answer } from "./answer.js";
 
 export interface ClientOptions {
   /** The nodes' addresses, such as `https://node-1:7400`. Without a scheme, HTTP is used. */
@@ -63,21 +66,6 @@ export interface WatchOptions extends CallOptions {
   /** The first revision to deliver. By default, only new events are delivered. */
   fromRevision?: number;
   purposes?: string | readonly string[];
-}
-
-/** The cluster's response to a check. */
-export interface Answer {
-  decision: "allow" | "deny";
-  /** The reason for the decision, such as `default_allow` or `opted_out`. */
-  reason: string;
-  revision: number;
-  /** Proves the check in a processing report. */
-  decisionId: string;
-  evaluatedAt: string;
-  eventId?: string;
-  stamp?: string;
-  overrideId?: string;
-  refusedPart?: string;
 }
 
 /** One result of `checkMany`. */

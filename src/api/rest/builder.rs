@@ -2,11 +2,13 @@
 
 use prost::{Message, Name};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use serde::Deserialize as _;
 use serde::de::{DeserializeSeed as _, Error as _, value::Error};
 
 use super::{
     super::status::{Failure, Transport},
     parse_error,
+    proposed_change::ChangeBody,
     transcode::{FieldSeed, MessageBuffer, MessageSeed},
 };
 
@@ -67,6 +69,9 @@ impl MessageBuilder {
                     buffer: &mut self.buffer,
                 };
                 seed.deserialize(&mut json)
+            }
+            Some(_) if (self.message.name(), part) == ("ProposeChangeRequest", "change") => {
+                ChangeBody::deserialize(&mut json).map(|change| change.encode(&mut self.buffer))
             }
             Some(field) => {
                 let seed = FieldSeed {

@@ -46,10 +46,9 @@ pub(super) struct NamedSettings {
 }
 
 impl ChangeBody {
-    /// Encodes the change as a partial `ProposeChangeRequest`. Also returns the validation error
+    /// Appends the change to a partial `ProposeChangeRequest`, along with the validation error
     /// found during parsing, if any.
-    pub(super) fn encode(self) -> (Vec<u8>, Option<Rejection>) {
-        let mut rejection = None;
+    pub(super) fn encode(self, buffer: &mut MessageBuffer) {
         let change = match self {
             Self::Purpose(NamedPurpose { name, meaning }) => Change::Purpose(v1::Purpose {
                 name,
@@ -57,7 +56,7 @@ impl ChangeBody {
             }),
             Self::Floor(floor) => Change::Floor(floor.message),
             Self::Unlink(unlink) => {
-                rejection = unlink.rejection;
+                buffer.rejection = buffer.rejection.take().or(unlink.rejection);
                 Change::Unlink(unlink.message)
             }
             Self::UndoImport(undo) => Change::UndoImport(undo.message),
@@ -79,7 +78,7 @@ impl ChangeBody {
             change: Some(change),
             ..v1::ProposeChangeRequest::default()
         };
-        (request.encode_to_vec(), rejection)
+        buffer.encoded.extend(request.encode_to_vec());
     }
 }
 

@@ -21,7 +21,6 @@ use super::{
     body_fields::{is_required, json_name, may_be_null},
     parse_error::one_of,
     preference_map::PreferenceMap,
-    proposed_change::ChangeBody,
 };
 
 /// The output of transcoding so far.
@@ -158,17 +157,12 @@ impl<'de> DeserializeSeed<'de> for FieldSeed<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<bool, D::Error> {
-        let encoded = match (self.field.parent_message().name(), self.field.name()) {
-            ("SetPreferencesRequest", "opt_out") => {
-                PreferenceMap::deserialize(deserializer)?.encode()
-            }
-            ("ProposeChangeRequest", "change") => {
-                let (proposed, rejection) = ChangeBody::deserialize(deserializer)?.encode();
-                self.buffer.rejection = self.buffer.rejection.take().or(rejection);
-                proposed
-            }
-            _ => return deserializer.deserialize_any(self),
-        };
+        if (self.field.parent_message().name(), self.field.name())
+            != ("SetPreferencesRequest", "opt_out")
+        {
+            return deserializer.deserialize_any(self);
+        }
+        let encoded = PreferenceMap::deserialize(deserializer)?.encode();
         self.buffer.encoded.extend(encoded);
         Ok(true)
     }

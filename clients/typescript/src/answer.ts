@@ -1,0 +1,14 @@
+/** The cluster's response to a check. */
+export interface Answer {
+  decision: "allow" | "deny";
+  /** The reason for the decision, such as `default_allow` or `opted_out`. */
+  reason: string;
+  revision: number;
+  /** Proves the check in a processing report. */
+  decisionId: string;
+  evaluatedAt: string;
+  eventId?: string;
+  stamp?: string;
+  overrideId?: string;
+  refusedPart?: string;
+}
