@@ -3,6 +3,7 @@
 
 pub mod event;
 mod members;
+mod scalars;
 
 use prost::{Message, Name};
 use prost_reflect::{

@@ -14,52 +14,30 @@ pub(super) struct StrictJson(pub(super) Value);
 
 impl<'de> Deserialize<'de> for StrictJson {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(StrictVisitor)
+        deserializer.deserialize_any(StrictVisitor).map(Self)
     }
 }
 
 struct StrictVisitor;
 
 impl<'de> Visitor<'de> for StrictVisitor {
-    type Value = StrictJson;
+    type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("JSON")
     }
 
-    fn visit_unit<E>(self) -> Result<StrictJson, E> {
-        Ok(StrictJson(Value::Null))
-    }
+    crate::visit_json_scalars!();
 
-    fn visit_bool<E>(self, value: bool) -> Result<StrictJson, E> {
-        Ok(StrictJson(value.into()))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<StrictJson, E> {
-        Ok(StrictJson(value.into()))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<StrictJson, E> {
-        Ok(StrictJson(value.into()))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<StrictJson, E> {
-        Ok(StrictJson(value.into()))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<StrictJson, E> {
-        Ok(StrictJson(value.into()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<StrictJson, A::Error> {
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut values = Vec::new();
         while let Some(StrictJson(item)) = items.next_element()? {
             values.push(item);
         }
-        Ok(StrictJson(values.into()))
+        Ok(values.into())
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<StrictJson, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Value, A::Error> {
         let mut object = Map::new();
         while let Some((name, StrictJson(value))) = members.next_entry::<String, StrictJson>()? {
             if object.contains_key(&name) {
@@ -67,6 +45,6 @@ impl<'de> Visitor<'de> for StrictVisitor {
             }
             object.insert(name, value);
         }
-        Ok(StrictJson(object.into()))
+        Ok(object.into())
     }
 }
