@@ -11,193 +11,15 @@ use tonic::Code;
 
 use super::{table::Effect, *};
 
-/// Returns one instance of every rejection. The exhaustive `match` fails to compile when a variant
-/// is added, as a reminder to extend the list.
+/// Returns one instance of every rejection.
 fn rejections() -> Vec<Rejection> {
-    let name = || "x".to_owned();
-    let all = vec![
-        Rejection::NamespaceInvalid,
-        Rejection::NamespaceUnknown { namespace: name() },
-        Rejection::PurposeInvalid { why: "why" },
-        Rejection::PurposeUnknown { purpose: name() },
-        Rejection::PurposeEssential { purpose: name() },
-        Rejection::ParentUnknown { purpose: name() },
-        Rejection::EssentialMisplaced { purpose: name() },
-        Rejection::WidensAllow { what: name() },
-        Rejection::RegistryFull {
-            what: "purposes",
-            limit: 1,
-        },
-        Rejection::IdentifierInvalid { why: "why" },
-        Rejection::IdentifiersRequired,
-        Rejection::TooManyIdentifiers,
-        Rejection::DuplicateIdentifier,
-        Rejection::PurposesRequired,
-        Rejection::TooManyPurposes,
-        Rejection::DuplicatePurpose,
-        Rejection::PrincipalInvalid,
-        Rejection::RequestIdInvalid { why: "why" },
-        Rejection::RequestIdReused,
-        Rejection::RequestIdExpired,
-        Rejection::TooManyRequests,
-        Rejection::SchemaUnknown { asked: 2, known: 1 },
-        Rejection::SchemaTooOld {
-            asked: 1,
-            needed: 2,
-        },
-        Rejection::SubjectChanged { asked: 1, last: 2 },
-        Rejection::OptedOutSince,
-        Rejection::ServiceInvalid,
-        Rejection::OverridesOff,
-        Rejection::OverrideInvalid { why: "why" },
-        Rejection::OverrideExpiryInvalid { minutes: 60 },
-        Rejection::SecondPrincipalRequired,
-        Rejection::ChangeOutdated,
-        Rejection::ChangeUnknown,
-        Rejection::ProcessedAhead,
-        Rejection::ThresholdInvalid {
-            what: "repeats",
-            bounds: "2 to 1,000,000, or 0 for never",
-        },
-        Rejection::ChangeWidensNothing,
-        Rejection::TooManyChanges {
-            what: "overrides",
-            limit: 1,
-        },
-        Rejection::SignalUnconfigured,
-        Rejection::StampKeyInvalid { why: "why" },
-        Rejection::JournalKeyInvalid { why: "why" },
-        Rejection::RevisionAhead {
-            asked: 2,
-            reached: 1,
-        },
-        Rejection::RevisionCompacted {
-            asked: 1,
-            earliest: 2,
-        },
-        Rejection::SignalInvalid { why: "why" },
-        Rejection::EvidenceRequired,
-        Rejection::EvidenceOutdated,
-        Rejection::EvidenceFull { limit: 1 },
-        Rejection::EvidenceInvalid { why: "why" },
-        Rejection::ImportRowsRequired,
-        Rejection::ImportChunkTooLarge,
-        Rejection::ImportGap {
-            first_row: 2,
-            next_row: 1,
-        },
-        Rejection::CommandTooLarge,
-        Rejection::ExpressedAtInvalid,
-        Rejection::ExpressedAtRequired,
-        Rejection::LinkInvalid { why: "why" },
-        Rejection::GateRefused { why: "why" },
-        Rejection::ClusterAlreadyInitialised,
-        Rejection::ClusterNotInitialised,
-        Rejection::FeatureLevelNeeded { needed: 9 },
-        Rejection::FeatureLevelUnknown { level: 9 },
-        Rejection::StillInUse {
-            what: name(),
-            by: "why".to_owned(),
-        },
-        Rejection::TooManyDenying { limit: 1 },
-        Rejection::ParentDiffers { purpose: name() },
-        Rejection::NameTaken { name: name() },
-        Rejection::RegionInvalid,
-        Rejection::ConsentInvalid { why: "why" },
-        Rejection::NamespaceSettingsInvalid { why: "why" },
-        Rejection::ConsentTextDiffers {
-            purpose: name(),
-            text: name(),
-        },
-        Rejection::TokenIncomplete { parent: name() },
-        Rejection::SettingsChanged,
-        Rejection::ListInvalid,
-        Rejection::ImportUnknown,
-        Rejection::ReasonRequired,
-        Rejection::EvidenceUnknown,
-        Rejection::NotListed { list: name() },
-        Rejection::StateInconsistent { what: "what" },
-        Rejection::relayed("FROM_A_LATER_VERSION", name(), RejectionKind::Precondition),
-    ];
-    for rejection in &all {
-        match rejection {
-            Rejection::NamespaceInvalid
-            | Rejection::RegionInvalid
-            | Rejection::ConsentInvalid { .. }
-            | Rejection::NamespaceSettingsInvalid { .. }
-            | Rejection::ConsentTextDiffers { .. }
-            | Rejection::TokenIncomplete { .. }
-            | Rejection::SettingsChanged
-            | Rejection::ListInvalid
-            | Rejection::ImportUnknown
-            | Rejection::ReasonRequired
-            | Rejection::EvidenceUnknown
-            | Rejection::NotListed { .. }
-            | Rejection::NamespaceUnknown { .. }
-            | Rejection::PurposeInvalid { .. }
-            | Rejection::PurposeUnknown { .. }
-            | Rejection::PurposeEssential { .. }
-            | Rejection::ParentUnknown { .. }
-            | Rejection::EssentialMisplaced { .. }
-            | Rejection::WidensAllow { .. }
-            | Rejection::RegistryFull { .. }
-            | Rejection::IdentifierInvalid { .. }
-            | Rejection::IdentifiersRequired
-            | Rejection::TooManyIdentifiers
-            | Rejection::DuplicateIdentifier
-            | Rejection::PurposesRequired
-            | Rejection::TooManyPurposes
-            | Rejection::DuplicatePurpose
-            | Rejection::PrincipalInvalid
-            | Rejection::RequestIdInvalid { .. }
-            | Rejection::RequestIdReused
-            | Rejection::RequestIdExpired
-            | Rejection::TooManyRequests
-            | Rejection::SchemaUnknown { .. }
-            | Rejection::SchemaTooOld { .. }
-            | Rejection::SubjectChanged { .. }
-            | Rejection::OptedOutSince
-            | Rejection::ServiceInvalid
-            | Rejection::OverridesOff
-            | Rejection::OverrideInvalid { .. }
-            | Rejection::OverrideExpiryInvalid { .. }
-            | Rejection::SecondPrincipalRequired
-            | Rejection::ChangeOutdated
-            | Rejection::ChangeUnknown
-            | Rejection::ProcessedAhead
-            | Rejection::ThresholdInvalid { .. }
-            | Rejection::ChangeWidensNothing
-            | Rejection::TooManyChanges { .. }
-            | Rejection::SignalUnconfigured
-            | Rejection::StampKeyInvalid { .. }
-            | Rejection::JournalKeyInvalid { .. }
-            | Rejection::RevisionAhead { .. }
-            | Rejection::RevisionCompacted { .. }
-            | Rejection::SignalInvalid { .. }
-            | Rejection::EvidenceRequired
-            | Rejection::EvidenceOutdated
-            | Rejection::EvidenceFull { .. }
-            | Rejection::EvidenceInvalid { .. }
-            | Rejection::ImportRowsRequired
-            | Rejection::ImportChunkTooLarge
-            | Rejection::ImportGap { .. }
-            | Rejection::CommandTooLarge
-            | Rejection::ExpressedAtInvalid
-            | Rejection::ExpressedAtRequired
-            | Rejection::LinkInvalid { .. }
-            | Rejection::FeatureLevelNeeded { .. }
-            | Rejection::GateRefused { .. }
-            | Rejection::ClusterAlreadyInitialised
-            | Rejection::ClusterNotInitialised
-            | Rejection::FeatureLevelUnknown { .. }
-            | Rejection::StillInUse { .. }
-            | Rejection::TooManyDenying { .. }
-            | Rejection::ParentDiffers { .. }
-            | Rejection::NameTaken { .. }
-            | Rejection::StateInconsistent { .. }
-            | Rejection::Relayed { .. } => {}
-        }
-    }
+    let mut all = Rejection::every();
+    let kind = RejectionKind::Precondition;
+    all.push(Rejection::relayed(
+        "FROM_A_LATER_VERSION",
+        "x".to_owned(),
+        kind,
+    ));
     all
 }
 
@@ -529,7 +351,7 @@ fn metadata_includes_unknown_name_and_marks_generic_advice() {
             let status = Status::from(Failure::from(rejection));
             let metadata = status.get_details_error_info().expect("info").metadata;
             let name = metadata.get("unknown_name").map(String::as_str);
-            assert_eq!(name, is_unknown.then_some("x"), "{status}");
+            assert_eq!(name, is_unknown.then_some("a.b"), "{status}");
             let is_generic = metadata["what_to_do"].ends_with("will be rejected again");
             assert_eq!(metadata["generic_advice"], is_generic.to_string());
         }
