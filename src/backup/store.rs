@@ -7,7 +7,7 @@ use object_store::{
     aws::AmazonS3Builder, azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder, parse_url,
     path::Path,
 };
-use refrain_cli_support::Failure;
+use refrain_cli_support::{Failure, with_causes};
 use url::Url;
 
 /// Prefixes of the environment variables that configure endpoints and credentials.
@@ -109,19 +109,6 @@ impl RemoteStore {
             Err(error) => Err(self.failed(&error)),
         }
     }
-}
-
-/// Formats an error with its source chain. Without the chain, HTTP client errors contain little
-/// more than "builder error".
-fn with_causes(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
 }
 
 /// Rejects an `http://` endpoint if the settings do not allow plain HTTP. Without this check, the

@@ -325,6 +325,18 @@ fn status_of(error: &Error) -> u8 {
     }
 }
 
+/// Formats an error with its chain of causes, skipping causes that the message already contains.
+pub fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}
+
 /// Returns the canonical gRPC name of a status code, such as `NOT_FOUND`.
 pub fn code_name(code: Code) -> String {
     let mut name = String::new();

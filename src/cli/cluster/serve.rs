@@ -1,6 +1,7 @@
 //! `refrain serve`: runs a node.
 
 use clap::Args;
+use refrain_cli_support::with_causes;
 use refrain_config::{Config, ConfigError, ServeArgs};
 use refrain_server as server;
 use tokio::runtime::{Builder, Runtime};
@@ -35,8 +36,8 @@ impl ServeCommand {
         runtime.shutdown_background();
         match result {
             Ok(()) => Ok(exit::OK),
-            Err(error) if error.is::<ConfigError>() => Err(Failure::usage(with_causes(&error))),
-            Err(error) => Err(Failure::other(with_causes(&error))),
+            Err(error) if error.is::<ConfigError>() => Err(Failure::usage(with_causes(&*error))),
+            Err(error) => Err(Failure::other(with_causes(&*error))),
         }
     }
 }
@@ -56,17 +57,6 @@ fn runtime() -> std::io::Result<Runtime> {
         Builder::new_current_thread()
     };
     builder.enable_all().build()
-}
-
-/// Formats an error with its chain of causes, skipping causes that the message already contains.
-fn with_causes(error: &anyhow::Error) -> String {
-    let mut text = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
 }
 
 /// Asks the kernel to send `SIGKILL` to this process when its parent exits.
@@ -93,6 +83,6 @@ mod tests {
             .context("cannot open data: no such directory")
             .context("cannot start");
         let text = "cannot start: cannot open data: no such directory";
-        assert_eq!(with_causes(&error), text);
+        assert_eq!(with_causes(&*error), text);
     }
 }
