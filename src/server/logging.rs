@@ -35,65 +35,29 @@ const MOVED: [(&str, &str); 3] = [
     ("storage::kept", "refrain_consensus::kept"),
 ];
 
-/// Pairs of old and current log target names. The first matching prefix wins, so each module must
-/// be listed before its parent.
-const RENAMED: [(&str, &str); 20] = [
-    ("refrain_api::rest::answers", "refrain_api::rest::responses"),
-    (
-        "refrain_consensus::duties::encrypting",
-        "refrain_consensus::tasks::peer_encryption",
-    ),
-    (
-        "refrain_consensus::duties::kept",
-        "refrain_consensus::tasks::spool",
-    ),
-    (
-        "refrain_consensus::duties::leadership",
-        "refrain_consensus::tasks::handover",
-    ),
-    (
-        "refrain_consensus::duties::leading",
-        "refrain_consensus::tasks::leader",
-    ),
-    (
-        "refrain_consensus::duties::news",
-        "refrain_consensus::tasks::status_log",
-    ),
-    (
-        "refrain_consensus::duties::recalling",
-        "refrain_consensus::tasks::backfill",
-    ),
-    (
-        "refrain_consensus::duties::succession",
-        "refrain_consensus::tasks::failover",
-    ),
-    (
-        "refrain_consensus::duties::undoing",
-        "refrain_consensus::tasks::import_undo",
-    ),
-    (
-        "refrain_consensus::duties::upkeep",
-        "refrain_consensus::tasks::compaction",
-    ),
-    ("refrain_consensus::duties", "refrain_consensus::tasks"),
-    ("refrain_consensus::kept", "refrain_consensus::spool"),
-    (
-        "refrain_consensus::peers::recall",
-        "refrain_consensus::peers::log_loss",
-    ),
-    (
-        "refrain_consensus::raft::machine",
-        "refrain_consensus::raft::state_machine",
-    ),
-    (
-        "refrain_consensus::raft::room",
-        "refrain_consensus::raft::snapshot_space",
-    ),
-    ("refrain_consensus::resending", "refrain_consensus::resend"),
-    ("refrain_feed::proven", "refrain_feed::proofs"),
-    ("refrain_storage::starts", "refrain_storage::incarnations"),
-    ("refrain_web::console::sign_on", "refrain_web::console::sso"),
-    ("refrain_web::people", "refrain_web::preference_center"),
+/// The crate, former path and current path of each renamed module. The first matching prefix wins,
+/// so each module must be listed before its parent.
+const RENAMED: [(&str, &str, &str); 20] = [
+    ("api", "rest::answers", "rest::responses"),
+    ("consensus", "duties::encrypting", "tasks::peer_encryption"),
+    ("consensus", "duties::kept", "tasks::spool"),
+    ("consensus", "duties::leadership", "tasks::handover"),
+    ("consensus", "duties::leading", "tasks::leader"),
+    ("consensus", "duties::news", "tasks::status_log"),
+    ("consensus", "duties::recalling", "tasks::backfill"),
+    ("consensus", "duties::succession", "tasks::failover"),
+    ("consensus", "duties::undoing", "tasks::import_undo"),
+    ("consensus", "duties::upkeep", "tasks::compaction"),
+    ("consensus", "duties", "tasks"),
+    ("consensus", "kept", "spool"),
+    ("consensus", "peers::recall", "peers::log_loss"),
+    ("consensus", "raft::machine", "raft::state_machine"),
+    ("consensus", "raft::room", "raft::snapshot_space"),
+    ("consensus", "resending", "resend"),
+    ("feed", "proven", "proofs"),
+    ("storage", "starts", "incarnations"),
+    ("web", "console::sign_on", "console::sso"),
+    ("web", "people", "preference_center"),
 ];
 
 /// Former and current paths of the modules that log and have moved within `refrain_consensus`.
@@ -138,9 +102,10 @@ fn with_crate_targets(filter: &str) -> String {
         }
     }
     for directive in &mut directives {
-        let renamed = RENAMED.iter().find_map(|(former, current)| {
-            let rest = directive.trim().strip_prefix(former)?;
-            Some(format!("{current}{rest}"))
+        let renamed = RENAMED.iter().find_map(|(name, former, current)| {
+            let former = format!("refrain_{name}::{former}");
+            let rest = directive.trim().strip_prefix(&former)?;
+            Some(format!("refrain_{name}::{current}{rest}"))
         });
         if let Some(renamed) = renamed {
             *directive = renamed;
