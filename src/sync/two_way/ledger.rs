@@ -6,7 +6,7 @@
 
 use std::{
     collections::HashMap,
-    fs::{self, DirBuilder, File},
+    fs::{DirBuilder, File},
     io::{self, BufRead as _, BufReader, BufWriter, Write as _},
     os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
@@ -255,6 +255,8 @@ fn write(file: &File, records: impl Iterator<Item = Record>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn listed(as_of: u64) -> Entry {
