@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use refrain_domain::{Body, ChangeGates, NodeId};
 
-use crate::{core::Core, tasks::ticks};
+use crate::{core::Core, tasks::timer::ticks};
 
 /// The polling interval. A new leader must wait until the gate leases granted by the previous
 /// leader have expired. In an idle cluster, this wait does not begin until the first poll after the

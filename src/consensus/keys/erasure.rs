@@ -22,7 +22,7 @@ use crate::{
     core::Core,
     limits::{ERASURE_INTERVAL, MAX_WRAPPING_KEYS, REWRAP_TIMEOUT, TASK_INTERVAL},
     status::pending_erasure,
-    tasks::ticks,
+    tasks::timer::ticks,
 };
 
 pub async fn erase(core: Arc<Core>) {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     core::Core,
     limits::{KEY_FETCH_INTERVAL, TASK_INTERVAL},
-    tasks::ticks,
+    tasks::timer::ticks,
 };
 
 pub async fn maintain(core: Arc<Core>) {

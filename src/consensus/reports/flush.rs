@@ -13,7 +13,7 @@ use crate::{
     core::Core,
     errors::Unavailable,
     limits::{REPORT_FLUSH_INTERVAL, USAGE_REPORT_TIMEOUT, VIOLATION_FLUSH_INTERVAL},
-    tasks::ticks,
+    tasks::timer::ticks,
 };
 
 impl Core {

@@ -13,7 +13,7 @@ use refrain_domain::{
 };
 use refrain_storage::{journal::Journal, off_thread};
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::Core,
     limits::{

@@ -9,7 +9,7 @@ use refrain_proto::peer::FetchJournalRequest;
 use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::Core,
     limits::{

@@ -18,7 +18,7 @@ use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderRequest};
 use refrain_domain::State;
 use tokio::time::timeout;
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::Core,
     peers::network::PeerLink,

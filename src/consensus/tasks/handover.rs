@@ -12,7 +12,7 @@ use refrain_proto::peer::DescribeReply;
 use refrain_storage::space::ACCEPT_FROM;
 use tokio::time::Instant;
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::Core,
     errors::{AdminError, Unavailable},

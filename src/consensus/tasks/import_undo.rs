@@ -8,7 +8,7 @@ use refrain_domain::{
 };
 use refrain_storage::{journal::Journal, off_thread};
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::Core,
     limits::{FEED_READ_BYTES, MAX_UNDO_IDENTIFIERS, MAX_UNDO_LINKS, MAX_UNDO_WORK, TASK_INTERVAL},

@@ -12,12 +12,11 @@ mod log_ring;
 pub mod peer_encryption;
 pub mod recovery;
 mod status_log;
+pub mod timer;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::keys::{erasure, maintenance, signing};
 use crate::{core::Core, gates, reports::flush, spool};
@@ -44,12 +43,4 @@ pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(import_undo::run(core.clone()));
     tasks.spawn(gates::eviction::evict_silent(core.clone()));
     tasks.spawn(status_log::run(core.clone()));
-}
-
-/// Returns an interval whose first tick is immediate. A missed tick delays the following ones
-/// instead of causing a burst.
-pub fn ticks(period: Duration) -> Interval {
-    let mut ticks = interval(period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{
     core::{Core, Parts},
     limits::TASK_INTERVAL,

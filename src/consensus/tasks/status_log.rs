@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use refrain_domain::NodeId;
 use tokio::time::Instant;
 
-use super::ticks;
+use super::timer::ticks;
 use crate::{core::Core, limits::STATUS_POLL_INTERVAL};
 
 pub async fn run(core: Arc<Core>) {
