@@ -92,12 +92,6 @@ impl Authority {
             .await?)
     }
 
-    /// Returns whether the feature level allows gates, according to the local state, which may be
-    /// stale.
-    pub fn supports_gates(&self) -> bool {
-        self.consensus.with_state(State::admits_gates)
-    }
-
     /// Returns whether any gate is registered, according to the local state. The result may be
     /// stale, so never use it to skip waiting for gates.
     pub fn has_gates(&self) -> bool {

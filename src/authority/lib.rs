@@ -17,9 +17,9 @@ use refrain_auth::{
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Evidence, Millis, Namespace, ProcessingReport, Proposal,
-    PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName, SharedTable,
-    State, SubjectToken, Token, TokenSettings, Violations,
+    Body, CommandOutcome, EncodedProposal, Evidence, Feature, Millis, Namespace, ProcessingReport,
+    Proposal, PurposeName, Registry, Rejection, ReportVerdict, Revision, Sealer, ServiceName,
+    SharedTable, State, SubjectToken, Token, TokenSettings, Violations,
 };
 use refrain_proof::JournalSigner;
 use refrain_proto::v1::{ExportEvidenceKeysRequest, ExportEvidenceKeysResponse};
@@ -264,22 +264,9 @@ impl Authority {
             .with_state(|state| state.token_settings(namespace))
     }
 
-    /// Returns whether the cluster is at feature level 9 or higher, according to the local state.
-    /// At those levels, consent evidence and the record that a person repeated an opt-out both
-    /// survive the loss of a node.
-    pub fn has_durable_proof(&self) -> bool {
-        self.consensus.with_state(State::has_durable_proof)
-    }
-
-    /// Returns whether opt-outs can have a channel and a reference at the current feature level.
-    pub fn records_channels(&self) -> bool {
-        self.consensus.with_state(State::feature_level) >= refrain_domain::CHANNEL_LEVEL
-    }
-
-    /// Returns whether violation events record every affected subject at the current feature level.
-    pub fn records_all_violation_subjects(&self) -> bool {
-        self.consensus
-            .with_state(State::lists_all_violation_subjects)
+    /// Returns whether a rule is in effect according to the local state, which may be stale.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.consensus.with_state(|state| state.supports(feature))
     }
 
     /// Returns the local purpose registry. It may be stale, so use it to resolve names but never to

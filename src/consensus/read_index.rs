@@ -19,9 +19,6 @@ use super::raft::state_machine::StateMachine;
 use super::raft::types::{Peer, StoredMembership, Types, Vote, term_and_index};
 use crate::limits::CONFIRM_HEDGE_DELAY;
 
-/// The feature level at which all members support the `Confirm` and `Silent` messages.
-pub const QUORUM_CHECK_LEVEL: u32 = 5;
-
 /// Number of rounds between quorum checks in which the leader contacts all voters. In the other
 /// rounds, the leader initially contacts only enough voters to form a quorum.
 const FULL_ROUND_INTERVAL: u64 = 64;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
-use refrain_domain::{Millis, State};
+use refrain_domain::{Feature, Millis};
 use refrain_proto::peer::ReadIndexRequest;
 use refrain_telemetry::traces;
 use tokio::sync::mpsc;
@@ -20,7 +20,7 @@ use super::core::{
 };
 use super::errors::Unavailable;
 use super::peers::{pipe::Pipe, traced};
-use super::read_index::{LeaderState, QUORUM_CHECK_LEVEL, QuorumCheck};
+use super::read_index::{LeaderState, QuorumCheck};
 use crate::limits::{LEADER_RETRY_DELAY, MAX_PENDING_READS, READ_ROUND_TIMEOUT};
 
 impl Core {
@@ -123,10 +123,10 @@ impl Core {
         if self.loss_detector.has_lost_log() {
             return Err(Unavailable::Recovering);
         }
-        let leadership = if self.with_state(State::feature_level) < QUORUM_CHECK_LEVEL {
-            None
-        } else {
+        let leadership = if self.supports(Feature::QuorumChecks) {
             LeaderState::current(&self.raft).await?
+        } else {
+            None
         };
         let index = match leadership {
             Some(leadership) if quorum.confirm(&leadership).await => leadership.committed,

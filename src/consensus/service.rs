@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
 use openraft::storage::Snapshot;
-use refrain_domain::{EncodedProposal, NodeId, Principal, encode_reply};
+use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply};
 use refrain_proto::{
     peer::{
         AdministerReply, AdministerRequest, DescribeReply, DescribeRequest, Envelope,
@@ -482,7 +482,7 @@ impl Peer for PeerService {
         let mut keys = self.0.held_keys();
         // Share keys only at feature level 9 or higher. At lower levels, peers may be
         // unauthenticated.
-        let shared = self.0.with_state(refrain_domain::State::has_durable_proof);
+        let shared = self.0.supports(Feature::KeyReplication);
         keys.retain(|key| shared && ids.iter().any(|id| id[..] == key.id().0));
         let keys = keys.iter().map(replication::to_wire).collect();
         Ok(Response::new(FetchWrappingKeysReply { keys }))

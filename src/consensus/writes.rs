@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
-    Body, CommandOutcome, EncodedProposal, Proposal, RegisteredGate, Rejection, State, decode_reply,
+    Body, CommandOutcome, EncodedProposal, Proposal, RegisteredGate, Rejection, decode_reply,
 };
 use refrain_proto::peer::{ProposeRequest, propose_reply};
 use refrain_telemetry::traces;
@@ -215,8 +215,10 @@ impl Core {
     /// Rejects a command that requires a higher feature level than the cluster has enabled. Members
     /// that run different versions could apply such a command differently.
     async fn check_level(&self, body: &Body) -> Result<(), WriteError> {
-        let needed = body.required_level();
-        let is_enabled = || needed <= self.with_state(State::feature_level).max(1);
+        let Some(feature) = body.required_feature() else {
+            return Ok(());
+        };
+        let is_enabled = || self.supports(feature);
         if is_enabled() {
             return Ok(());
         }
@@ -230,7 +232,7 @@ impl Core {
             return Ok(());
         }
         Err(WriteError::Rejected(Rejection::FeatureLevelNeeded {
-            needed,
+            needed: feature.level(),
         }))
     }
 

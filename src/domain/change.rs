@@ -5,6 +5,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 
+use super::feature::Feature;
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::names::{IdentifierType, Namespace, Principal, PurposeName, ServiceName};
 use super::purpose::Purpose;
@@ -99,15 +100,14 @@ impl NamespaceSettings {
         Err(Rejection::NamespaceSettingsInvalid { why })
     }
 
-    /// Returns the minimum feature level that supports these settings.
-    pub fn required_level(&self) -> u32 {
+    /// Returns the newest feature that these settings need.
+    pub fn required_feature(&self) -> Option<Feature> {
         let basic = self.linked_types.is_empty()
             && self.ask_again_after_days.is_none()
             && self.parent.is_none();
         match self.phone_country {
-            Some(_) => 4,
-            None if basic => 1,
-            None => 3,
+            Some(_) => Some(Feature::AlternateTokens),
+            None => (!basic).then_some(Feature::NamespaceSettings),
         }
     }
 }

@@ -16,6 +16,7 @@ use super::encoding::{self, DecodeError, Stored as _};
 use super::erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 use super::evidence::SealedEvidence;
 use super::evidence_access::{ExportEvidenceKeys, ReadEvidence};
+use super::feature::{FEATURE_LEVEL, Feature};
 use super::gate::ChangeGates;
 use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
 use super::member::{Member, RecordMembership};
@@ -27,69 +28,6 @@ use super::token::{KeyFingerprint, SubjectToken, TokenRole};
 use super::usage::ReportUsage;
 
 pub use proposal::EncodedProposal;
-
-/// The highest feature level that this build supports. The cluster's feature level determines how
-/// commands are applied and which data is included in snapshots.
-///
-/// The rules of a released level never change, because members running different versions must
-/// apply each command identically. Each level added the following:
-///
-/// 1. The baseline: all behavior not listed below.
-/// 2. Opt-ins and single-person overrides do not affect opt-outs that were recorded after the
-///    opt-in or override was requested (`state/preferences/stale_opt_ins.rs`).
-/// 3. An opt-out covers all of the person's linked identifiers, and the purposes that contain or
-///    replace the opted-out purpose. It is accepted even if the rest of the request is rejected.
-/// 4. Imported lists are stored separately from stated preferences, and imports can be undone
-///    (`state/preferences/lists.rs`). An identifier can have several tokens.
-/// 5. Restoring a backup creates a new cluster (`state/restored.rs`), and nodes reject unencrypted
-///    peer connections. Commands are applied as at level 4.
-/// 6. An opt-in revokes an earlier repeated opt-out even if both have the same timestamp.
-///    Timestamps can be equal when the leader's clock is behind (`state/preferences/propagate.rs`).
-/// 7. Evidence can be read, and each read is recorded. Violation events list every affected person,
-///    and override events include the scope, expiry and reason. The size of an import is compared
-///    with that of the previous import, even if the previous one finished only recently.
-/// 8. Gates can be registered, and writes wait for them (`state/gates`).
-/// 9. Repeated opt-outs are recorded in the journal (`state/preferences/repeats.rs`). When a
-///    consent ends, any opt-out that it had revoked takes effect again. Identifiers linked in a
-///    parent namespace are also linked in its children. Idempotency keys may be opaque strings.
-///    Nodes replicate and export evidence keys.
-/// 10. The Raft log uses a write-ahead ring. Commands are applied as at level 9.
-/// 11. Rows can be appended to a list without an import (`state/append.rs`). A repeated opt-in
-///     records its later time (`state/preferences/redundancy.rs`).
-/// 12. An opt-out that staff enter has a channel and may have an encrypted reference. It is never
-///     redundant.
-/// 13. A command is rejected if its tokens were derived with outdated namespace settings. An empty
-///     list frees its slot, and rows are applied only if all of their lists fit
-///     (`state/registry/namespaces/slots.rs`).
-pub const FEATURE_LEVEL: u32 = 13;
-
-/// The first feature level at which a command can carry the digest of its token settings.
-pub const SETTINGS_DIGEST_LEVEL: u32 = 13;
-
-/// The first feature level at which an empty list frees its slot, and at which a command checks all
-/// of its lists before it changes any.
-pub const SLOT_REUSE_LEVEL: u32 = 13;
-
-/// The first feature level at which an opt-out can have a channel and a reference.
-pub const CHANNEL_LEVEL: u32 = 12;
-
-/// The first feature level at which rows can be appended to a list, and at which a repeated opt-in
-/// records its later time.
-pub const APPEND_LEVEL: u32 = 11;
-
-/// The first feature level at which an opt-out covers linked identifiers and related purposes.
-pub const PERSON_WIDE_OPT_OUTS_LEVEL: u32 = 3;
-
-/// The first feature level at which violation events list every affected person and override events
-/// include the override's terms.
-pub const DETAILED_EVENTS: u32 = 7;
-
-/// The first feature level that supports gates.
-pub const GATES: u32 = 8;
-
-/// The first feature level at which consent evidence and repeated opt-outs are stored durably
-/// enough to survive the loss of a node or of the whole cluster.
-pub const DURABLE_PROOF: u32 = 9;
 
 /// The direction of a preference change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
@@ -258,58 +196,35 @@ impl Body {
         }
     }
 
-    /// Returns the minimum feature level for this command. A member that supports only lower levels
-    /// would misinterpret the command.
-    pub fn required_level(&self) -> u32 {
-        match self {
-            Self::SetPreference(set) if set.channel.is_some() => CHANNEL_LEVEL,
-            _ if self.opaque_key().is_some() => DURABLE_PROOF,
-            Self::ExportEvidenceKeys(_) => DURABLE_PROOF,
-            Self::AppendRows(_) => APPEND_LEVEL,
-            Self::ChangeGates(_) => GATES,
-            Self::ReadEvidence(_) => 7,
-            Self::Propose(propose) if !propose.reason.is_empty() => 7,
-            Self::SetPreference(set) if set.list.is_some() => 4,
-            Self::ImportChunk(chunk) if chunk.list.is_some() => 4,
-            Self::EndUndone(_)
-            | Self::Propose(Propose {
-                change: ProposedChange::UndoImport(_),
-                ..
-            }) => 4,
-            // A request that sets `expressed_at` requires feature level 3 only if it contains an
-            // opt-in. A request with only opt-outs is accepted at every feature level, although the
-            // level affects how `expressed_at` is interpreted.
-            Self::SetPreference(set) if set.expressed_at.is_some() && !set.opt_in.is_empty() => 3,
-            Self::SetPreference(set)
-                if set.signal == Signal::Unconfirmed
-                    || set.region.is_some()
-                    || set.valid_for_days > 0
-                    || !set.consent_text.is_empty() =>
-            {
-                3
+    /// Returns the newest feature that this command needs. A member without that feature would
+    /// misinterpret the command.
+    pub fn required_feature(&self) -> Option<Feature> {
+        Some(match self {
+            Self::SetPreference(set) => return set.required_feature(),
+            Self::ConfigureNamespace(configure) => return configure.settings().required_feature(),
+            Self::PutPurpose(put) => return put.purpose.required_feature(),
+            Self::Propose(propose) if !propose.reason.is_empty() => Feature::DetailedEvents,
+            Self::Propose(propose) => match &propose.change {
+                ProposedChange::Settings(settings) => return settings.required_feature(),
+                ProposedChange::Purpose(purpose) => return purpose.required_feature(),
+                ProposedChange::UndoImport(_) => Feature::Lists,
+                ProposedChange::Unlink(_) => Feature::LinkedIdentifiers,
+                _ => return None,
+            },
+            Self::ReportSignal(report) if report.opaque_key.is_some() => Feature::OpaqueKeys,
+            Self::ImportChunk(chunk) if chunk.list.is_some() => Feature::Lists,
+            Self::AppendRows(_) => Feature::AppendRows,
+            Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
+            Self::ChangeGates(_) => Feature::Gates,
+            Self::ReadEvidence(_) => Feature::EvidenceReads,
+            Self::EndUndone(_) => Feature::Lists,
+            Self::LinkIdentifiers(_) | Self::RecallLinks(_) => Feature::LinkedIdentifiers,
+            Self::RemoveNamespace(_) => Feature::NamespaceSettings,
+            Self::DatePurposes(_) | Self::RemovePurpose(_) | Self::RenamePurpose(_) => {
+                Feature::PurposeSettings
             }
-            Self::Propose(Propose {
-                change: ProposedChange::Settings(settings),
-                ..
-            }) => settings.required_level(),
-            Self::ConfigureNamespace(configure) => configure.settings().required_level(),
-            Self::PutPurpose(put) => put.purpose.required_level(),
-            Self::Propose(Propose {
-                change: ProposedChange::Purpose(purpose),
-                ..
-            }) => purpose.required_level(),
-            Self::LinkIdentifiers(_)
-            | Self::RecallLinks(_)
-            | Self::Propose(Propose {
-                change: ProposedChange::Unlink(_),
-                ..
-            })
-            | Self::DatePurposes(_)
-            | Self::RemovePurpose(_)
-            | Self::RemoveNamespace(_)
-            | Self::RenamePurpose(_) => 3,
-            _ => 1,
-        }
+            _ => return None,
+        })
     }
 }
 
@@ -419,6 +334,24 @@ impl SetPreference {
             .iter()
             .rposition(|token| token.role != TokenRole::PhoneSuffix);
         &self.tokens[..last.map_or(0, |index| index + 1)]
+    }
+
+    fn required_feature(&self) -> Option<Feature> {
+        let has_terms = self.signal == Signal::Unconfirmed
+            || self.region.is_some()
+            || self.valid_for_days > 0
+            || !self.consent_text.is_empty();
+        // A dated opt-out is accepted at every level, although older levels ignore its date.
+        let is_dated_opt_in = self.expressed_at.is_some() && !self.opt_in.is_empty();
+        let newest_first = [
+            (self.channel.is_some(), Feature::Channels),
+            (self.opaque_key.is_some(), Feature::OpaqueKeys),
+            (self.list.is_some(), Feature::Lists),
+            (is_dated_opt_in, Feature::StatedTimes),
+            (has_terms, Feature::ConsentTerms),
+        ];
+        let mut features = newest_first.into_iter();
+        features.find_map(|(is_used, feature)| is_used.then_some(feature))
     }
 
     /// Returns whether the request contains an opt-out. Unconfirmed opt-ins do not count as

@@ -14,6 +14,7 @@ mod escape;
 mod event;
 mod evidence;
 mod evidence_access;
+mod feature;
 #[cfg(any(test, feature = "test-util"))]
 pub mod fixtures;
 mod gate;
@@ -50,11 +51,11 @@ pub use change::{
     Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
-    AddNamespace, AppendRows, Body, CHANNEL_LEVEL, Change, Channel, Command, ConfigureNamespace,
-    Create, DatePurposes, Decision, EncodedProposal, EndUndone, FEATURE_LEVEL, ImportChunk,
-    ImportRow, LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks,
-    RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetPreference,
-    SetSchemaFloor, Signal, TokensByNamespace,
+    AddNamespace, AppendRows, Body, Change, Channel, Command, ConfigureNamespace, Create,
+    DatePurposes, Decision, EncodedProposal, EndUndone, ImportChunk, ImportRow, LinkIdentifiers,
+    Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose,
+    RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
+    TokensByNamespace,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
@@ -66,6 +67,7 @@ pub use evidence::{
     WRAPPING_RANDOM_BYTES, WrappedKey, WrappingId,
 };
 pub use evidence_access::{ExportEvidenceKeys, ReadEvidence};
+pub use feature::{FEATURE_LEVEL, Feature, pending_features};
 pub use gate::{ChangeGates, RegisteredGate, Subscription};
 pub use ids::{EventId, Millis, NodeId, OpaqueKey, RequestId, Revision};
 pub use member::{Member, MembershipChange, PeerAddress, RecordMembership, Restored};

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::feature::Feature;
 use super::ids::{Millis, Revision};
 use super::names::PurposeName;
 use super::region::Region;
@@ -89,12 +90,12 @@ impl Purpose {
         Err(Rejection::PurposeInvalid { why })
     }
 
-    /// Returns the minimum feature level needed to register this definition.
-    pub fn required_level(&self) -> u32 {
+    /// Returns the feature that is needed to register this definition.
+    pub fn required_feature(&self) -> Option<Feature> {
         let basic = self.also_denied_by.is_empty()
             && self.regions.is_empty()
             && self.consent_text.is_empty();
-        if basic { 1 } else { 3 }
+        (!basic).then_some(Feature::PurposeSettings)
     }
 
     /// Returns whether a person without a recorded preference is denied in `region`.

@@ -3,7 +3,8 @@
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,
+    DecisionQuery, Feature, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken,
+    TokenRole,
 };
 use refrain_feed::Head;
 use refrain_proto::v1::{
@@ -135,7 +136,7 @@ impl Api {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             super::check_namespace(state, &namespace)?;
             // Return only one token per identifier until all members support multiple tokens.
-            Ok((tokens, state.has_list_partitions()))
+            Ok((tokens, state.supports(Feature::AlternateTokens)))
         });
         let (tokens, multi_token) = read.await?;
         let identifiers = SubjectToken::identifiers(&tokens);

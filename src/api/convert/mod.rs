@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 
 use prost_types::Timestamp;
 use refrain_domain::{
-    EventId, Evidence, IdentifierType, ListName, Millis, Namespace, NamespaceSettings, OpaqueKey,
-    Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES, SchemaFloor,
-    SealedEvidence, ServiceName, Signal, SubjectToken, Token, check_purposes, require_known_key,
+    EventId, Evidence, Feature, IdentifierType, ListName, Millis, Namespace, NamespaceSettings,
+    OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES,
+    SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token, check_purposes,
+    require_known_key,
 };
 use refrain_proto::v1;
 use tokio::time::Instant;
@@ -259,7 +260,7 @@ impl Api {
         let key = OpaqueKey::new(&self.parts().token_key, call.caller.principal(), text)?;
         Ok((
             "",
-            (opts_in || self.authority().has_durable_proof()).then_some(key),
+            (opts_in || self.authority().supports(Feature::OpaqueKeys)).then_some(key),
         ))
     }
 
@@ -309,7 +310,7 @@ impl Api {
         // The digest is replicated. Anyone with the token key could guess the contents of the
         // evidence and check the guess against the digest. To prevent this, hash the digest again
         // with `opt_in_link_key`, which gates never receive.
-        if self.authority().has_durable_proof() {
+        if self.authority().supports(Feature::BlindedEvidence) {
             encrypted.digest = self.parts().opt_in_link_key.blind(encrypted.digest);
         }
         Ok(encrypted)

@@ -17,7 +17,7 @@ use std::time::Duration;
 use openraft::{Raft, async_runtime::WatchReceiver as _};
 use refrain_base::clock::{Clock, Entropy};
 use refrain_domain::{
-    Body, EventId, KeyFingerprint, Millis, RequestId, Revision, SealingKey, State,
+    Body, EventId, Feature, KeyFingerprint, Millis, RequestId, Revision, SealingKey, State,
 };
 use refrain_net::{Connector, tls::certificate::Certificate};
 use refrain_proto::peer::Setting;
@@ -225,6 +225,11 @@ impl Core {
     /// `f` must return quickly, because the state machine cannot apply entries while `f` runs.
     pub fn with_state<T>(&self, f: impl FnOnce(&State) -> T) -> T {
         self.replica.with_state(f)
+    }
+
+    /// Returns whether a rule is in effect according to the local state, which may be stale.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.with_state(|state| state.supports(feature))
     }
 
     pub fn journal(&self) -> Arc<Journal> {

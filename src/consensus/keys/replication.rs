@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_domain::{Sealer, State, WrappedKey, WrappingId};
+use refrain_domain::{Feature, Sealer, State, WrappedKey, WrappingId};
 use refrain_proto::peer::{self, FetchWrappingKeysRequest, StoreWrappingKeyRequest};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -41,13 +41,14 @@ impl Core {
         let replicated = async {
             loop {
                 let key = self.own_key().ok_or(Unavailable::StorageFailed)?;
-                let legacy =
-                    |state: &State| state.feature_level() > 0 && !state.has_durable_proof();
+                let legacy = |state: &State| {
+                    state.feature_level() > 0 && !state.supports(Feature::KeyReplication)
+                };
                 if self.with_state(legacy) || self.is_on_majority(key.id()) {
                     return Ok(key);
                 }
                 let _replicating = self.keyring.replicating.lock().await;
-                if self.with_state(State::has_durable_proof) {
+                if self.supports(Feature::KeyReplication) {
                     self.send_key(&key, || self.is_on_majority(key.id())).await;
                 }
                 if !self.is_on_majority(key.id()) {
@@ -126,7 +127,7 @@ impl Core {
     /// are skipped.
     pub(crate) async fn fetch_keys(self: &Arc<Self>) -> io::Result<()> {
         let missing = self.missing_keys();
-        if missing.is_empty() || !self.with_state(State::has_durable_proof) {
+        if missing.is_empty() || !self.supports(Feature::KeyReplication) {
             return Ok(());
         }
         let ids: Vec<_> = missing.iter().map(|id| id.0.to_vec().into()).collect();

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use refrain_domain::{Body, ServiceName, State, Violations};
+use refrain_domain::{Body, Feature, ServiceName, State, Violations};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -29,7 +29,7 @@ impl Core {
         found: Vec<Violations>,
         deadline: Instant,
     ) -> Result<(), Unavailable> {
-        let names_all = self.with_state(State::lists_all_violation_subjects);
+        let names_all = self.supports(Feature::DetailedEvents);
         let Some(committed) = (self.violations).add(service, evaluated, found, names_all)? else {
             return Ok(());
         };

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 pub use self::{alarms::CONFIG_REJECTED, evidence::has_key, stats::NodeStats};
-use refrain_domain::{FEATURE_LEVEL, NodeId, State};
+use refrain_domain::{FEATURE_LEVEL, NodeId, State, pending_features};
 use refrain_proto::peer::{DescribeReply, PendingErasure, StateHash};
 
 use super::core::Core;
@@ -61,59 +61,6 @@ pub enum Role {
     Learner,
     /// Not a member yet. The node is waiting to be added to a cluster.
     None,
-}
-
-/// Operator-facing descriptions of the features that each feature level enables.
-const LEVEL_FEATURES: [(u32, &str); 9] = [
-    (
-        2,
-        "a retried or delayed opt-in no longer overrides a more recent opt-out",
-    ),
-    (
-        3,
-        "an opt-out covers all of a person's linked identifiers, and also applies to the parents \
-         of the opted-out purpose and to any purposes that replace the opted-out purpose",
-    ),
-    (
-        4,
-        "an opt-out applies to all equivalent forms of an email address or phone number, and \
-         imports can be undone",
-    ),
-    (5, "traffic between nodes must be encrypted"),
-    (
-        7,
-        "consent evidence can be retrieved (each retrieval is audited), proposals can include a \
-         reason, and violation events list every affected person",
-    ),
-    (
-        8,
-        "services can run gates, which make decisions from a local in-memory replica",
-    ),
-    (
-        9,
-        "consent evidence is replicated and backed up; repeated opt-outs are preserved when a \
-         backup is restored; idempotency keys can be opaque strings",
-    ),
-    (
-        12,
-        "an opt-out that staff enter can have a channel and a ticket reference",
-    ),
-    (
-        13,
-        "writes are verified against the current namespace settings without an extra round trip; \
-         an empty list frees its slot; a rejected import row never takes effect",
-    ),
-];
-
-/// Returns descriptions of the features that this binary supports but that are not enabled at
-/// `level`.
-fn waits_for_upgrade(level: u32) -> Vec<String> {
-    let pending = LEVEL_FEATURES
-        .iter()
-        .filter(|(required_level, _)| *required_level > level);
-    pending
-        .map(|(_, description)| (*description).to_owned())
-        .collect()
 }
 
 /// Builds this node's status report.
@@ -282,7 +229,7 @@ impl Core {
             // pending upgrades before then.
             waits_for_upgrade: match feature_level {
                 0 => Vec::new(),
-                level => waits_for_upgrade(level),
+                level => pending_features(level).map(str::to_owned).collect(),
             },
             feature_level,
             members: reports,

@@ -1,11 +1,10 @@
 //! Point-in-time node statistics for monitoring.
 
 use openraft::async_runtime::WatchReceiver as _;
-use refrain_domain::{Millis, Revision, State};
+use refrain_domain::{Millis, Revision, State, pending_features};
 use refrain_proto::v1::Connector;
 use refrain_storage::space::ACCEPT_FROM;
 
-use super::waits_for_upgrade;
 use crate::{core::Core, errors::Health};
 
 /// Point-in-time statistics of a node.
@@ -115,7 +114,7 @@ impl Core {
                 .drift(self.node_id(), &(self.parts.settings)())
                 .len(),
             feature_level,
-            waits_for_upgrade: waits_for_upgrade(feature_level.max(1)).len(),
+            waits_for_upgrade: pending_features(feature_level.max(1)).count(),
             replaced: self.replaced.count(),
             spooled_opt_outs: *self.spool.count().borrow(),
             certificate_expires_at: self.certificate_expires_at(),

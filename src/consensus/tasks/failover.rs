@@ -15,16 +15,11 @@ use std::{collections::BTreeSet, io::ErrorKind, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::{async_runtime::WatchReceiver as _, raft::TransferLeaderRequest};
-use refrain_domain::State;
+use refrain_domain::Feature;
 use tokio::time::timeout;
 
 use super::timer::ticks;
-use crate::{
-    core::Core,
-    peers::network::PeerLink,
-    raft::types::Vote,
-    read_index::{self, QUORUM_CHECK_LEVEL},
-};
+use crate::{core::Core, peers::network::PeerLink, raft::types::Vote, read_index};
 
 /// Watches for missed heartbeats, and starts an election once the leader appears to be gone.
 pub async fn run(core: Arc<Core>) {
@@ -68,7 +63,7 @@ pub async fn run(core: Arc<Core>) {
 fn failover_rank(core: &Core) -> Option<(Vote, String, u32)> {
     let own = core.node_id();
     let eligible = core.loss_detector.ensure_can_vote(own, None).is_ok()
-        && core.with_state(State::feature_level) >= QUORUM_CHECK_LEVEL;
+        && core.supports(Feature::QuorumChecks);
     let metrics = core.raft.metrics();
     let metrics = metrics.borrow_watched();
     let leader = metrics

@@ -4,13 +4,11 @@
 use std::sync::Arc;
 
 use crate::core::Core;
-
-/// The feature level from which the log uses the write-ahead ring.
-const LOG_RING_LEVEL: u32 = 10;
+use refrain_domain::Feature;
 
 pub async fn enable(core: Arc<Core>) {
     let mut progress = core.replica.progress();
-    while core.with_state(|state| state.feature_level() < LOG_RING_LEVEL) {
+    while !core.supports(Feature::LogRing) {
         if progress.changed().await.is_err() {
             return;
         }

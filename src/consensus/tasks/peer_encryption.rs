@@ -12,9 +12,7 @@ use crate::{
     core::{Core, Parts},
     limits::TASK_INTERVAL,
 };
-
-/// The feature level at which all members encrypt peer traffic.
-const PEER_ENCRYPTION_LEVEL: u32 = 5;
+use refrain_domain::Feature;
 /// The name of the marker file that is created in the data directory once encryption is required.
 const MARKER: &str = "encrypted_peers";
 
@@ -31,7 +29,7 @@ pub async fn enforce(core: Arc<Core>) {
     let mut ticks = ticks(TASK_INTERVAL);
     while !require_encryption.load(Ordering::Relaxed) {
         ticks.tick().await;
-        if core.with_state(|state| state.feature_level() < PEER_ENCRYPTION_LEVEL) {
+        if !core.supports(Feature::PeerEncryption) {
             continue;
         }
         match core

@@ -2,11 +2,12 @@
 //! applied.
 
 use super::{
-    Body, Create, FEATURE_LEVEL, ImportRow, LinkIdentifiers, RecallLinks, ReportSignal,
-    SetPreference, Signal, TokensByNamespace,
+    Body, Create, ImportRow, LinkIdentifiers, RecallLinks, ReportSignal, SetPreference, Signal,
+    TokensByNamespace,
 };
 use crate::{
     evidence::SealedEvidence,
+    feature::FEATURE_LEVEL,
     limits,
     names::PurposeName,
     purpose::{Purpose, is_version_label},

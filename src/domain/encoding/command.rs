@@ -4,8 +4,9 @@ use refrain_proto::persisted::{self, body::Kind};
 
 use super::{DecodeError, Stored, messages, one_of, required};
 use crate::{
-    command::{Body, Change, Command, FEATURE_LEVEL, Proposal, SetPreference},
+    command::{Body, Change, Command, Proposal, SetPreference},
     evidence::SealedEvidence,
+    feature::FEATURE_LEVEL,
 };
 
 messages! {

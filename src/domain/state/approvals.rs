@@ -17,6 +17,7 @@ use crate::{
     },
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{EventId, Millis},
     limits,
     names::{Namespace, Principal, PurposeName, ServiceName},
@@ -125,7 +126,7 @@ impl Apply<'_> {
     /// Returns the event detail for an approved override. From feature level 7 onward, the detail
     /// includes the override's terms.
     fn approved_detail(&self, change: &ProposedChange) -> Detail {
-        if self.state.lists_all_violation_subjects() {
+        if self.state.supports(Feature::DetailedEvents) {
             Detail::Proposed(Box::new(change.clone()))
         } else {
             Detail::None
@@ -382,7 +383,7 @@ impl State {
                 not exist",
             );
         };
-        let totals = if self.lists_all_violation_subjects() {
+        let totals = if self.supports(Feature::DetailedEvents) {
             totals
         } else {
             &[]

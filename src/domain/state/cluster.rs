@@ -7,8 +7,9 @@ use super::apply::Apply;
 use super::fold::inconsistent;
 use super::registry::{Namespaces, purpose_since};
 use crate::{
-    command::{Create, DURABLE_PROOF, FEATURE_LEVEL, RaiseFeatureLevel},
+    command::{Create, RaiseFeatureLevel},
     event::{Detail, EventKind},
+    feature::{FEATURE_LEVEL, Feature},
     ids::Millis,
     outcome::Reply,
     purpose::Purpose,
@@ -43,10 +44,14 @@ impl State {
         self.cluster.map_or(0, |cluster| cluster.feature_level)
     }
 
-    /// Returns whether the cluster is at feature level 9 or higher. Among other changes, this level
-    /// records repeated opt-outs in the journal and replicates wrapping keys.
-    pub fn has_durable_proof(&self) -> bool {
-        self.feature_level() >= DURABLE_PROOF
+    /// Returns whether a rule is in effect at the current feature level.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.feature_level() >= feature.level()
+    }
+
+    /// Returns whether raising the feature level from `level_before` has enabled a rule.
+    pub(super) fn has_gained(&self, feature: Feature, level_before: u32) -> bool {
+        level_before < feature.level() && self.supports(feature)
     }
 
     pub fn fold_created(&mut self, create: &Create) -> Result<(), Rejection> {
@@ -107,11 +112,10 @@ impl Apply<'_> {
     pub fn raise_feature_level(&mut self, raise: RaiseFeatureLevel) -> Reply {
         let before = self.state.feature_level();
         if raise.level > before {
-            let was_person_wide = self.state.has_person_wide_opt_outs();
             let detail = Detail::FeatureLevel(raise.level);
             self.record(self.event(EventKind::FeatureLevel, detail))?;
             self.state.start_tracking_repeats(before);
-            self.state.start_link_backfill(was_person_wide);
+            self.state.start_link_backfill(before);
         }
         Ok(self.done())
     }

@@ -11,6 +11,7 @@ use crate::{
     command::{ImportChunk, ImportRow, Signal, TokensByNamespace},
     encoding::{DecodeError, Stored},
     event::ListRef,
+    feature::Feature,
     ids::RequestId,
     limits,
     names::{ListName, Namespace, Principal, ServiceName},
@@ -122,7 +123,7 @@ impl Apply<'_> {
                 next_row: expected,
             });
         }
-        if self.state.reuses_slots() {
+        if self.state.supports(Feature::SlotReuse) {
             (self.state).check_resumable(&chunk.namespace, chunk.import_id)?;
         }
         if let Some((name, _)) = &list {

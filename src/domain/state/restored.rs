@@ -10,9 +10,10 @@ use std::sync::Arc;
 use super::State;
 use crate::{
     change::Override,
-    command::{Body, FEATURE_LEVEL, Proposal, RaiseFeatureLevel},
+    command::{Body, Proposal, RaiseFeatureLevel},
     event::{Detail, Event, EventKind},
     evidence::WrappedKey,
+    feature::FEATURE_LEVEL,
     ids::{EventId, Millis, RequestId},
     member::Restored,
     names::Principal,
@@ -52,13 +53,13 @@ impl State {
     ///
     /// Each evidence key is set to [`WrappedKey::MISSING`] until the restore supplies the real key.
     pub fn fold_from_backup(&mut self, event: &Event) -> Result<(), Rejection> {
-        let was_person_wide = self.has_person_wide_opt_outs();
+        let level_before = self.feature_level();
         self.fold(event)?;
         if let Some(list) = event.list.as_ref().filter(|list| list.number > 0) {
             let partition = self.namespaces.slot_of(event)?;
             self.assign_import_number(partition, Some(list.number));
         }
-        self.start_link_backfill(was_person_wide);
+        self.start_link_backfill(level_before);
         if let (Some(namespace), Some(_)) = (&event.namespace, event.evidence_sha256) {
             self.insert_evidence_key(event, self.namespaces.id(namespace)?, WrappedKey::MISSING);
         }

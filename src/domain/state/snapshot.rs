@@ -16,8 +16,8 @@ use super::State;
 use super::cluster::Cluster;
 use super::preferences::{LinkBackfill, RecordPosition, Records};
 use crate::{
-    command::FEATURE_LEVEL,
     encoding::{DecodeError, Stored},
+    feature::FEATURE_LEVEL,
     ids::Millis,
     limits,
 };

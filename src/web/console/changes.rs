@@ -8,7 +8,7 @@ use refrain_api::{
     status::Failure,
 };
 use refrain_auth::{AccessScope, Permission, Requirement};
-use refrain_domain::{Namespace, PurposeName, State};
+use refrain_domain::{Feature, Namespace, PurposeName, State};
 use refrain_formats::labels;
 use refrain_proto::v1::{
     NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, UndoImport,
@@ -97,7 +97,7 @@ pub fn form_state(outcome: Result<FormOutcome, Failure>, fields: Fields) -> (Not
 /// feature level is too low to store reasons.
 pub fn reason_input(visitor: &Visitor, entered: &str) -> Markup {
     html! {
-        @if visitor.web.authority().records_all_violation_subjects() {
+        @if visitor.web.authority().supports(Feature::DetailedEvents) {
             label { "Reason" small { "Shown to the approver and in the audit log. Do not include \
                  personal data." }
                 input name="reason" required maxlength="1024" value=(entered);

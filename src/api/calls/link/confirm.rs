@@ -4,8 +4,8 @@
 use refrain_auth::{Caller, Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Body, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName, SetPreference,
-    Signal,
+    Body, Feature, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName,
+    SetPreference, Signal,
 };
 use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
@@ -141,8 +141,10 @@ impl Api {
     async fn supports_gates(&self, deadline: Instant) -> Result<bool, Failure> {
         let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptIn])?);
         let need = Requirement::anywhere(Permission::OptIn);
-        let read = authority.read(&caller, need, deadline, |state, _| Ok(state.admits_gates()));
-        Ok(authority.supports_gates() || read.await?)
+        let read = authority.read(&caller, need, deadline, |state, _| {
+            Ok(state.supports(Feature::Gates))
+        });
+        Ok(authority.supports(Feature::Gates) || read.await?)
     }
 
     /// Pairs each purpose with its description from the local registry, which may be stale.

@@ -7,8 +7,8 @@ mod confirm;
 use refrain_auth::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
-    Body, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal, State,
-    SubjectToken, TokensByNamespace,
+    Body, Feature, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal,
+    State, SubjectToken, TokensByNamespace,
 };
 use refrain_proto::v1::{
     CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
@@ -101,8 +101,8 @@ impl Api {
         let read = self.read(&call, needs, |state, _| {
             let tokens = self.tokens_at(state, &namespace, &identifiers)?;
             Ok((
-                convert::writable_tokens(tokens, state.has_list_partitions()),
-                state.has_durable_proof(),
+                convert::writable_tokens(tokens, state.supports(Feature::AlternateTokens)),
+                state.supports(Feature::ChildLinks),
                 LinkPurposes::resolve(state, &namespace, &purposes)?,
             ))
         });

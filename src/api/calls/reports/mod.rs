@@ -12,7 +12,7 @@ use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_domain::{
-    ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
+    Feature, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use refrain_storage::Pacer;
@@ -135,7 +135,7 @@ impl Api {
         // violations.
         if !namespace.is_probe() {
             let violations = {
-                let all_subjects = self.authority().records_all_violation_subjects();
+                let all_subjects = self.authority().supports(Feature::DetailedEvents);
                 let principal = call.caller.principal();
                 aggregate_violations(&namespace, &service, principal, &evaluated, all_subjects)
             };

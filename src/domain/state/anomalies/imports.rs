@@ -6,14 +6,11 @@ use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use crate::{
     anomaly::{Anomaly, AnomalyKind},
+    feature::Feature,
     ids::{Millis, RequestId},
     limits,
     names::Principal,
 };
-
-/// From this feature level, when a principal starts an import, any idle imports by that principal
-/// in the same namespace are marked as finished.
-const END_ON_NEXT_IMPORT_LEVEL: u32 = 7;
 
 /// Row counts of running and recently finished imports.
 #[derive(Debug, Clone, Default)]
@@ -50,7 +47,7 @@ impl Apply<'_> {
     pub fn measure_import(&mut self, id: RequestId, namespace: NamespaceId, rows: u64) {
         let updated_at = self.state.log_time;
         let is_new = !self.state.anomalies.imports.running.contains_key(&id);
-        if is_new && self.state.feature_level() >= END_ON_NEXT_IMPORT_LEVEL {
+        if is_new && self.state.supports(Feature::ConsecutiveImports) {
             self.end_previous_imports(namespace);
         }
         let sizes = &mut self.state.anomalies.imports;

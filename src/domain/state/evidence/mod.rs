@@ -18,6 +18,7 @@ use crate::{
     event::{Detail, Event, EventKind},
     evidence::{WrappedKey, WrappingId},
     evidence_access::{EvidenceRead, ReadEvidence},
+    feature::Feature,
     ids::Revision,
     limits,
     outcome::{CommandOutcome, Reply},
@@ -235,7 +236,7 @@ impl Apply<'_> {
     }
 
     pub fn rewrap_evidence(&mut self, rewrap: &RewrapEvidence) -> CommandOutcome {
-        let checks_target = self.state.has_durable_proof();
+        let checks_target = self.state.supports(Feature::KeyReplication);
         let evidence = &mut self.state.evidence;
         let mut erased = false;
         for (revision, key) in &rewrap.keys {

@@ -17,7 +17,6 @@ use super::State;
 use super::apply::Apply;
 use super::snapshot::append;
 use crate::{
-    command::GATES,
     encoding::{DecodeError, Stored as _},
     gate::{ChangeGates, RegisteredGate},
     limits,
@@ -58,12 +57,6 @@ impl State {
 
     pub fn has_gates(&self) -> bool {
         !self.gates.registered.is_empty()
-    }
-
-    /// Returns whether the cluster's feature level supports gates. Gates receive a copy of the
-    /// token key, so once gates are supported, that key may exist outside the cluster.
-    pub fn admits_gates(&self) -> bool {
-        self.feature_level() >= GATES
     }
 
     /// Returns the lease duration for newly registered gates, in milliseconds.

@@ -18,9 +18,9 @@ use super::usage::LastReports;
 use super::{State, push_bounded};
 use crate::{
     change::Override,
-    command::DETAILED_EVENTS,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{EventId, Millis, Revision},
     limits,
     monitor::{ReportCounts, ReportViolations, Score, Violations},
@@ -81,7 +81,7 @@ pub struct ViolationEntry {
 impl Apply<'_> {
     /// Applies a node's violation report. Duplicate reports are ignored.
     pub fn report_violations(&mut self, report: &ReportViolations) -> Reply {
-        fits(report.fits_legacy_limits() || self.state.lists_all_violation_subjects())?;
+        fits(report.fits_legacy_limits() || self.state.supports(Feature::DetailedEvents))?;
         let monitor = Arc::make_mut(&mut self.state.monitor);
         if monitor.count_report(report, self.state.log_time) {
             for (ordinal, violations) in (0_u64..).zip(&report.found) {
@@ -107,11 +107,6 @@ impl Apply<'_> {
 }
 
 impl State {
-    /// Returns whether violation events list every affected subject, as opposed to a sample.
-    pub fn lists_all_violation_subjects(&self) -> bool {
-        self.feature_level() >= DETAILED_EVENTS
-    }
-
     /// Returns the most recently ended overrides, oldest first.
     pub fn ended_overrides(&self) -> impl Iterator<Item = &PastOverride> {
         self.monitor.ended.iter()

@@ -9,6 +9,7 @@ use super::change::SubjectChange;
 use super::record::Key;
 use crate::{
     command::{Body, SetPreference},
+    feature::Feature,
     outcome::{CommandOutcome, Reply},
     rejection::Rejection,
 };
@@ -22,7 +23,7 @@ impl State {
             Body::ReportSignal(_) => true,
             _ => false,
         };
-        opts_out && self.has_person_wide_opt_outs()
+        opts_out && self.supports(Feature::AcceptedOptOuts)
     }
 
     /// Returns whether the change's opt-outs are all still in effect for all of the person's

@@ -8,11 +8,11 @@ use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::Records;
-use crate::command::PERSON_WIDE_OPT_OUTS_LEVEL;
 use crate::{
     command::{Body, Change, Channel, ReportSignal, SetPreference, Signal, TokensByNamespace},
     event::{Detail, Event, EventKind, EventToken},
     evidence::SealedEvidence,
+    feature::Feature,
     ids::{EventId, Millis},
     names::{Namespace, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
@@ -71,7 +71,9 @@ impl SubjectChange<'_> {
 impl Apply<'_> {
     pub fn set_preference(&mut self, set: &SetPreference) -> Reply {
         match self.apply_full_request(set) {
-            Err(rejection) if set.has_opt_out() && self.state.has_person_wide_opt_outs() => {
+            Err(rejection)
+                if set.has_opt_out() && self.state.supports(Feature::AcceptedOptOuts) =>
+            {
                 self.apply_opt_outs_only(set, rejection)
             }
             reply => reply,
@@ -199,8 +201,7 @@ impl Apply<'_> {
     /// Creates the event for a change and applies it to the state. If the change is redundant,
     /// returns the existing event instead.
     pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
-        let person_wide = self.state.has_person_wide_opt_outs();
-        if !person_wide {
+        if !self.state.supports(Feature::StatedTimes) {
             change.expressed_at = None;
         }
         if change.opt_in.is_empty()
@@ -213,7 +214,9 @@ impl Apply<'_> {
         if let Some(existing) = self.state.find_redundant(&change) {
             self.state.repeat_count += 1;
             self.state.track_repeat(&change);
-            if person_wide && change.signal != Signal::Unconfirmed {
+            if self.state.supports(Feature::LinkedIdentifiers)
+                && change.signal != Signal::Unconfirmed
+            {
                 self.link_and_propagate(&change)?;
             }
             return Ok(Recorded {
@@ -253,7 +256,7 @@ impl Apply<'_> {
                     .any(|purpose| changes(subject, *purpose))
         });
         let affected: Vec<&SubjectToken> = affected.collect();
-        if person_wide && change.signal == Signal::Gpc {
+        if state.supports(Feature::StatedTimes) && change.signal == Signal::Gpc {
             // When a browser signal is repeated, keep the timestamp of its first occurrence.
             let mut since = Some(Millis(0));
             for subject in &affected {
@@ -331,7 +334,7 @@ impl Apply<'_> {
         if change.signal != Signal::Import && !change.namespace.is_probe() {
             self.count_change(change.namespace, change.namespace_id, &reversed);
         }
-        if person_wide && change.signal != Signal::Unconfirmed {
+        if self.state.supports(Feature::LinkedIdentifiers) && change.signal != Signal::Unconfirmed {
             self.link_and_propagate(&change)?;
         }
         Ok(recorded)
@@ -368,12 +371,6 @@ impl State {
         })
     }
 
-    /// Returns whether opt-outs extend to a person's linked identifiers and to related purposes
-    /// (feature level 3).
-    pub fn has_person_wide_opt_outs(&self) -> bool {
-        self.feature_level() >= PERSON_WIDE_OPT_OUTS_LEVEL
-    }
-
     pub fn fold_preference(&mut self, event: &Event) -> Result<(), Rejection> {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.slot_of(event)?;
@@ -383,7 +380,7 @@ impl State {
             self.track_opt_in(at);
         }
         // Identifiers that appear in the same request belong to the same person, so link them.
-        if self.has_person_wide_opt_outs()
+        if self.supports(Feature::LinkedIdentifiers)
             && event.follows.is_none()
             && event.signal != Signal::Unconfirmed
         {

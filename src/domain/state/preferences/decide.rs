@@ -10,6 +10,7 @@ use super::records::SubjectRecords;
 use crate::{
     change::Override,
     command::Decision,
+    feature::Feature,
     ids::{EventId, Millis, Revision},
     limits,
     names::{Namespace, PurposeName, ServiceName},
@@ -373,7 +374,7 @@ impl State {
     pub fn suspends(&self, active_override: &Override, opt_out: &Record) -> bool {
         let stated_at = opt_out.stated_at().max(opt_out.repeated_at());
         active_override.terms.subject.is_none()
-            || !self.has_person_wide_opt_outs()
+            || !self.supports(Feature::NewerOptOutsBeatOverrides)
             || stated_at < active_override.proposed_at
     }
 
@@ -498,7 +499,7 @@ impl State {
         if let Some(direct) = self.denial_at(view, purpose, &|record| counts(purpose, record)) {
             return visit(direct);
         }
-        if !self.has_person_wide_opt_outs() {
+        if !self.supports(Feature::DescendantOptOuts) {
             return;
         }
         let recorded = view.own.iter().chain(view.inherited.iter());
@@ -517,7 +518,7 @@ impl State {
         // opt-in to the descendant does not. At feature level 9 and above, such opt-ins are
         // filtered out before the newest record is chosen. At lower levels, such an opt-in can hide
         // an older opt-out from the descendant.
-        let opt_outs_only = self.has_durable_proof();
+        let opt_outs_only = self.supports(Feature::OptOutsOutliveConsent);
         let denial = descendants.filter_map(|descendant| {
             self.denial_at(view, descendant, &|record| {
                 counts(descendant, record) && (record.opts_out() || !opt_outs_only)

@@ -6,6 +6,7 @@ use super::decide::DecisionQuery;
 use crate::{
     command::{Change, Decision},
     event::{Event, EventKind},
+    feature::Feature,
     limits,
     names::{PurposeName, ServiceName},
     registry::PurposeId,
@@ -22,7 +23,7 @@ impl State {
         let Some(namespace) = event
             .namespace
             .as_ref()
-            .filter(|_| self.has_person_wide_opt_outs())
+            .filter(|_| self.supports(Feature::EventDecisions))
         else {
             return event;
         };

@@ -12,6 +12,7 @@ use crate::{
     command::{EndUndone, SetPreference, Signal},
     event::{Detail, Event, EventKind, EventToken, ListRef},
     evidence::SealedEvidence,
+    feature::Feature,
     ids::{EventId, Millis},
     names::{ListName, Namespace, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
@@ -19,9 +20,6 @@ use crate::{
     rejection::Rejection,
     token::SubjectToken,
 };
-
-/// The feature level from which each imported list has its own partition.
-const LIST_PARTITIONS_LEVEL: u32 = 4;
 
 /// A row of an imported list, with names resolved to IDs.
 pub struct ListRow<'a> {
@@ -51,10 +49,6 @@ struct ListRemoval<'a> {
 }
 
 impl State {
-    pub fn has_list_partitions(&self) -> bool {
-        self.feature_level() >= LIST_PARTITIONS_LEVEL
-    }
-
     /// Resolves the import that `undo` refers to. Fails if it is unknown, already undone or cannot
     /// be undone.
     pub fn import_to_undo(&self, undo: &UndoImport) -> Result<ListRef, Rejection> {
@@ -301,7 +295,9 @@ impl Apply<'_> {
         // A child may have been removed since the request was created. Below feature level 13, that
         // rejects the request after it has changed the parent's list.
         let (state, parent) = (&*self.state, self.state.namespaces.id(&set.namespace)?);
-        let is_child = |name| !state.reuses_slots() || state.child(parent, name).is_some();
+        let is_child = |name| {
+            !state.supports(Feature::AtomicListChanges) || state.child(parent, name).is_some()
+        };
         let children: Vec<_> = set
             .children
             .iter()

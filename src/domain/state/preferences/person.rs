@@ -12,6 +12,7 @@ use crate::{
     change::Unlink,
     command::{LinkIdentifiers, RecallLinks, TokensByNamespace},
     event::{Detail, Event, EventKind, ListRef},
+    feature::Feature,
     ids::{EventId, Revision},
     names::{Namespace, ServiceName},
     outcome::{CommandOutcome, Reply},
@@ -41,8 +42,8 @@ impl State {
 
     /// If a feature level upgrade has just enabled identifier linking, schedules a journal scan
     /// that creates links from all earlier events.
-    pub fn start_link_backfill(&mut self, was_person_wide: bool) {
-        if !was_person_wide && self.has_person_wide_opt_outs() {
+    pub fn start_link_backfill(&mut self, level_before: u32) {
+        if self.has_gained(Feature::LinkedIdentifiers, level_before) {
             self.link_backfill.scan_until = self.revision;
         }
     }
@@ -174,7 +175,7 @@ impl Apply<'_> {
         self.propagate(id, namespace, tokens, change.service)?;
         self.link_in_parent(id, tokens, change.service)?;
         self.link_in_children(id, change.children, change.service)?;
-        if !change.opt_out.is_empty() || !self.state.has_durable_proof() {
+        if !change.opt_out.is_empty() || !self.state.supports(Feature::ChildLinks) {
             for (child, tokens) in change.children {
                 self.propagate_to_child(change, child, tokens)?;
             }
@@ -233,7 +234,7 @@ impl Apply<'_> {
         service: &ServiceName,
     ) -> Result<(), Rejection> {
         for (name, tokens) in children {
-            if self.state.has_durable_proof()
+            if self.state.supports(Feature::ChildLinks)
                 && let Some(id) = self.state.child(parent, name)
                 && self.state.would_link(id, tokens).0
             {

@@ -13,6 +13,7 @@ use super::records::SubjectRecords;
 use crate::{
     command::Signal,
     event::{Detail, Event, EventKind, EventToken},
+    feature::Feature,
     ids::{EventId, Millis, Revision},
     limits,
     names::{Namespace, ServiceName},
@@ -20,10 +21,6 @@ use crate::{
     rejection::Rejection,
     token::SubjectToken,
 };
-
-/// The first feature level at which log order breaks the tie when a repeated opt-out and an opt-in
-/// have the same timestamp. If the opt-in comes later in the log, it revokes the opt-out.
-const REPEAT_ORDERING_LEVEL: u32 = 6;
 
 /// A pending update that copies one event's opt-outs to a set of linked identifiers, or removes the
 /// opt-outs from those identifiers.
@@ -102,7 +99,7 @@ impl State {
                 let since = records.revocation_threshold(
                     record,
                     *repeated_at,
-                    self.feature_level() >= REPEAT_ORDERING_LEVEL,
+                    self.supports(Feature::RepeatOrdering),
                 );
                 records.lacks(&self.registry, record, since)
                     || is_listed && records.in_slot(record.slot()).is_some_and(older)

@@ -12,6 +12,7 @@ use super::decide::{DecisionQuery, Verdict};
 use super::record::{Key, Record, RecordKind};
 use crate::{
     command::Change,
+    feature::Feature,
     ids::{EventId, Millis, Revision},
     names::{IdentifierType, ListName, Namespace, PurposeName},
     rejection::Rejection,
@@ -243,7 +244,7 @@ impl State {
         };
         // Below feature level 4, skip tokens derived from the last digits of a phone number,
         // because older nodes do not include those tokens in writes.
-        let known = self.has_list_partitions();
+        let known = self.supports(Feature::AlternateTokens);
         let known = tokens
             .iter()
             .filter(|subject| known || subject.role != TokenRole::PhoneSuffix);

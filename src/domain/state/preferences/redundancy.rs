@@ -7,7 +7,7 @@ use super::merge::RecordView;
 use super::record::{Key, Record, RecordKind};
 use super::records::SubjectRecords;
 use crate::{
-    command::APPEND_LEVEL,
+    feature::Feature,
     ids::Millis,
     limits,
     names::Namespace,
@@ -21,7 +21,7 @@ impl State {
     /// record is at least a day old.
     pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Record> {
         if change.is_direct_statement()
-            && self.has_person_wide_opt_outs()
+            && self.supports(Feature::LinkedIdentifiers)
             && !self.all_linked_opted_out(change)
         {
             return None;
@@ -81,7 +81,7 @@ impl State {
         let stated_at = change
             .expressed_at
             .map_or(self.log_time, |at| at.min(self.log_time));
-        self.feature_level() >= APPEND_LEVEL
+        self.supports(Feature::ConsentRenewal)
             && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
             && self.has_lists(change.namespace_id)
     }

@@ -24,6 +24,7 @@ use crate::{
     command::Signal,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind, EventToken},
+    feature::Feature,
     ids::Millis,
     limits,
     names::{IdentifierType, Principal},
@@ -88,7 +89,8 @@ impl State {
         let advanced = |record: &Record| {
             !record.opts_in() && at > record.repeated_at() && at >= record.stated_at()
         };
-        let Some(before) = before.filter(|record| self.has_durable_proof() && advanced(record))
+        let Some(before) =
+            before.filter(|record| self.supports(Feature::JournaledRepeats) && advanced(record))
         else {
             return;
         };
@@ -105,7 +107,7 @@ impl State {
 
     /// Advances `last_opt_in` for an opt-in expressed at time `at`.
     pub fn track_opt_in(&mut self, at: Millis) {
-        if self.has_durable_proof() {
+        if self.supports(Feature::JournaledRepeats) {
             self.pending_repeats.last_opt_in = self.pending_repeats.last_opt_in.max(at);
         }
     }

@@ -12,14 +12,12 @@ use super::record::Record;
 use crate::{
     change::OverrideTerms,
     command::{SetPreference, Signal},
+    feature::Feature,
     ids::Millis,
     limits,
     registry::PurposeId,
     rejection::Rejection,
 };
-
-/// The first feature level at which stale opt-ins are rejected and repeated opt-outs are tracked.
-const STALE_OPT_IN_CHECK_LEVEL: u32 = 2;
 
 /// The part of a subject's history that the sender of a request could have seen.
 #[derive(Clone, Copy)]
@@ -47,7 +45,9 @@ impl State {
         // Use `expressed_at`, if set, instead of the time of the request. An opt-in may be
         // submitted long after the person gave consent. It must not revoke opt-outs made in the
         // meantime, even if the caller has seen those opt-outs.
-        let expressed_at = set.expressed_at.filter(|_| self.has_person_wide_opt_outs());
+        let expressed_at = set
+            .expressed_at
+            .filter(|_| self.supports(Feature::StatedTimes));
         if expressed_at.is_some_and(|at| {
             at.0 > self
                 .log_time
@@ -62,7 +62,7 @@ impl State {
         };
         let undated = set.signal == Signal::Operator || set.opaque_key.is_some();
         let needs_expressed_at =
-            self.has_person_wide_opt_outs() && expressed_at.is_none() && undated;
+            self.supports(Feature::StatedTimes) && expressed_at.is_none() && undated;
         let namespace = self.namespaces.id(&set.namespace)?;
         for subject in &set.tokens {
             let token = std::slice::from_ref(subject);
@@ -129,7 +129,7 @@ impl State {
         purpose: PurposeId,
         seen: SeenHistory,
     ) -> Result<(), Rejection> {
-        if self.feature_level() < STALE_OPT_IN_CHECK_LEVEL {
+        if !self.supports(Feature::StaleOptInCheck) {
             return Ok(());
         }
         let mut unseen = false;
@@ -163,14 +163,11 @@ impl State {
             .unwrap_or(self.log_time)
             .min(self.log_time);
         let is_stated = change.is_direct_statement() || change.import_time().is_some();
-        if self.feature_level() < STALE_OPT_IN_CHECK_LEVEL
-            || !is_stated
-            || change.namespace.is_probe()
-        {
+        if !self.supports(Feature::StaleOptInCheck) || !is_stated || change.namespace.is_probe() {
             return;
         }
         let mut subjects = change.tokens.to_vec();
-        if self.has_person_wide_opt_outs() {
+        if self.supports(Feature::LinkedIdentifiers) {
             let persons = self.persons(change.namespace_id, change.tokens);
             let linked = persons.into_iter().flatten();
             subjects.extend(linked.filter_map(|one| self.namespaces.subject(one)));
@@ -186,9 +183,7 @@ impl State {
     /// Earlier repeats were not recorded, so every existing opt-out is conservatively treated as if
     /// it had just been repeated.
     pub fn start_tracking_repeats(&mut self, level_before: u32) {
-        if level_before < STALE_OPT_IN_CHECK_LEVEL
-            && self.feature_level() >= STALE_OPT_IN_CHECK_LEVEL
-        {
+        if self.has_gained(Feature::StaleOptInCheck, level_before) {
             self.repeats_tracked_since = self.log_time;
         }
     }

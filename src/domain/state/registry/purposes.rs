@@ -11,11 +11,11 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::hash::{RowTag, Sum};
 use super::super::snapshot::batches;
-use crate::command::PERSON_WIDE_OPT_OUTS_LEVEL;
 use crate::{
     command::{DatePurposes, PutPurpose, RenamePurpose},
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{Millis, Revision},
     names::PurposeName,
     outcome::{CommandOutcome, Reply},
@@ -27,7 +27,7 @@ use crate::{
 /// Returns the revision and time to record when a purpose is created or redefined. Both are zero
 /// below feature level 3.
 pub fn purpose_since(at: (Revision, Millis), feature_level: u32) -> (Revision, Millis) {
-    if feature_level < PERSON_WIDE_OPT_OUTS_LEVEL {
+    if feature_level < Feature::PurposeSettings.level() {
         (0, Millis(0))
     } else {
         at
@@ -82,7 +82,7 @@ impl State {
         let Some(mut plan) = self.registry.plan(put, at)? else {
             return Ok(None);
         };
-        if self.has_durable_proof() {
+        if self.supports(Feature::GuardedPurposeChanges) {
             self.registry.keep_consent_date(&mut plan.purpose, at.0);
             let counts = self.records.counts();
             let mut opted_in = counts.filter(|(.., [_, opt_ins, ..])| *opt_ins > 0);

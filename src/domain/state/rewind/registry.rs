@@ -99,7 +99,7 @@ impl State {
             parent: parent.filter(|_| current.parent.is_none()),
             phone_country: (later.phone_country).filter(|_| current.phone_country.is_none()),
         };
-        let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_level() == 1;
+        let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_feature().is_none();
         Ok((!is_empty).then_some(stricter))
     }
 

@@ -10,6 +10,7 @@ use super::Rewind;
 use crate::{
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
     event::{Detail, Event, EventKind, EventToken, ListRef},
+    feature::Feature,
     ids::{EventId, Millis},
     names::{Namespace, Principal, PurposeName, ServiceName},
     purpose::Purpose,
@@ -227,7 +228,7 @@ impl Rewind {
         event: &Event,
     ) -> Result<(), Rejection> {
         let state = &mut self.restored;
-        if !state.has_person_wide_opt_outs() {
+        if !state.supports(Feature::LinkedIdentifiers) {
             return Ok(());
         }
         let namespace_slot = state.namespaces.slot_of(event)?;

@@ -51,9 +51,9 @@ fn channel_requires_operator_signal_and_only_opt_outs() {
 
 #[test]
 fn channel_requires_its_feature_level() {
-    let mut harness = StateHarness::at_level(CHANNEL_LEVEL - 1);
+    let mut harness = StateHarness::at_level(Feature::Channels.level() - 1);
     let body = Body::SetPreference(by_phone(&mut harness, &["sale"]));
-    assert_eq!(body.required_level(), CHANNEL_LEVEL);
+    assert_eq!(body.required_feature(), Some(Feature::Channels));
     let command = harness.command(body);
     assert_eq!(Command::decode(&command.encode()).unwrap(), command);
 }

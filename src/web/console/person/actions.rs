@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use prost_types::Timestamp;
 use refrain_api::{convert::responses, middleware::access::CallPolicy, status::Input};
 use refrain_base::{clock, limits};
+use refrain_domain::Feature;
 use refrain_formats::{labels, receipt};
 use refrain_proto::v1::{
     Channel, Decision, EraseEvidenceRequest, Evidence, GetPreferencesResponse, Identifier, Purpose,
@@ -71,7 +72,7 @@ pub fn opt_out_form(visitor: &Visitor, person: &PersonQuery, entered: Option<&Fi
             form #opt-out method="post" action="/console/person/opt-out" {
                 (person.hidden_inputs())
                 input type="hidden" name="nonce" value=(nonce);
-                @if visitor.web.authority().records_channels() {
+                @if visitor.web.authority().supports(Feature::Channels) {
                     label { "Received by"
                         select name="channel" required {
                             option value="" { "Select a channel" }

@@ -16,9 +16,10 @@ use super::super::hash::{RowTag, Sum};
 use super::super::snapshot::batches;
 use crate::{
     change::{NamespaceSettings, Parent},
-    command::{AddNamespace, SETTINGS_DIGEST_LEVEL},
+    command::AddNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    feature::Feature,
     ids::{EventId, Revision},
     limits,
     names::{IdentifierType, ListName, Namespace, PurposeName},
@@ -433,9 +434,9 @@ impl State {
             parent: parent.map(|(id, name)| (id.0, name)),
             country: id.and_then(|id| namespaces.phone_country(id)),
             children,
-            has_roles: self.has_list_partitions(),
-            links_children: self.has_durable_proof(),
-            is_verified: self.feature_level() >= SETTINGS_DIGEST_LEVEL,
+            has_roles: self.supports(Feature::AlternateTokens),
+            links_children: self.supports(Feature::ChildLinks),
+            is_verified: self.supports(Feature::SettingsDigest),
         }
     }
 

@@ -271,7 +271,7 @@ impl Apply<'_> {
 
     pub fn settings_event(&self, settings: NamespaceSettings) -> Event {
         let namespace = settings.namespace.clone();
-        let detail = if settings.required_level() > 1 {
+        let detail = if settings.required_feature().is_some() {
             Detail::Configured(Box::new(settings))
         } else {
             Detail::Settings(settings.gpc_purposes)

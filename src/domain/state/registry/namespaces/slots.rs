@@ -19,8 +19,9 @@ use refrain_proto::persisted::{self, FormerOwner, RuleSection};
 
 use super::{ListInfo, NamespaceId, NamespaceRow, Namespaces};
 use crate::{
-    command::{ImportRow, SLOT_REUSE_LEVEL},
+    command::ImportRow,
     encoding::DecodeError,
+    feature::Feature,
     ids::Revision,
     limits,
     names::{ListName, Namespace},
@@ -165,10 +166,6 @@ impl State {
         namespaces.withheld_slots = limits::MAX_SLOTS - namespaces.rows.len() - unused;
     }
 
-    pub fn reuses_slots(&self) -> bool {
-        self.feature_level() >= SLOT_REUSE_LEVEL
-    }
-
     /// Adds a namespace. The state is unchanged on error.
     pub fn add_namespace(&mut self, name: Namespace) -> Result<(), Rejection> {
         self.namespaces.check_new_namespace(&name)?;
@@ -206,14 +203,14 @@ impl State {
                 .min()
         };
         let mut counted = lists.clone().filter(|(other, _)| {
-            !self.reuses_slots() || other.is_qualified() == name.is_qualified()
+            !self.supports(Feature::SlotReuse) || other.is_qualified() == name.is_qualified()
         });
         if counted.clone().count() >= limits::MAX_LISTS_PER_NAMESPACE {
             match first_vacant(&mut counted) {
                 Some(slot) => return Ok(slot),
                 // `check_list_capacity` enforces the limit. A point-in-time restore can exceed it,
                 // because it keeps lists that the original cluster emptied.
-                None if self.reuses_slots() => {}
+                None if self.supports(Feature::SlotReuse) => {}
                 None => return Err(LISTS_FULL),
             }
         }
@@ -235,7 +232,7 @@ impl State {
         list: &ListName,
         rows: &[ImportRow],
     ) -> Result<(), Rejection> {
-        if !self.reuses_slots() {
+        if !self.supports(Feature::AtomicListChanges) {
             return Ok(());
         }
         let id = self.namespaces.id(namespace)?;
@@ -275,7 +272,7 @@ impl State {
     fn is_vacant(&self, slot: NamespaceId) -> bool {
         !self.records.is_occupied(slot)
             && self.namespaces.list_info(slot).is_some()
-            && self.reuses_slots()
+            && self.supports(Feature::SlotReuse)
     }
 
     pub fn vacant_slots(&self) -> impl Iterator<Item = NamespaceId> + '_ {
