@@ -1,5 +1,6 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
+use super::super::State;
 use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::{Records, SubjectRecords};
@@ -98,6 +99,62 @@ impl Records {
     ) -> SubjectRecords<'_> {
         let inherited = parent.and_then(|id| Some(Key::new(id, subject.in_parent(id.0)?.token)));
         inherited.map_or_else(SubjectRecords::default, |key| self.get(&key))
+    }
+}
+
+impl State {
+    /// Merges the records of each of a subject's identifiers.
+    pub(crate) fn merge_subject<'a>(
+        &self,
+        namespace: NamespaceId,
+        tokens: &'a [SubjectToken],
+    ) -> MergedSubject<'a> {
+        let identifiers = SubjectToken::identifiers(tokens);
+        let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
+        MergedSubject {
+            namespace,
+            first: merged.next(),
+            others: merged.collect(),
+        }
+    }
+
+    /// Returns a view of one token's records, evaluated at time `at`.
+    pub fn token_view(
+        &self,
+        namespace: NamespaceId,
+        subject: &SubjectToken,
+        at: Millis,
+    ) -> RecordView<'_> {
+        let parent = self.namespaces.parent(namespace);
+        RecordView {
+            own: self.records.get(&Key::new(namespace, subject.token)),
+            inherited: self.records.inherited(parent, subject),
+            listed: SubjectRecords::default(),
+            at,
+        }
+    }
+
+    pub fn merge_records(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> MergedRecords {
+        if tokens.len() < 2 && !self.has_lists(namespace) {
+            return MergedRecords::default();
+        }
+        let parent = self.namespaces.parent(namespace);
+        (self.records).merge(namespace, parent, |id| self.namespaces.owner(id), tokens)
+    }
+
+    /// Returns a view of an identifier's records across all of its tokens, evaluated at time `at`.
+    pub fn identifier_view<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        tokens: &[SubjectToken],
+        merged: &'a MergedRecords,
+        at: Millis,
+    ) -> RecordView<'a> {
+        if merged.is_populated {
+            merged.view(at)
+        } else {
+            self.token_view(namespace, &tokens[0], at)
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 mod accept_opt_outs;
 mod census;
 mod change;
+mod check;
 mod decide;
 mod event_decisions;
 mod fan_out;
@@ -18,6 +19,7 @@ mod lists;
 mod merge;
 mod partitions;
 mod person;
+mod precedence;
 mod propagate;
 mod query;
 pub(super) mod record;
@@ -32,7 +34,8 @@ mod table;
 
 pub use census::PeopleCounts;
 pub use change::SubjectChange;
-pub use decide::{CheckPlan, DecisionQuery, Reason, Verdict};
+pub use check::CheckPlan;
+pub use decide::{DecisionQuery, Reason, Verdict};
 pub use links::linkable_identifiers;
 pub use lists::ListRow;
 pub use merge::MergedRecords;
