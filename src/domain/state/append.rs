@@ -6,7 +6,7 @@
 use super::apply::Apply;
 use super::preferences::ListRow;
 use crate::{
-    command::{AppendRows, ImportRow},
+    command::AppendRows,
     event::ListRef,
     outcome::{CommandOutcome, Reply},
 };
@@ -24,31 +24,17 @@ impl Apply<'_> {
         let capacity = (self.state).check_list_capacity(namespace, &append.list, &append.rows);
         let (mut changed, mut unchanged, mut refusals, mut plan) = (0, 0, Vec::new(), None);
         for (number, row) in (0..).zip(&append.rows) {
-            let ImportRow::OptOut {
-                tokens,
-                purposes,
-                expressed_at,
-                children,
-            } = row
-            else {
+            let Some(row) = self.resolve_row(number, row) else {
                 continue;
             };
-            let purposes = row
-                .validate()
-                .and_then(|()| self.state.preferable(purposes));
-            let result = purposes.and_then(|purposes| {
+            let result = row.and_then(|row| {
                 capacity.clone()?;
-                let row = ListRow {
-                    event_id: self.command.event_id.derive(number),
-                    namespace,
-                    partition: self.ensure_list_partition(namespace, &list)?,
-                    tokens,
-                    purposes: &purposes,
-                    stated_at: *expressed_at,
+                let partition = self.ensure_list_partition(namespace, &list)?;
+                let list_row = ListRow {
                     keeps_time: append.keep_times,
-                    list: &list,
+                    ..row.in_list(namespace, partition, &list)
                 };
-                self.import_list_row(&row, children, &mut plan)
+                self.import_list_row(&list_row, row.children, &mut plan)
             });
             match result {
                 Ok(recorded) if recorded.changed => changed += 1,

@@ -7,10 +7,11 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     change::ChangeKind,
-    command::{Body, Command, SetPreference},
+    command::{Body, Command, ConfigureNamespace, SetPreference},
     encoding::encode,
     ids::{EventId, RequestId},
     names::{IdentifierType, ListName, Namespace, PurposeName},
+    purpose::Purpose,
     token::{SubjectToken, first_half},
 };
 
@@ -56,6 +57,35 @@ impl PartHasher {
         names.fold(parts, PartHasher::part)
     }
 
+    fn definition(self, purpose: &Purpose) -> Self {
+        let flags = [purpose.default_deny, purpose.essential].map(u8::from);
+        let parts = self.part(purpose.name.as_str());
+        let parts = parts.part(&purpose.description).part(flags);
+        let parts = match &purpose.also_denied_by[..] {
+            [] => parts,
+            others => parts.purposes(others),
+        };
+        let regions = purpose.regions.iter();
+        let parts = regions.fold(parts, |parts, (region, denies)| {
+            parts.part(region.as_str()).part([u8::from(*denies)])
+        });
+        parts.optional_part(&purpose.consent_text)
+    }
+
+    fn settings(self, configure: &ConfigureNamespace) -> Self {
+        let parts = self.part(configure.namespace.as_str());
+        let parts = parts.purposes(&configure.gpc_purposes);
+        let types = configure.linked_types.iter().map(IdentifierType::as_str);
+        let days = configure.ask_again_after_days.map(|days| days.to_string());
+        let parent = configure.parent.as_ref().map(ToString::to_string);
+        let country = configure.phone_country.map(|country| country.to_string());
+        types
+            .fold(parts, Self::part)
+            .optional_part(&days.unwrap_or_default())
+            .optional_part(&parent.unwrap_or_default())
+            .optional_part(&country.unwrap_or_default())
+    }
+
     /// Adds the ID and kind of a proposed change.
     fn reference(self, id: EventId, kind: ChangeKind) -> Self {
         self.part(id.0.as_bytes())
@@ -73,41 +103,13 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         |kind: u8| PartHasher(Sha256::new_with_prefix([kind])).part(command.principal.as_str());
     let (id, parts) = match &command.body {
         Body::SetPreference(set) => (set.request_id, preference(set, parts)),
-        Body::PutPurpose(put) => {
-            let purpose = &put.purpose;
-            let flags = [purpose.default_deny, purpose.essential].map(u8::from);
-            let parts = parts(2).part(purpose.name.as_str());
-            let parts = parts.part(&purpose.description).part(flags);
-            let parts = match &purpose.also_denied_by[..] {
-                [] => parts,
-                others => parts.purposes(others),
-            };
-            let regions = purpose.regions.iter();
-            let parts = regions.fold(parts, |parts, (region, denies)| {
-                parts.part(region.as_str()).part([u8::from(*denies)])
-            });
-            (put.request_id, parts.optional_part(&purpose.consent_text))
-        }
+        Body::PutPurpose(put) => (put.request_id, parts(2).definition(&put.purpose)),
         Body::AddNamespace(add) => (add.request_id, parts(3).part(add.namespace.as_str())),
         Body::ReportSignal(report) => {
             let parts = parts(5).subject(&report.namespace, &report.tokens);
             (report.request_id, parts.part([report.signal as u8]))
         }
-        Body::ConfigureNamespace(configure) => {
-            let parts = parts(6).part(configure.namespace.as_str());
-            let parts = parts.purposes(&configure.gpc_purposes);
-            let types = configure.linked_types.iter().map(IdentifierType::as_str);
-            let parts = types.fold(parts, PartHasher::part);
-            let days = configure.ask_again_after_days.map(|days| days.to_string());
-            let parts = parts.optional_part(&days.unwrap_or_default());
-            let parent = configure.parent.as_ref().map(ToString::to_string);
-            let parts = parts.optional_part(&parent.unwrap_or_default());
-            let country = configure.phone_country.map(|country| country.to_string());
-            (
-                configure.request_id,
-                parts.optional_part(&country.unwrap_or_default()),
-            )
-        }
+        Body::ConfigureNamespace(configure) => (configure.request_id, parts(6).settings(configure)),
         Body::SetSchemaFloor(set) => {
             let purpose = set.floor.purpose.as_ref().map_or("", PurposeName::as_str);
             let parts = parts(7).part(purpose);

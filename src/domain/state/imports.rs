@@ -12,11 +12,13 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::ListRef,
     feature::Feature,
-    ids::RequestId,
+    ids::{EventId, Millis, RequestId},
     limits,
     names::{ListName, Namespace, Principal, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
+    registry::PurposeId,
     rejection::Rejection,
+    token::SubjectToken,
 };
 
 /// The sequence number of an import that was undone and whose list has lost its slot.
@@ -98,107 +100,40 @@ impl State {
 }
 
 impl Apply<'_> {
+    /// Applies the rows of a chunk that no earlier attempt has applied.
     pub fn import(&mut self, chunk: &ImportChunk) -> Reply {
-        let principal = &self.command.principal;
-        let (expected, list) = match self.state.imports.get(chunk.import_id) {
-            Some(import)
-                if import.namespace == chunk.namespace
-                    && import.principal == *principal
-                    && import.matches_list(chunk.list.as_ref()) =>
-            {
-                (import.next_row, import.list.clone())
-            }
-            Some(_) => return Err(Rejection::RequestIdReused),
-            None => {
-                let now = self.state.log_time;
-                self.state.imports.check_new(chunk.import_id, now)?;
-                (0, chunk.list.clone().map(|name| (name, 0)))
-            }
-        };
-        let namespace_id = self.state.namespaces.id(&chunk.namespace)?;
-        self.state.registry.check_schema(chunk.schema_version)?;
-        if chunk.first_row > expected {
-            return Err(Rejection::ImportGap {
-                first_row: chunk.first_row,
-                next_row: expected,
-            });
-        }
-        if self.state.supports(Feature::SlotReuse) {
-            (self.state).check_resumable(&chunk.namespace, chunk.import_id)?;
-        }
-        if let Some((name, _)) = &list {
-            (self.state).check_list_capacity(&chunk.namespace, name, &chunk.rows)?;
-        }
-        // Storage for the list is allocated lazily, when the first valid row is processed.
-        let mut resolved: Option<(NamespaceId, ListRef)> = None;
+        let mut import = self.resume_import(chunk)?;
+        let namespace_id = self.check_chunk(chunk, &import)?;
+        // The list gets its partition with the first valid row.
+        let mut target: Option<(NamespaceId, ListRef)> = None;
         let mut plan = None;
-        let no_service = ServiceName::none();
         let (mut changed, mut unchanged, mut skipped) = (0, 0, 0);
         let mut rejections = Vec::new();
         // Most rows produce one event.
         self.events.reserve(chunk.rows.len());
         for (number, row) in (chunk.first_row..).zip(&chunk.rows) {
-            let ImportRow::OptOut {
-                tokens,
-                purposes,
-                expressed_at,
-                children,
-            } = row
-            else {
-                // This row is a placeholder, so skip it. The node that received the request has
-                // already rejected the original row and will report the error to the caller.
-                continue;
-            };
-            let opt_out = row
-                .validate()
-                .and_then(|()| self.state.preferable(purposes));
-            let result = match opt_out {
-                // Already applied by an earlier attempt whose reply was lost.
-                Ok(_) if number < expected => {
+            let row = match self.resolve_row(number, row) {
+                Some(Ok(row)) if number >= import.next_row => row,
+                Some(Ok(_)) => {
                     skipped += 1;
                     continue;
                 }
-                Ok(opt_out) => match &list {
-                    Some((name, import_number)) => {
-                        let (partition, list) = match &resolved {
-                            Some(resolved) => resolved,
-                            None => {
-                                resolved.insert(self.resolve_list(chunk, name, *import_number)?)
-                            }
-                        };
-                        let row = ListRow {
-                            event_id: self.command.event_id.derive(number),
-                            namespace: &chunk.namespace,
-                            partition: *partition,
-                            tokens,
-                            purposes: &opt_out,
-                            stated_at: *expressed_at,
-                            keeps_time: false,
-                            list,
-                        };
-                        self.import_list_row(&row, children, &mut plan)
-                    }
-                    None => self.apply_change(SubjectChange {
-                        event_id: self.command.event_id.derive(number),
-                        namespace: &chunk.namespace,
-                        namespace_id,
-                        tokens,
-                        opt_out,
-                        opt_in: Vec::new(),
-                        signal: Signal::Import,
-                        channel: None,
-                        expressed_at: *expressed_at,
-                        evidence: None,
-                        service: &no_service,
-                        region: None,
-                        valid_for_days: 0,
-                        consent_text: "",
-                        children,
-                    }),
-                },
-                // Report the rejection even if an earlier attempt already processed this row. The
-                // reply to that attempt was lost, so the caller has not seen the error.
-                Err(rejection) => Err(rejection),
+                // Also report a row that an earlier attempt rejected, because its reply was lost.
+                Some(Err(rejection)) => {
+                    rejections.push((number, rejection));
+                    continue;
+                }
+                None => continue,
+            };
+            if let (None, Some((name, import_number))) = (&target, &import.list) {
+                target = Some(self.resolve_list(chunk, name, *import_number)?);
+            }
+            let result = match &target {
+                Some((partition, list)) => {
+                    let list_row = row.in_list(&chunk.namespace, *partition, list);
+                    self.import_list_row(&list_row, row.children, &mut plan)
+                }
+                None => self.import_stated_row(row, &chunk.namespace, namespace_id),
             };
             match result {
                 Ok(recorded) if recorded.changed => changed += 1,
@@ -206,17 +141,10 @@ impl Apply<'_> {
                 Err(rejection) => rejections.push((number, rejection)),
             }
         }
-        let next_row = expected.max(chunk.first_row + chunk.rows.len() as u64);
-        let import = Import {
-            namespace: chunk.namespace.clone(),
-            principal: principal.clone(),
-            next_row,
-            list: resolved.map(|(_, list)| (list.name, list.number)).or(list),
-        };
-        self.state.imports.insert(chunk.import_id, import);
-        if next_row > expected && !chunk.namespace.is_probe() {
-            self.measure_import(chunk.import_id, namespace_id, next_row);
+        if let Some((_, list)) = target {
+            import.list = Some((list.name, list.number));
         }
+        let next_row = self.save_progress(chunk, namespace_id, import);
         Ok(CommandOutcome::Import {
             changed,
             unchanged,
@@ -225,6 +153,146 @@ impl Apply<'_> {
             next_row,
             revision: self.state.revision,
         })
+    }
+
+    /// Returns the progress of the chunk's import, which starts at row 0 if the import is new.
+    fn resume_import(&mut self, chunk: &ImportChunk) -> Result<Import, Rejection> {
+        let principal = &self.command.principal;
+        if let Some(import) = self.state.imports.get(chunk.import_id) {
+            let is_same = import.namespace == chunk.namespace
+                && import.principal == *principal
+                && import.matches_list(chunk.list.as_ref());
+            return is_same
+                .then(|| import.clone())
+                .ok_or(Rejection::RequestIdReused);
+        }
+        let now = self.state.log_time;
+        self.state.imports.check_new(chunk.import_id, now)?;
+        Ok(Import {
+            namespace: chunk.namespace.clone(),
+            principal: principal.clone(),
+            next_row: 0,
+            list: chunk.list.clone().map(|name| (name, 0)),
+        })
+    }
+
+    /// Rejects a chunk that cannot continue its import. Returns the ID of its namespace.
+    fn check_chunk(&self, chunk: &ImportChunk, import: &Import) -> Result<NamespaceId, Rejection> {
+        let state = &*self.state;
+        let namespace_id = state.namespaces.id(&chunk.namespace)?;
+        state.registry.check_schema(chunk.schema_version)?;
+        if chunk.first_row > import.next_row {
+            return Err(Rejection::ImportGap {
+                first_row: chunk.first_row,
+                next_row: import.next_row,
+            });
+        }
+        if state.supports(Feature::SlotReuse) {
+            state.check_resumable(&chunk.namespace, chunk.import_id)?;
+        }
+        if let Some((name, _)) = &import.list {
+            state.check_list_capacity(&chunk.namespace, name, &chunk.rows)?;
+        }
+        Ok(namespace_id)
+    }
+
+    /// Validates a row and resolves its purposes. Returns `None` for the placeholder of a row that
+    /// the receiving node rejected, because that node reports the error.
+    pub(super) fn resolve_row<'r>(
+        &self,
+        number: u64,
+        row: &'r ImportRow,
+    ) -> Option<Result<ValidRow<'r>, Rejection>> {
+        let ImportRow::OptOut {
+            tokens,
+            purposes,
+            expressed_at,
+            children,
+        } = row
+        else {
+            return None;
+        };
+        let purposes = row
+            .validate()
+            .and_then(|()| self.state.preferable(purposes));
+        Some(purposes.map(|purposes| ValidRow {
+            event_id: self.command.event_id.derive(number),
+            tokens,
+            purposes,
+            expressed_at: *expressed_at,
+            children,
+        }))
+    }
+
+    /// Applies a row of an import without a list, as if the person had opted out directly.
+    fn import_stated_row(
+        &mut self,
+        row: ValidRow<'_>,
+        namespace: &Namespace,
+        namespace_id: NamespaceId,
+    ) -> Result<Recorded, Rejection> {
+        self.apply_change(SubjectChange {
+            event_id: row.event_id,
+            namespace,
+            namespace_id,
+            tokens: row.tokens,
+            opt_out: row.purposes,
+            opt_in: Vec::new(),
+            signal: Signal::Import,
+            channel: None,
+            expressed_at: row.expressed_at,
+            evidence: None,
+            service: &ServiceName::none(),
+            region: None,
+            valid_for_days: 0,
+            consent_text: "",
+            children: row.children,
+        })
+    }
+
+    /// Stores the import's progress after a chunk, and returns the row at which it resumes.
+    fn save_progress(
+        &mut self,
+        chunk: &ImportChunk,
+        namespace: NamespaceId,
+        import: Import,
+    ) -> u64 {
+        let before = import.next_row;
+        let next_row = before.max(chunk.first_row + chunk.rows.len() as u64);
+        (self.state.imports).insert(chunk.import_id, Import { next_row, ..import });
+        if next_row > before && !chunk.namespace.is_probe() {
+            self.measure_import(chunk.import_id, namespace, next_row);
+        }
+        next_row
+    }
+}
+
+/// A valid row, with its purposes resolved to IDs.
+pub(super) struct ValidRow<'a> {
+    event_id: EventId,
+    tokens: &'a [SubjectToken],
+    purposes: Vec<PurposeId>,
+    expressed_at: Option<Millis>,
+    pub children: &'a TokensByNamespace,
+}
+
+impl ValidRow<'_> {
+    pub fn in_list<'a>(
+        &'a self,
+        namespace: &'a Namespace,
+        partition: NamespaceId,
+        list: &'a ListRef,
+    ) -> ListRow<'a> {
+        ListRow {
+            event_id: self.event_id,
+            namespace,
+            partition,
+            tokens: self.tokens,
+            purposes: &self.purposes,
+            stated_at: self.expressed_at,
+            keeps_time: false,
+            list,
+        }
     }
 }
 
