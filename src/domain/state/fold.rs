@@ -22,7 +22,7 @@ impl State {
             return inconsistent("the event's revision is not the current revision plus one");
         }
         if event.kind == EventKind::OptOut && event.list.is_some() {
-            self.ensure_list_slot(event)?;
+            self.ensure_partition_of(event)?;
         }
         let (at, namespace) = (event.received_at, event.namespace.as_ref());
         match (event.kind, &event.detail) {

@@ -306,8 +306,7 @@ impl Import {
 }
 
 impl Apply<'_> {
-    /// Returns the ID under which the list's records are stored, and the list reference to include
-    /// in the import's events.
+    /// Returns the list's partition, and the list reference to include in the import's events.
     fn resolve_list(
         &mut self,
         chunk: &ImportChunk,

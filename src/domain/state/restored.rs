@@ -56,7 +56,7 @@ impl State {
         let level_before = self.feature_level();
         self.fold(event)?;
         if let Some(list) = event.list.as_ref().filter(|list| list.number > 0) {
-            let partition = self.namespaces.slot_of(event)?;
+            let partition = self.namespaces.partition_of(event)?;
             self.assign_import_number(partition, Some(list.number));
         }
         self.start_link_backfill(level_before);

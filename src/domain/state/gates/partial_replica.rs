@@ -137,10 +137,10 @@ impl PartialReplica {
         // If an existing namespace or purpose has just become relevant to this gate, the gate never
         // received its older rows. Require a new snapshot in that case.
         let (scope, before) = (rules.scope(&self.subscription), &self.rules);
-        let mut new_slots = scope.slots.difference(&self.scope.slots);
+        let mut new_partitions = scope.partitions.difference(&self.scope.partitions);
         let mut purposes = scope.purposes.difference(&self.scope.purposes);
         if self.position.is_some()
-            && (new_slots.any(|id| usize::from(id.0) < before.namespaces.slot_count())
+            && (new_partitions.any(|id| usize::from(id.0) < before.namespaces.slot_count())
                 || purposes.any(|id| usize::from(id.0) <= before.registry.in_order().count()))
         {
             return None;

@@ -18,7 +18,7 @@ const RECORD_BYTES: usize = record::ROW_BYTES + 8;
 pub struct Scope {
     /// The IDs of the partitions whose records the gate needs: the subscribed namespaces, their
     /// parents, and the lists imported into any of those namespaces.
-    pub slots: BTreeSet<NamespaceId>,
+    pub partitions: BTreeSet<NamespaceId>,
     /// Purposes that the gate can check: the subscribed purposes and their descendants.
     pub checkable: BTreeSet<PurposeId>,
     /// Purposes whose records the gate needs: the purposes in `checkable`, the purposes in their
@@ -28,12 +28,12 @@ pub struct Scope {
 
 impl Scope {
     fn contains(&self, key: &Key, record: &Record) -> bool {
-        self.slots.contains(&key.namespace()) && self.purposes.contains(&record.purpose())
+        self.partitions.contains(&key.namespace()) && self.purposes.contains(&record.purpose())
     }
 
     /// Appends the subject's region and in-scope records to `changes`.
     pub fn add(&self, state: &State, key: &Key, changes: &mut GateChanges) {
-        if self.slots.contains(&key.namespace()) {
+        if self.partitions.contains(&key.namespace()) {
             for record in state
                 .records
                 .get(key)
@@ -95,9 +95,9 @@ impl State {
             .namespaces
             .iter()
             .filter_map(|name| namespaces.id(name).ok());
-        let slots = own
+        let partitions = own
             .flat_map(|id| iter::once(id).chain(namespaces.parent(id)))
-            .flat_map(|id| namespaces.slots(id));
+            .flat_map(|id| namespaces.partitions(id));
         let named: Vec<PurposeId> = subscription
             .purposes
             .iter()
@@ -111,7 +111,7 @@ impl State {
             .iter()
             .flat_map(|id| iter::once(id).chain(registry.also_denied_by(*id)));
         Scope {
-            slots: slots.collect(),
+            partitions: partitions.collect(),
             purposes: deciding.flat_map(|id| registry.path(*id)).collect(),
             checkable,
         }
@@ -126,10 +126,13 @@ impl State {
         position: GatePosition,
     ) -> impl Iterator<Item = GetGateSnapshotResponse> + use<'_> {
         let scope = self.scope(subscription);
-        let counts = self.records.counts().filter(|(slot, purpose, _)| {
-            scope.slots.contains(slot) && scope.purposes.contains(purpose)
+        let counts = self.records.counts().filter(|(partition, purpose, _)| {
+            scope.partitions.contains(partition) && scope.purposes.contains(purpose)
         });
-        let regions = scope.slots.iter().map(|id| self.records.regions_in(*id));
+        let regions = scope
+            .partitions
+            .iter()
+            .map(|id| self.records.regions_in(*id));
         let rows: u64 = counts.flat_map(|(.., counts)| counts).chain(regions).sum();
         let records = self
             .records
@@ -144,7 +147,7 @@ impl State {
             let mut changes = GateChanges::default();
             for (key, record, region) in batch
                 .into_iter()
-                .filter(|(key, ..)| scope.slots.contains(&key.namespace()))
+                .filter(|(key, ..)| scope.partitions.contains(&key.namespace()))
             {
                 match record {
                     Some(record) if !scope.contains(&key, &record) => {}

@@ -3,7 +3,7 @@
 
 use super::super::State;
 use super::super::registry::NamespaceId;
-use super::record::{Key, Record, RecordKind};
+use super::record::{Key, Record, RecordKind, Selector};
 use super::records::{Records, SubjectRecords};
 use crate::{
     command::{Change, Signal},
@@ -18,7 +18,7 @@ use crate::{
 impl State {
     pub fn fold_preference(&mut self, event: &Event) -> Result<(), Rejection> {
         let tokens = event.tokens.iter().map(|token| &token.subject);
-        let partition = self.namespaces.slot_of(event)?;
+        let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
         (self.records).fold(&self.registry, (owner, partition), event, tokens)?;
         if let Some(at) = event.opted_in_at() {
@@ -127,7 +127,10 @@ impl<'a> Update<'a> {
             self.kind,
             RecordKind::SignalOptOut | RecordKind::LinkedSignal
         );
-        let replaced = own.in_slot((self.purpose, is_signal));
+        let replaced = own.select(Selector {
+            purpose: self.purpose,
+            is_signal,
+        });
         // Unlinking removes propagated records, so one that replaces a direct opt-out must itself
         // count as direct.
         let was_direct = replaced.is_some_and(|old| old.opts_out() && !old.kind().is_linked());

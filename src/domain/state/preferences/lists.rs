@@ -97,7 +97,7 @@ impl Apply<'_> {
             list: Some(list.clone()),
             ..self.event(EventKind::OptOut, Detail::None)
         };
-        self.state.ensure_list_slot(&row)
+        self.state.ensure_partition_of(&row)
     }
 
     /// Applies one row of an imported list. If the list already contains all of the row's opt-outs,

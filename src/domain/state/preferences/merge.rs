@@ -87,7 +87,7 @@ impl Records {
             }
         }
         // The order of partitions differs between nodes.
-        merged.listed.sort_unstable_by_key(Record::slot);
+        merged.listed.sort_unstable_by_key(Record::selector);
         merged
     }
 
@@ -173,7 +173,7 @@ fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a R
     for record in records {
         match newest
             .iter_mut()
-            .find(|record_in_slot| record_in_slot.slot() == record.slot())
+            .find(|kept| kept.selector() == record.selector())
         {
             Some(found) if rank(found) < rank(record) => *found = *record,
             Some(_) => {}

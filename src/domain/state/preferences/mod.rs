@@ -2,8 +2,10 @@
 //! them.
 //!
 //! Records are keyed by *partition* and subject token. Every namespace has a partition, and so does
-//! each of its imported lists. A subject has at most one record per *slot*. Each purpose has two
-//! slots: one for the person's stated preference and one for browser signals.
+//! each of its imported lists. A partition is identified by its *slot* in the namespace table.
+//!
+//! A check runs through `check`, `merge`, `precedence` and `decide`. A write runs through
+//! `request`, `redundancy`, `change`, `fold` and `propagate`.
 
 mod accept_opt_outs;
 mod census;
@@ -43,7 +45,7 @@ pub use lists::ListRow;
 pub use merge::MergedRecords;
 pub use person::LinkBackfill;
 pub use query::{Preferences, StoredPreference};
-pub use record::{Key, Record};
+pub use record::{Key, Record, Selector};
 pub use records::{RecordPosition, Records};
 pub use repeats::PendingRepeats;
 #[cfg(test)]

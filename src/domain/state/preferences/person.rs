@@ -96,8 +96,8 @@ impl State {
         // but no opt-outs. The list may therefore have no partition in the parent yet, so allocate
         // one if needed.
         let partition = match &event.list {
-            Some(_) => self.ensure_list_slot(event)?,
-            None => self.namespaces.slot_of(event)?,
+            Some(_) => self.ensure_partition_of(event)?,
+            None => self.namespaces.partition_of(event)?,
         };
         for tokens in persons {
             self.link(partition, tokens);
@@ -115,7 +115,7 @@ impl State {
         event: &Event,
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
-        let partition = self.namespaces.slot_of(event)?;
+        let partition = self.namespaces.partition_of(event)?;
         for subject in tokens {
             let partitions = match &event.list {
                 Some(_) => vec![partition],

@@ -8,7 +8,7 @@ use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use super::change::SubjectChange;
 use super::links::{Identifier, PersonCache};
-use super::record::{Key, Record};
+use super::record::{Key, Record, Selector};
 use super::records::SubjectRecords;
 use crate::{
     command::Signal,
@@ -61,7 +61,7 @@ impl State {
     fn have_same_opt_outs(&self, keys: &[Key]) -> bool {
         let summary = |key| {
             let records = self.records.get(key).iter();
-            records.map(|record| (record.opts_out(), record.slot(), record.stated_at()))
+            records.map(|record| (record.opts_out(), record.selector(), record.stated_at()))
         };
         keys.split_first().is_none_or(|(first, others)| {
             let first = || summary(first);
@@ -73,12 +73,13 @@ impl State {
     /// Returns the opt-outs that are recorded under `sources` but missing from some keys in
     /// `person`.
     fn missing(&self, sources: &[Key], person: &[Key]) -> Vec<Propagation> {
-        let mut existing: BTreeMap<(PurposeId, bool), (&Record, Millis)> = BTreeMap::new();
+        let mut existing: BTreeMap<Selector, (&Record, Millis)> = BTreeMap::new();
         for key in sources {
             let records = self.records.get(key).iter();
             for record in records.filter(|record| record.opts_out()) {
-                let (newest, repeated_at) =
-                    existing.entry(record.slot()).or_insert((record, Millis(0)));
+                let (newest, repeated_at) = existing
+                    .entry(record.selector())
+                    .or_insert((record, Millis(0)));
                 if newest.recency() < record.recency() {
                     *newest = record;
                 }
@@ -102,7 +103,7 @@ impl State {
                     self.supports(Feature::RepeatOrdering),
                 );
                 records.lacks(&self.registry, record, since)
-                    || is_listed && records.in_slot(record.slot()).is_some_and(older)
+                    || is_listed && records.select(record.selector()).is_some_and(older)
             };
             let mut by_event: BTreeMap<(Revision, bool), (EventId, Millis, Vec<PurposeId>)> =
                 BTreeMap::new();
@@ -272,7 +273,7 @@ impl Apply<'_> {
             let has_source = |record: &Record| {
                 others.iter().any(|other| {
                     let records = self.state.records.get(&other.key);
-                    let other_record = records.in_slot(record.slot());
+                    let other_record = records.select(record.selector());
                     other_record.is_some_and(|source| !source.kind().is_linked())
                 })
             };
@@ -371,7 +372,7 @@ impl<'a> SubjectRecords<'a> {
         let repeated_here =
             |own: &Record| own.revision() == opt_out.revision() && own.repeated_at() == repeated_at;
         let repeated_here =
-            ordering_enabled && self.in_slot(opt_out.slot()).is_some_and(repeated_here);
+            ordering_enabled && self.select(opt_out.selector()).is_some_and(repeated_here);
         Millis(repeated_at.0 + u64::from(!repeated_here))
     }
 
@@ -385,7 +386,7 @@ impl<'a> SubjectRecords<'a> {
             return false;
         }
         let existing = self
-            .in_slot(opt_out.slot())
+            .select(opt_out.selector())
             .filter(|record| record.opts_out());
         existing.is_none_or(|existing| {
             let mut consents = self.consents(registry, purpose);

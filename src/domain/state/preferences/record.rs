@@ -130,6 +130,21 @@ pub struct Key {
     namespace: u16,
 }
 
+/// Selects one of a subject's records. For each purpose, a subject has at most one stated preference
+/// and one browser signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Selector {
+    pub(crate) purpose: PurposeId,
+    pub is_signal: bool,
+}
+
+impl Selector {
+    pub(crate) fn stated(purpose: PurposeId) -> Self {
+        let is_signal = false;
+        Self { purpose, is_signal }
+    }
+}
+
 /// A subject's preference for one purpose. Packed into 37 unaligned bytes, because there can be
 /// many millions of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -300,10 +315,11 @@ impl Record {
         matches!(self.kind, SignalOptOut | LinkedSignal | ReleasedSignal)
     }
 
-    /// Returns the record's slot: its purpose and whether it comes from a signal. A subject has at
-    /// most one record per slot.
-    pub(crate) fn slot(&self) -> (PurposeId, bool) {
-        (self.purpose(), self.is_signal())
+    pub(crate) fn selector(&self) -> Selector {
+        Selector {
+            purpose: self.purpose(),
+            is_signal: self.is_signal(),
+        }
     }
 
     pub fn event_id(&self) -> EventId {

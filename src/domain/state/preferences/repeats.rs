@@ -113,7 +113,7 @@ impl State {
     }
 
     pub fn fold_repeated(&mut self, event: &Event) -> Result<(), Rejection> {
-        let namespace = self.namespaces.slot_of(event)?;
+        let namespace = self.namespaces.partition_of(event)?;
         let at = event.expressed_at.unwrap_or(event.received_at);
         let purposes = event.purposes.iter().map(|name| self.purpose_id(name));
         for purpose in purposes.collect::<Result<Vec<_>, _>>()? {

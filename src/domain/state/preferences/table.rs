@@ -19,8 +19,8 @@ const SHARED_ENTRIES_PER_CHANGE: usize = 4;
 /// The number of changes below which a merge is not worthwhile.
 const MIN_CHANGES: usize = 14;
 
-/// The average number of sorted entries per directory slot.
-const ENTRIES_PER_SLOT: usize = 2;
+/// The average number of sorted entries per directory bucket.
+const ENTRIES_PER_BUCKET: usize = 2;
 
 /// The size of a page of the sorted array. A merge frees the old pages, and because they all have
 /// one size, the next merge reuses them. Whole arrays of growing sizes would fragment the heap.
@@ -208,16 +208,16 @@ impl<V> Sorted<V> {
         let mut shards = (pages.iter().flatten()).map(|(key, _)| key.leading_bits() & SHARD_BITS);
         let first_shard = shards.next();
         let mut sorted = Self {
-            directory: vec![0; len / ENTRIES_PER_SLOT + 2],
+            directory: vec![0; len / ENTRIES_PER_BUCKET + 2],
             is_one_shard: shards.all(|shard| Some(shard) == first_shard),
             pages: Vec::new(),
         };
         for (key, _) in pages.iter().flatten() {
-            let slot = sorted.slot_of(key);
-            sorted.directory[slot + 1] += 1;
+            let bucket = sorted.bucket_of(key);
+            sorted.directory[bucket + 1] += 1;
         }
-        for slot in 1..sorted.directory.len() {
-            sorted.directory[slot] += sorted.directory[slot - 1];
+        for bucket in 1..sorted.directory.len() {
+            sorted.directory[bucket] += sorted.directory[bucket - 1];
         }
         Self { pages, ..sorted }
     }
@@ -230,24 +230,25 @@ impl<V> Sorted<V> {
         &mut self.pages[index / Self::PAGE_ENTRIES][index % Self::PAGE_ENTRIES]
     }
 
-    /// Interpolates a key's directory slot. Tokens are uniformly distributed, so slots are small.
-    fn slot_of(&self, key: &Key) -> usize {
+    /// Interpolates a key's directory bucket. Tokens are uniformly distributed, so buckets are small.
+    fn bucket_of(&self, key: &Key) -> usize {
         let mut bits = key.leading_bits();
         if self.is_one_shard {
             let width = SHARD_BITS.count_ones();
             let low = (1 << SHARD_BITS.trailing_zeros()) - 1;
             bits = (bits & !SHARD_BITS & !low) | ((bits & low) << width);
         }
-        let slots = (self.directory.len() - 1) as u64;
-        usize::try_from(((bits >> 32) * slots) >> 32).unwrap_or_default()
+        let buckets = (self.directory.len() - 1) as u64;
+        usize::try_from(((bits >> 32) * buckets) >> 32).unwrap_or_default()
     }
 
-    /// Returns the entries of the directory slot of `key` that do not precede `key`, with their
-    /// indexes. The search bisects, because callers can choose tokens that all fall into one slot.
+    /// Returns the entries of the directory bucket of `key` that do not precede `key`, with their
+    /// indexes. The search bisects, because callers can choose tokens that all fall into one bucket.
     fn starting_at(&self, key: &Key) -> impl Iterator<Item = (usize, &(Key, V))> + use<'_, V> {
-        let slot = self.slot_of(key);
-        let [mut start, slot_end] = [slot, slot + 1].map(|slot| self.directory[slot] as usize);
-        let mut end = slot_end;
+        let bucket = self.bucket_of(key);
+        let [mut start, bucket_end] =
+            [bucket, bucket + 1].map(|bucket| self.directory[bucket] as usize);
+        let mut end = bucket_end;
         while start < end {
             let middle = start.midpoint(end);
             if self.entry(middle).0 < *key {
@@ -256,7 +257,7 @@ impl<V> Sorted<V> {
                 end = middle;
             }
         }
-        (start..slot_end).map(|index| (index, self.entry(index)))
+        (start..bucket_end).map(|index| (index, self.entry(index)))
     }
 
     fn find(&self, key: &Key) -> Option<usize> {
@@ -336,16 +337,16 @@ mod tests {
     }
 
     #[test]
-    fn memory_overhead_and_slot_length_are_bounded() {
+    fn memory_overhead_and_bucket_length_are_bounded() {
         let mut table = CompactMap::default();
         for n in 0..10_000 {
             table.insert(spread_key(n, 1), [0u8; 38]);
         }
         assert!(table.bytes() < 10_000 * 65, "{}", table.bytes());
-        let slots = table.sorted.as_ref().unwrap().directory.windows(2);
+        let buckets = table.sorted.as_ref().unwrap().directory.windows(2);
         assert!(
-            slots
-                .map(|slot| slot[1] - slot[0])
+            buckets
+                .map(|bucket| bucket[1] - bucket[0])
                 .all(|length| length < 16)
         );
     }

@@ -1,5 +1,5 @@
-//! Imported lists. Each list has its own slot in the namespace table, so its records are stored
-//! separately from those of its namespace.
+//! Imported lists. Each list has its own partition, so its records are stored separately from those
+//! of its namespace.
 
 use std::sync::Arc;
 
@@ -25,9 +25,8 @@ impl Namespaces {
         self.list_info(id).map_or(id, |list| list.owner)
     }
 
-    /// Returns the ID of a namespace followed by the IDs of its imported lists. Together, these
-    /// cover all of the namespace's records.
-    pub fn slots(&self, id: NamespaceId) -> impl Iterator<Item = NamespaceId> + '_ {
+    /// Returns the partition of a namespace, followed by those of its lists.
+    pub fn partitions(&self, id: NamespaceId) -> impl Iterator<Item = NamespaceId> + '_ {
         let owner = self.owner(id);
         std::iter::once(owner).chain(self.lists(owner))
     }
@@ -42,8 +41,8 @@ impl Namespaces {
         })
     }
 
-    /// Returns the ID of the namespace or imported list that an event modifies.
-    pub fn slot_of(&self, event: &Event) -> Result<NamespaceId, Rejection> {
+    /// Returns the partition that an event modifies.
+    pub fn partition_of(&self, event: &Event) -> Result<NamespaceId, Rejection> {
         let Some(namespace) = &event.namespace else {
             return inconsistent("the event refers to a subject but has no namespace");
         };
@@ -51,7 +50,7 @@ impl Namespaces {
         match &event.list {
             None => Ok(id),
             Some(list) => match self.list(id, &list.name) {
-                Some(slot) => Ok(slot),
+                Some(partition) => Ok(partition),
                 None => inconsistent("event refers to an unknown list"),
             },
         }
@@ -63,10 +62,10 @@ impl Namespaces {
         Some((parent, self.name(parent)?.clone()))
     }
 
-    /// Returns all IDs under which an imported list stores data. The list has one ID in the
+    /// Returns all partitions in which an imported list stores data. The list has one in the
     /// namespace that it was imported into, and may have another in each child namespace. It may
-    /// also have an ID in the parent namespace, where it stores only identifier links.
-    fn list_slots(&self, namespace: &Namespace, name: &ListName) -> Vec<NamespaceId> {
+    /// also have one in the parent namespace, where it stores only identifier links.
+    fn list_partitions(&self, namespace: &Namespace, name: &ListName) -> Vec<NamespaceId> {
         let Ok(id) = self.id(namespace) else {
             return Vec::new();
         };
@@ -81,15 +80,14 @@ impl Namespaces {
 }
 
 impl State {
-    /// Returns the ID of the imported list that `event` refers to. Allocates a new ID if this is
-    /// the first event for that list.
-    pub fn ensure_list_slot(&mut self, event: &Event) -> Result<NamespaceId, Rejection> {
+    /// Returns the partition of the list that `event` refers to, creating it for the first event.
+    pub fn ensure_partition_of(&mut self, event: &Event) -> Result<NamespaceId, Rejection> {
         let (Some(namespace), Some(list)) = (&event.namespace, &event.list) else {
             return inconsistent("list event has no namespace or list name");
         };
         let namespace_id = self.namespaces.id(namespace)?;
-        if let Some(slot) = self.namespaces.list(namespace_id, &list.name) {
-            return Ok(slot);
+        if let Some(partition) = self.namespaces.list(namespace_id, &list.name) {
+            return Ok(partition);
         }
         self.add_list(ListInfo::new(
             namespace_id,
@@ -102,10 +100,10 @@ impl State {
         let (Some(namespace), Some(list)) = (&event.namespace, &event.list) else {
             return inconsistent("import undo event has no namespace or list");
         };
-        let slots = self.namespaces.list_slots(namespace, &list.name);
+        let partitions = self.namespaces.list_partitions(namespace, &list.name);
         let namespaces = Arc::make_mut(&mut self.namespaces);
-        for slot in slots {
-            if let Some(info) = namespaces.list_info_mut(slot) {
+        for partition in partitions {
+            if let Some(info) = namespaces.list_info_mut(partition) {
                 info.undone.insert(list.number);
                 info.undo_progress = Some(UndoProgress {
                     undone_by: event.id,
@@ -126,8 +124,8 @@ impl State {
     pub fn make_imports_permanent(&mut self) {
         let lists: Vec<NamespaceId> = self.namespaces.all_lists().map(|(id, _)| id).collect();
         let namespaces = Arc::make_mut(&mut self.namespaces);
-        for slot in lists {
-            if let Some(info) = namespaces.list_info_mut(slot) {
+        for partition in lists {
+            if let Some(info) = namespaces.list_info_mut(partition) {
                 info.undone.clear();
                 info.undo_progress = None;
             }
@@ -159,8 +157,8 @@ impl State {
     }
 
     /// Records the progress of an import undo: the journal has been scanned up to revision `to`.
-    pub fn advance_undo(&mut self, slot: NamespaceId, to: Revision) {
-        let info = Arc::make_mut(&mut self.namespaces).list_info_mut(slot);
+    pub fn advance_undo(&mut self, partition: NamespaceId, to: Revision) {
+        let info = Arc::make_mut(&mut self.namespaces).list_info_mut(partition);
         if let Some(info) = info {
             let progress = info.undo_progress.map(|progress| UndoProgress {
                 scanned_to: to,
@@ -175,8 +173,8 @@ impl State {
     ///
     /// Returns 0 if the number would exceed `MAX_IMPORTS_PER_LIST`. In that case, the import cannot
     /// be undone.
-    pub fn assign_import_number(&mut self, slot: NamespaceId, number: Option<u32>) -> u32 {
-        let Some(info) = Arc::make_mut(&mut self.namespaces).list_info_mut(slot) else {
+    pub fn assign_import_number(&mut self, partition: NamespaceId, number: Option<u32>) -> u32 {
+        let Some(info) = Arc::make_mut(&mut self.namespaces).list_info_mut(partition) else {
             return 0;
         };
         let number = number.unwrap_or(info.imports + 1);
@@ -191,8 +189,8 @@ impl State {
         let rows = self
             .namespaces
             .all_lists()
-            .map(|(slot, list)| ImportedList {
-                place: slot.0.into(),
+            .map(|(partition, list)| ImportedList {
+                place: partition.0.into(),
                 imports: list.imports,
                 undone: list.undone.iter().copied().collect(),
                 since: list.since,

@@ -127,11 +127,11 @@ impl State {
     /// Describes the references to a namespace for an error message.
     fn uses_of_namespace(&self, id: NamespaceId, name: &Namespace) -> Vec<String> {
         let counts = self.records.counts();
-        let mut counts = counts.filter(|(slot, ..)| self.namespaces.owner(*slot) == id);
+        let mut counts = counts.filter(|(partition, ..)| self.namespaces.owner(*partition) == id);
         let recorded = counts.any(|(.., counts)| counts.iter().any(|count| *count > 0));
         let mut proposed = self.pending_changes(self.log_time);
-        let mut slots = self.namespaces.slots(id);
-        let linked = !recorded && slots.any(|slot| self.records.has_links(slot));
+        let mut partitions = self.namespaces.partitions(id);
+        let linked = !recorded && partitions.any(|partition| self.records.has_links(partition));
         let uses = [
             (
                 *name == Namespace::default_namespace(),

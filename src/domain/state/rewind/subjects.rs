@@ -5,7 +5,7 @@ use std::slice;
 
 use super::super::State;
 use super::super::apply::Apply;
-use super::super::preferences::{DecisionQuery, Key, Record};
+use super::super::preferences::{DecisionQuery, Key, Record, Selector};
 use super::Rewind;
 use crate::{
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
@@ -38,13 +38,16 @@ impl State {
     /// state.
     fn opt_out_at(&self, location: RecordLocation<'_>) -> Option<Record> {
         let namespace = self.namespaces.id(location.namespace).ok()?;
-        let namespace_slot = location.list.map_or(Some(namespace), |list| {
+        let partition = location.list.map_or(Some(namespace), |list| {
             self.namespaces.list(namespace, &list.name)
         })?;
         let records = self
             .records
-            .get(&Key::new(namespace_slot, location.subject.token));
-        let record = records.in_slot((self.registry.id(location.purpose)?, location.from_signal));
+            .get(&Key::new(partition, location.subject.token));
+        let record = records.select(Selector {
+            purpose: self.registry.id(location.purpose)?,
+            is_signal: location.from_signal,
+        });
         record.copied().filter(Record::opts_out)
     }
 
@@ -231,7 +234,7 @@ impl Rewind {
         if !state.supports(Feature::LinkedIdentifiers) {
             return Ok(());
         }
-        let namespace_slot = state.namespaces.slot_of(event)?;
+        let partition = state.namespaces.partition_of(event)?;
         // This placeholder command is never applied. It only supplies the time, the principal and
         // the base ID for new events.
         let level = state.feature_level();
@@ -242,7 +245,7 @@ impl Rewind {
             events: Vec::new(),
         };
         for tokens in persons {
-            apply.propagate(namespace_slot, namespace, tokens, &ServiceName::none())?;
+            apply.propagate(partition, namespace, tokens, &ServiceName::none())?;
         }
         apply.record_repeats()?;
         self.events

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use super::super::hash::Sum;
 use super::super::registry::NamespaceId;
 use super::link_row::Link;
-use super::record::{ImportRange, Key, Record, RecordKind, row};
+use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
 use super::region_row::region_hash;
 use super::table::CompactMap;
 use crate::{
@@ -72,7 +72,7 @@ struct FirstRecord {
     more: bool,
 }
 
-/// The records of one subject, with at most one per slot.
+/// The records of one subject, with at most one per [`Selector`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SubjectRecords<'a> {
     first: Option<&'a Record>,
@@ -147,7 +147,7 @@ impl Records {
         &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
     }
 
-    /// Inserts a record, replacing any existing record in its slot.
+    /// Inserts a record, replacing any existing record with the same selector.
     pub fn put(&mut self, key: Key, record: Record) {
         let shard = self.shard_mut(&key);
         let before = shard.put(key, record);
@@ -195,7 +195,7 @@ impl Records {
     /// if there is no such opt-out.
     pub fn repeat(&mut self, key: &Key, purpose: PurposeId, at: Millis) -> bool {
         let shard = self.shard_mut(key);
-        let Some(record) = shard.find_mut(key, (purpose, false)) else {
+        let Some(record) = shard.find_mut(key, Selector::stated(purpose)) else {
             return false;
         };
         if record.opts_in() {
@@ -228,7 +228,7 @@ impl Records {
         entries.map(|(key, _)| *key)
     }
 
-    /// Returns all records, ordered by shard, key and slot.
+    /// Returns all records, ordered by shard, key and selector.
     pub fn iter(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
         self.select(|_| true)
     }
@@ -249,7 +249,7 @@ impl Records {
                     .all()
                     .filter(|record| wanted(record));
                 selected.extend(records.map(|record| (*key, *record)));
-                selected[start..].sort_unstable_by_key(|(_, record)| record.slot());
+                selected[start..].sort_unstable_by_key(|(_, record)| record.selector());
             }
             selected
         })
@@ -419,17 +419,17 @@ impl Shard {
         }
     }
 
-    fn find_mut(&mut self, key: &Key, slot: (PurposeId, bool)) -> Option<&mut Record> {
+    fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
         let first = self.first.get_mut(key)?;
         let more = first.more.then(|| self.more.get_mut(key)).flatten();
         iter::once(&mut first.record)
             .chain(more.into_iter().flatten())
-            .find(|record| record.slot() == slot)
+            .find(|record| record.selector() == selector)
     }
 
-    /// Inserts a record and returns the previous record in its slot.
+    /// Inserts a record and returns the previous record with the same selector.
     fn put(&mut self, key: Key, record: Record) -> Option<Record> {
-        if let Some(existing) = self.find_mut(&key, record.slot()) {
+        if let Some(existing) = self.find_mut(&key, record.selector()) {
             return Some(std::mem::replace(existing, record));
         }
         self.records += 1;
@@ -474,17 +474,20 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the person's stated preference for exactly this purpose.
     pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.in_slot((purpose, false))
+        self.select(Selector::stated(purpose))
     }
 
     /// Returns the signal record for exactly this purpose.
     pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.in_slot((purpose, true))
+        self.select(Selector {
+            purpose,
+            is_signal: true,
+        })
     }
 
-    /// Returns the active record in a slot.
-    pub(crate) fn in_slot(self, slot: (PurposeId, bool)) -> Option<&'a Record> {
-        self.iter().find(|record| record.slot() == slot)
+    /// Returns the selected record, unless it is a tombstone.
+    pub(crate) fn select(self, selector: Selector) -> Option<&'a Record> {
+        self.iter().find(|record| record.selector() == selector)
     }
 
     /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
@@ -520,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn first_record_is_inline_and_put_replaces_slot() {
+    fn first_record_is_inline_and_put_replaces_it() {
         assert_eq!(size_of::<(Key, FirstRecord)>(), 58);
         let mut shard = Shard::default();
         assert_eq!(shard.put(key(1), record(1, 1)), None);

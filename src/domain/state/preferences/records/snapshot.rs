@@ -7,15 +7,15 @@ use refrain_proto::persisted::UsageSection;
 
 use super::super::link_row::LINK_ROW_BYTES;
 use super::super::record::{
-    Key, REPEAT_BYTES, ROW_BYTES, Record, from_repeat_row, from_row, repeat_row, row,
+    Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
 };
 use super::super::region_row::REGION_ROW_BYTES;
 use super::{FirstRecord, Records, Shard, has_extra};
+use crate::encoding::DecodeError;
 use crate::state::{State, snapshot::batches};
-use crate::{encoding::DecodeError, registry::PurposeId};
 
-/// The position of a record in snapshot order: shard, subject, slot.
-pub type RecordPosition = (usize, Key, (PurposeId, bool));
+/// The position of a record in snapshot order: shard, subject, selector.
+pub type RecordPosition = (usize, Key, Selector);
 
 impl Records {
     pub fn sections(&self) -> impl Iterator<Item = Bytes> + '_ {
@@ -108,7 +108,7 @@ impl State {
         for row in rows {
             let (key, record) =
                 from_row(row).ok_or(DecodeError::Damaged("a preference record is malformed"))?;
-            let position = Some((self.records.shard_of(&key), key, record.slot()));
+            let position = Some((self.records.shard_of(&key), key, record.selector()));
             let known = self.registry.name(record.purpose()).is_some()
                 && self.namespaces.name(key.namespace()).is_some()
                 && record.revision() <= self.revision;
@@ -127,7 +127,7 @@ impl State {
 }
 
 impl Shard {
-    /// Appends sorted records whose slots are all vacant.
+    /// Appends sorted records that replace no existing record.
     fn extend(&mut self, records: &[(Key, Record)]) {
         let (mut firsts, mut rests) = (Vec::new(), Vec::new());
         for subject in records.chunk_by(|(one, _), (other, _)| one == other) {

@@ -209,7 +209,7 @@ impl Namespaces {
     pub fn remove(&mut self, name: &Namespace) -> Result<(), Rejection> {
         let id = self.id(name)?;
         self.by_name.remove(name);
-        for slot in self.slots(id).collect::<Vec<_>>() {
+        for slot in self.partitions(id).collect::<Vec<_>>() {
             self.rows[usize::from(slot.0)] = NamespaceRow::default();
         }
         Ok(())
