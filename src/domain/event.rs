@@ -1,12 +1,9 @@
 //! Events: immutable records of accepted changes. Each event is a leaf of the journal, and the
 //! state is built by applying events in order.
 
-use refrain_proto::v1::Leaf;
-
 use super::anomaly::{Anomaly, AnomalySettings};
 use super::change::{Basis, NamespaceSettings, Parent, ProposedChange, SchemaFloor};
 use super::command::{Change, Channel, Create, Decision, ReplaceKey, Signal};
-use super::encoding::{self, DecodeError};
 use super::erasure::ErasedEvidence;
 use super::evidence_access::EvidenceRead;
 use super::ids::{EventId, Millis, RequestId, Revision};
@@ -180,24 +177,6 @@ impl Event {
         };
         let tokens = self.tokens.iter().map(|token| &token.subject);
         tokens.chain(linked.iter().flatten())
-    }
-
-    /// Encodes the event as a journal leaf of at most 65,535 bytes. The encoding is identical on
-    /// every node and must never change.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut leaf = Vec::new();
-        self.encode_into(&mut leaf);
-        leaf
-    }
-
-    /// Like [`Self::encode`], but replaces the contents of `leaf`.
-    pub fn encode_into(&self, leaf: &mut Vec<u8>) {
-        leaf.clear();
-        encoding::direct::write_leaf(self, leaf);
-    }
-
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        encoding::decode::<Leaf, _>(bytes)
     }
 
     /// Returns each purpose whose preference the event changes, along with the direction (opt-out

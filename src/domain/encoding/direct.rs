@@ -5,7 +5,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use refrain_proto::{persisted, v1::leaf};
+use refrain_proto::{
+    persisted,
+    v1::{Leaf, leaf},
+};
 
 use super::{
     DecodeError, Stored, decode,
@@ -20,8 +23,28 @@ use crate::{
     token::{SubjectToken, Token, TokenRole},
 };
 
+impl Event {
+    /// Encodes the event as a journal leaf of at most 65,535 bytes. The encoding is identical on
+    /// every node and must never change.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut leaf = Vec::new();
+        self.encode_into(&mut leaf);
+        leaf
+    }
+
+    /// Like [`Self::encode`], but replaces the contents of `leaf`.
+    pub fn encode_into(&self, leaf: &mut Vec<u8>) {
+        leaf.clear();
+        write_leaf(self, leaf);
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        decode::<Leaf, _>(bytes)
+    }
+}
+
 /// Appends an event as a `Leaf`.
-pub fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
+fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
     // Destructured so that a new field does not compile until it is written.
     let Event {
         id,
