@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use refrain_domain::{
     Body, ChangeKind, ImportRow, Namespace, NamespaceSettings, Parent, ProposedChange, PurposeName,
-    Registry, Rejection, SchemaFloor, Signal,
+    Registry, Rejection, SchemaFloor,
 };
 
 use super::{
@@ -59,13 +59,11 @@ fn requirements(body: &Body) -> Requirements<'_> {
     use Permission::{Cluster, Erase, Import, OptIn, OptOut, Registry};
     let requirement = match body {
         Body::SetPreference(set) => {
-            let (opt_out, opt_in) = (&set.opt_out, &set.opt_in);
+            let (opt_out, opt_in) = (set.opt_outs(), &set.opt_in[..]);
             let requirements =
                 |permission, purposes| Requirements::for_each(permission, &set.namespace, purposes);
             return match (opt_out.is_empty(), opt_in.is_empty()) {
-                // An opt-in that awaits confirmation is stored as an opt-out, so its purposes are
-                // listed in `opt_out`. The caller still needs the opt-in permission.
-                _ if set.signal == Signal::Unconfirmed => requirements(OptIn, opt_out),
+                _ if set.awaits_confirmation() => requirements(OptIn, set.unconfirmed_opt_ins()),
                 (_, true) => requirements(OptOut, opt_out),
                 (true, false) => requirements(OptIn, opt_in),
                 (false, false) => {

@@ -254,9 +254,10 @@ pub struct SetPreference {
     /// token. The suffix tokens are included so that an opt-in cannot revoke such an opt-out if the
     /// caller has not seen it yet.
     pub tokens: Vec<SubjectToken>,
-    /// The purposes to opt out of. Together, `opt_out` and `opt_in` contain 1 to 64 distinct
-    /// purposes, which may include `*`.
-    pub opt_out: Vec<PurposeName>,
+    /// The purposes that the request denies: its [opt-outs](Self::opt_outs) or its
+    /// [unconfirmed opt-ins](Self::unconfirmed_opt_ins), depending on `signal`. Together, `denied`
+    /// and `opt_in` contain 1 to 64 distinct purposes, which may include `*`.
+    pub denied: Vec<PurposeName>,
     pub opt_in: Vec<PurposeName>,
     pub signal: Signal,
     /// The schema version that the caller was built against, or 0 if unknown.
@@ -307,7 +308,7 @@ impl SetPreference {
             request_id,
             namespace,
             tokens,
-            opt_out: purposes,
+            denied: purposes,
             opt_in: Vec::new(),
             signal,
             schema_version: 0,
@@ -337,7 +338,7 @@ impl SetPreference {
     }
 
     fn required_feature(&self) -> Option<Feature> {
-        let has_terms = self.signal == Signal::Unconfirmed
+        let has_terms = self.awaits_confirmation()
             || self.region.is_some()
             || self.valid_for_days > 0
             || !self.consent_text.is_empty();
@@ -354,10 +355,30 @@ impl SetPreference {
         features.find_map(|(is_used, feature)| is_used.then_some(feature))
     }
 
-    /// Returns whether the request contains an opt-out. Unconfirmed opt-ins do not count as
-    /// opt-outs.
+    /// Returns whether the request is the first step of a double opt-in.
+    pub fn awaits_confirmation(&self) -> bool {
+        self.signal == Signal::Unconfirmed
+    }
+
+    pub fn opt_outs(&self) -> &[PurposeName] {
+        if self.awaits_confirmation() {
+            &[]
+        } else {
+            &self.denied
+        }
+    }
+
+    /// Returns the purposes of a double opt-in, which are denied until the person confirms.
+    pub fn unconfirmed_opt_ins(&self) -> &[PurposeName] {
+        if self.awaits_confirmation() {
+            &self.denied
+        } else {
+            &[]
+        }
+    }
+
     pub fn has_opt_out(&self) -> bool {
-        !self.opt_out.is_empty() && self.signal != Signal::Unconfirmed
+        !self.opt_outs().is_empty()
     }
 }
 

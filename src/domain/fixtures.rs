@@ -244,7 +244,7 @@ impl StateHarness {
     /// Records opt-outs for some purposes and opt-ins for others in a single request.
     pub fn opt_out_and_in(&mut self, numbers: &[u8], out: &[&str], into: &[&str]) -> Reply {
         let mut set = self.preference(Change::OptIn, numbers, into);
-        set.opt_out = names(out);
+        set.denied = names(out);
         self.send(Body::SetPreference(set))
     }
 
@@ -344,7 +344,7 @@ pub fn rewound(original: &StateHarness, until: usize) -> Result<(State, Vec<Even
 /// opt-out purposes instead.
 pub fn set_purposes(set: &mut SetPreference, purposes: Vec<PurposeName>) {
     if set.opt_in.is_empty() {
-        set.opt_out = purposes;
+        set.denied = purposes;
     } else {
         set.opt_in = purposes;
     }

@@ -123,7 +123,7 @@ impl Api {
 
 fn replaced(opt_out: ReplacedOptOut) -> v1::ReplacedOptOut {
     let (namespace, tokens, purposes) = match opt_out.body {
-        Body::SetPreference(set) => (set.namespace, set.tokens, set.opt_out),
+        Body::SetPreference(set) => (set.namespace, set.tokens, set.denied),
         Body::ReportSignal(report) => (report.namespace, report.tokens, Vec::new()),
         _ => return v1::ReplacedOptOut::default(),
     };

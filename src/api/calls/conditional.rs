@@ -4,7 +4,7 @@
 use futures::TryFutureExt as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
-use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference, Signal};
+use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference};
 use refrain_feed::{FeedError, Head};
 use tokio::time::Instant;
 
@@ -39,7 +39,7 @@ impl Api {
                 .write_until(until, &call.caller, body, converter.digest(), deadline)
                 .err_into::<Failure>()
         };
-        let purposes = [&set.opt_out[..], &set.opt_in].concat();
+        let purposes = [&set.denied[..], &set.opt_in].concat();
         let view = View::new(&call.caller, PREFERENCE_PERMISSIONS, purposes);
         let requested = set.if_last_revision;
         let Some(requested) = requested.filter(|_| !view.sees_all_purposes(Some(&set.namespace)))
@@ -100,7 +100,7 @@ impl Api {
         set: &SetPreference,
         view: &View,
     ) -> Result<(Revision, Revision), Failure> {
-        let opts_in = set.opt_out.is_empty() || set.signal == Signal::Unconfirmed;
+        let opts_in = !set.has_opt_out();
         let permission = if opts_in {
             Permission::OptIn
         } else {

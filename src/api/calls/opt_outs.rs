@@ -35,7 +35,7 @@ impl Api {
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let set = self.valid_opt_outs(request, subject.identifiers, &converter);
             let set = set.await?;
-            let requested = set.opt_out.clone();
+            let requested = set.denied.clone();
             let written =
                 self.write_converted(call, &converter, Body::SetPreference(set), deadline);
             Ok((written.await?, requested))

@@ -173,7 +173,7 @@ impl Api {
             request_id,
             namespace: namespace.clone(),
             tokens,
-            opt_out: opt_out.to_vec(),
+            denied: opt_out.to_vec(),
             opt_in: opt_in.to_vec(),
             signal,
             schema_version: request.schema_version,

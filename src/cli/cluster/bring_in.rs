@@ -271,7 +271,7 @@ async fn replay_in(
             .map_or_else(String::new, |region| region.to_string()),
         ..SetOptOutRequest::default()
     };
-    let purposes: Vec<String> = set.opt_out.iter().map(ToString::to_string).collect();
+    let purposes: Vec<String> = set.denied.iter().map(ToString::to_string).collect();
     let batch_rejection = rejection(client.opt_out(request(purposes.clone())).await)?;
     if batch_rejection.is_none() || purposes.len() < 2 {
         return Ok(Vec::from_iter(batch_rejection));

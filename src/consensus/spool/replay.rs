@@ -114,7 +114,7 @@ impl Core {
             },
         };
         let (namespace, purposes) = match &proposal.body {
-            Body::SetPreference(set) => (Some(&set.namespace), &set.opt_out[..]),
+            Body::SetPreference(set) => (Some(&set.namespace), &set.denied[..]),
             Body::ReportSignal(report) => (Some(&report.namespace), &[][..]),
             _ => (None, &[][..]),
         };
@@ -149,11 +149,11 @@ impl Core {
                 let valid_purposes = |state: &State| {
                     let is_valid =
                         |name: &&PurposeName| state.preferable(std::slice::from_ref(*name)).is_ok();
-                    set.opt_out.iter().filter(is_valid).cloned().collect()
+                    set.denied.iter().filter(is_valid).cloned().collect()
                 };
                 Body::SetPreference(SetPreference {
                     request_id: self.new_request_id(),
-                    opt_out: self.with_state(valid_purposes),
+                    denied: self.with_state(valid_purposes),
                     schema_version: 0,
                     ..set.clone()
                 })

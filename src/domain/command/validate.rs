@@ -102,9 +102,9 @@ impl Create {
 impl SetPreference {
     fn validate(&self) -> Result<(), Rejection> {
         check_tokens(&self.tokens)?;
-        let purposes: Vec<PurposeName> = self.opt_out.iter().chain(&self.opt_in).cloned().collect();
+        let purposes: Vec<PurposeName> = self.denied.iter().chain(&self.opt_in).cloned().collect();
         check_purposes(&purposes)?;
-        let consents = !self.opt_in.is_empty() || self.signal == Signal::Unconfirmed;
+        let consents = !self.opt_in.is_empty() || self.awaits_confirmation();
         let why = if !consents && (self.valid_for_days > 0 || !self.consent_text.is_empty()) {
             "`valid_for_days` and `consent_text` can only be set on an opt-in"
         } else if self.valid_for_days > limits::MAX_CONSENT_DAYS {
@@ -119,7 +119,7 @@ impl SetPreference {
             return Err(Rejection::ConsentInvalid { why });
         }
         check_tokens_by_namespace(&self.children)?;
-        if self.list.is_some() && (self.opt_in.is_empty() || !self.opt_out.is_empty()) {
+        if self.list.is_some() && (self.opt_in.is_empty() || !self.denied.is_empty()) {
             return Err(Rejection::ConsentInvalid {
                 why: "`list` can only be set on a request that contains only opt-ins; send \
                      opt-outs in a separate request",

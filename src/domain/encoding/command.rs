@@ -52,10 +52,10 @@ impl Stored<persisted::SetPreference> for SetPreference {
         // The stored format has one `purposes` list, and `change` specifies whether that list
         // contains opt-outs or opt-ins. If a request has both, its opt-ins are stored in
         // `opt_in_purposes`.
-        let (change, purposes, opt_in) = if self.opt_out.is_empty() {
+        let (change, purposes, opt_in) = if self.denied.is_empty() {
             (Change::OptIn, &self.opt_in, Vec::new())
         } else {
-            (Change::OptOut, &self.opt_out, self.opt_in.store())
+            (Change::OptOut, &self.denied, self.opt_in.store())
         };
         let evidence = self.evidence.as_ref();
         persisted::SetPreference {
@@ -100,7 +100,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
         };
         let purposes = Stored::load(&stored.purposes)?;
         let extra_opt_ins: Vec<_> = Stored::load(&stored.opt_in_purposes)?;
-        let (opt_out, opt_in) = match Change::load(&stored.change)? {
+        let (denied, opt_in) = match Change::load(&stored.change)? {
             Change::OptOut => (purposes, extra_opt_ins),
             Change::OptIn if extra_opt_ins.is_empty() => (extra_opt_ins, purposes),
             Change::OptIn => {
@@ -113,7 +113,7 @@ impl Stored<persisted::SetPreference> for SetPreference {
             request_id: Stored::load(&stored.request_id)?,
             namespace: Stored::load(&stored.namespace)?,
             tokens: Stored::load(&stored.tokens)?,
-            opt_out,
+            denied,
             opt_in,
             if_last_revision: stored.if_last_revision,
             expressed_at: Stored::load(&stored.expressed_at_ms)?,

@@ -152,7 +152,7 @@ fn admin_and_signal_events_match_golden() {
 fn admin_and_signal_commands_match_golden() {
     let mut driven = StateHarness::at_level(1);
     let mut both = driven.preference(Change::OptIn, &[1], &["analytics"]);
-    both.opt_out = names(&["sale"]);
+    both.denied = names(&["sale"]);
     both.if_last_revision = Some(0);
     let signal = ReportSignal {
         request_id: driven.next_request_id(),

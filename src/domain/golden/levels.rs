@@ -132,7 +132,7 @@ fn with_level_4_features(
             Body::ImportChunk(chunk)
         }
         Body::SetPreference(mut set) => {
-            let off_list = set.opt_out.is_empty() && rng.below(3) == 0;
+            let off_list = set.denied.is_empty() && rng.below(3) == 0;
             set.list = off_list.then_some(list);
             set.tokens = with_extra_token(set.tokens, TokenRole::Alternate);
             set.tokens.push(SubjectToken {

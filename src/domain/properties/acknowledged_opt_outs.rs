@@ -202,7 +202,7 @@ fn play(script: &[Step], level: u32, person_wide: bool) -> Result<(), TestCaseEr
                 };
                 let new = is_new(set.request_id);
                 if new || person_wide {
-                    checker.record(now, &set.tokens, &set.opt_out, Change::OptOut);
+                    checker.record(now, &set.tokens, &set.denied, Change::OptOut);
                 }
                 if new {
                     checker.record(made_at, &set.tokens, &set.opt_in, Change::OptIn);

@@ -305,7 +305,7 @@ impl Company {
             )
         };
         let opt_in = |purpose: &str| SetPreference {
-            opt_out: Vec::new(),
+            denied: Vec::new(),
             opt_in: names(&[purpose]),
             evidence: Some(evidence("ticked the box")),
             consent_text: (state.registry().get(&name(purpose)))
@@ -322,7 +322,7 @@ impl Company {
                 unconfirmed: true,
                 ..
             } => Body::SetPreference(SetPreference {
-                opt_out: names(&[purpose]),
+                denied: names(&[purpose]),
                 opt_in: Vec::new(),
                 signal: Signal::Unconfirmed,
                 ..opt_in(purpose)

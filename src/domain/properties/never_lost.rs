@@ -98,7 +98,7 @@ proptest! {
             {
                 prop_assert!(*revision <= player.driven.state.revision());
                 let tokens: Vec<_> = set.tokens.iter().map(|t| t.token).collect();
-                for scope in &set.opt_out {
+                for scope in &set.denied {
                     mark(&mut denied, &set.namespace, &tokens, scope, Change::OptOut);
                 }
             }

@@ -37,7 +37,7 @@ fn accepted_part(command: &Command, reply: &Reply) -> Option<Command> {
         }
         (Ok(CommandOutcome::OptOuts { purposes, .. }), Body::SetPreference(set)) => {
             Body::SetPreference(SetPreference {
-                opt_out: purposes.clone(),
+                denied: purposes.clone(),
                 opt_in: Vec::new(),
                 evidence: None,
                 schema_version: 0,

@@ -212,7 +212,7 @@ pub(super) fn set_preferences() -> impl Strategy<Value = SetPreference> {
                     request_id,
                     namespace,
                     tokens,
-                    opt_out,
+                    denied: opt_out,
                     opt_in,
                     signal,
                     schema_version,

@@ -165,15 +165,15 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
 /// Hashes a preference change. The evidence is represented by its digest, because the ciphertext
 /// differs on every retry.
 fn preference(set: &SetPreference, parts: impl Fn(u8) -> PartHasher) -> PartHasher {
-    let both = !set.opt_out.is_empty() && !set.opt_in.is_empty();
+    let both = !set.denied.is_empty() && !set.opt_in.is_empty();
     let parts = parts(if both { 4 } else { 1 }).subject(&set.namespace, set.recorded_tokens());
     let parts = if both {
-        parts.purposes(&set.opt_out)
+        parts.purposes(&set.denied)
     } else {
         parts
     };
     let (change, purposes) = if set.opt_in.is_empty() {
-        (1, &set.opt_out)
+        (1, &set.denied)
     } else {
         (2, &set.opt_in)
     };

@@ -236,7 +236,7 @@ impl Apply<'_> {
             namespace,
             namespace_id,
             tokens: row.tokens,
-            opt_out: row.purposes,
+            denied: row.purposes,
             opt_in: Vec::new(),
             signal: Signal::Import,
             channel: None,

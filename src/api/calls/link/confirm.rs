@@ -55,7 +55,7 @@ impl Api {
             request_id,
             namespace: converter.settings.namespace.clone(),
             tokens,
-            opt_out: purposes.clone(),
+            denied: purposes.clone(),
             opt_in: Vec::new(),
             signal: Signal::Unconfirmed,
             schema_version: request.schema_version,
@@ -73,7 +73,7 @@ impl Api {
             opaque_key,
         };
         let confirmed = SetPreference {
-            opt_out: Vec::new(),
+            denied: Vec::new(),
             opt_in: purposes.clone(),
             signal: Signal::User,
             schema_version: 0,

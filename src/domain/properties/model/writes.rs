@@ -36,7 +36,7 @@ impl Model {
                     if set.schema_version > model.schema_version {
                         return Err("SCHEMA_UNKNOWN");
                     }
-                    model.check_purposes(&set.opt_out)?;
+                    model.check_purposes(&set.denied)?;
                     model.check_purposes(&set.opt_in)?;
                     for purpose in &set.opt_in {
                         let floors = model.floors.iter();
@@ -70,12 +70,12 @@ impl Model {
                         return Err("OPTED_OUT_SINCE");
                     }
                     let turned =
-                        model.reversals(&set.namespace, &set.tokens, &set.opt_out, &set.opt_in);
+                        model.reversals(&set.namespace, &set.tokens, &set.denied, &set.opt_in);
                     let outcome = model.set_preferences(
                         command.event_id,
                         &set.namespace,
                         &set.tokens,
-                        &set.opt_out,
+                        &set.denied,
                         &set.opt_in,
                     );
                     if matches!(
@@ -218,7 +218,7 @@ impl Model {
     }
 
     fn check_set(set: &SetPreference) -> Result<(), &'static str> {
-        let all: Vec<_> = set.opt_out.iter().chain(&set.opt_in).cloned().collect();
+        let all: Vec<_> = set.denied.iter().chain(&set.opt_in).cloned().collect();
         Self::check_lists(&set.tokens, &all)?;
         let is_explicit = matches!(set.signal, Signal::User | Signal::Operator | Signal::Probe);
         let opts_in = !set.opt_in.is_empty();

@@ -33,7 +33,7 @@ impl State {
         let named = named.map(|subject| Key::new(change.namespace_id, subject.token));
         self.all_linked_opted_out(change) && { named }.all(|key| {
             let records = self.records.get(&key);
-            let mut opt_out = change.opt_out.iter();
+            let mut opt_out = change.denied.iter();
             opt_out.all(|purpose| records.is_opted_out(&self.registry, *purpose))
         })
     }
@@ -47,7 +47,7 @@ impl Apply<'_> {
             return Ok(cached);
         };
         let change = self.opt_outs_of(set)?;
-        if change.opt_out.is_empty() || self.state.still_opted_out(&change) {
+        if change.denied.is_empty() || self.state.still_opted_out(&change) {
             self.state.track_repeat(&change);
             return Ok(cached);
         }
@@ -57,13 +57,13 @@ impl Apply<'_> {
     /// Applies only the opt-outs of a request that was otherwise rejected.
     pub fn apply_opt_outs_only(&mut self, set: &SetPreference, rejection: Rejection) -> Reply {
         let change = self.opt_outs_of(set)?;
-        if change.opt_out.is_empty() {
+        if change.denied.is_empty() {
             return Err(rejection);
         }
-        let purposes = self.state.names(&change.opt_out);
+        let purposes = self.state.names(&change.denied);
         let recorded = self.apply_change(change)?;
         let fully_applied =
-            set.opt_in.is_empty() && set.evidence.is_none() && purposes.len() == set.opt_out.len();
+            set.opt_in.is_empty() && set.evidence.is_none() && purposes.len() == set.denied.len();
         Ok(if fully_applied && is_request_id_error(&rejection) {
             // The request was rejected only because of its request ID. It contained nothing but
             // valid opt-outs, and all of them have been applied. Opt-outs are idempotent, so report
@@ -80,7 +80,7 @@ impl Apply<'_> {
 
     /// Extracts the valid opt-outs of a request and discards the rest.
     fn opt_outs_of<'a>(&self, set: &'a SetPreference) -> Result<SubjectChange<'a>, Rejection> {
-        let requested = set.opt_out.iter();
+        let requested = set.denied.iter();
         let valid =
             requested.filter_map(|name| self.state.registry.resolve_for_preference(name).ok());
         Ok(SubjectChange {
@@ -88,7 +88,7 @@ impl Apply<'_> {
             namespace: &set.namespace,
             namespace_id: self.state.namespaces.id(&set.namespace)?,
             tokens: set.recorded_tokens(),
-            opt_out: valid.collect(),
+            denied: valid.collect(),
             opt_in: Vec::new(),
             signal: set.signal,
             channel: set.channel,

@@ -30,7 +30,8 @@ pub struct SubjectChange<'a> {
     pub namespace: &'a Namespace,
     pub namespace_id: NamespaceId,
     pub tokens: &'a [SubjectToken],
-    pub(crate) opt_out: Vec<PurposeId>,
+    /// Opt-outs or unconfirmed opt-ins; see `SetPreference::denied`.
+    pub(crate) denied: Vec<PurposeId>,
     pub(crate) opt_in: Vec<PurposeId>,
     pub signal: Signal,
     pub channel: Option<Channel>,
@@ -39,7 +40,7 @@ pub struct SubjectChange<'a> {
     pub evidence: Option<&'a SealedEvidence>,
     pub service: &'a ServiceName,
     pub region: Option<Region>,
-    /// See [`SetPreference`].
+    /// See [`crate::SetPreference`].
     pub valid_for_days: u32,
     pub consent_text: &'a str,
     pub children: &'a TokensByNamespace,
@@ -48,9 +49,13 @@ pub struct SubjectChange<'a> {
 impl SubjectChange<'_> {
     /// Returns each affected purpose with the kind of record to write for it.
     pub(crate) fn record_kinds(&self) -> impl Iterator<Item = (PurposeId, RecordKind)> + '_ {
-        let opt_out_kind = RecordKind::for_change(Change::OptOut, self.signal);
-        let opt_out = self.opt_out.iter().map(move |id| (*id, opt_out_kind));
-        opt_out.chain(self.opt_in.iter().map(|id| (*id, RecordKind::OptIn)))
+        let kind = RecordKind::for_change(Change::OptOut, self.signal);
+        let denied = self.denied.iter().map(move |id| (*id, kind));
+        denied.chain(self.opt_in.iter().map(|id| (*id, RecordKind::OptIn)))
+    }
+
+    fn awaits_confirmation(&self) -> bool {
+        self.signal == Signal::Unconfirmed
     }
 
     /// Returns whether this change is a direct statement, that is, a preference that the person is
@@ -90,7 +95,7 @@ impl Apply<'_> {
             Some(existing) => self.repeat_change(&change, &existing),
             None => self.record_change(&mut change)?,
         };
-        if self.state.supports(Feature::LinkedIdentifiers) && change.signal != Signal::Unconfirmed {
+        if self.state.supports(Feature::LinkedIdentifiers) && !change.awaits_confirmation() {
             self.link_and_propagate(&change)?;
         }
         Ok(recorded)
@@ -144,11 +149,11 @@ impl Apply<'_> {
 
     fn change_event(&self, change: &SubjectChange<'_>, affected: &[&SubjectToken]) -> Event {
         let state = &*self.state;
-        let (opt_out, opt_in) = (state.names(&change.opt_out), state.names(&change.opt_in));
-        let (kind, purposes, detail) = match (opt_out.is_empty(), opt_in.is_empty()) {
-            (_, true) => (EventKind::OptOut, opt_out, Detail::None),
+        let (denied, opt_in) = (state.names(&change.denied), state.names(&change.opt_in));
+        let (kind, purposes, detail) = match (denied.is_empty(), opt_in.is_empty()) {
+            (_, true) => (EventKind::OptOut, denied, Detail::None),
             (true, _) => (EventKind::OptIn, opt_in, Detail::None),
-            _ => (EventKind::Preferences, opt_out, Detail::OptedIn(opt_in)),
+            _ => (EventKind::Preferences, denied, Detail::OptedIn(opt_in)),
         };
         let previous = |subject: &&SubjectToken| EventToken {
             subject: subject.without_parent(),
@@ -201,7 +206,7 @@ impl State {
         let changes = |subject: &SubjectToken, purpose: &PurposeId| {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
         };
-        (change.opt_out).retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
+        (change.denied).retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
         let (expressed_at, expires) = (change.expressed_at, change.valid_for_days > 0);
         change.opt_in.retain(|purpose| {
             !tokens
@@ -210,7 +215,7 @@ impl State {
         });
         let affected = tokens.iter().filter(|subject| {
             change.is_direct_statement()
-                || (change.opt_out.iter()).any(|purpose| changes(subject, purpose))
+                || (change.denied.iter()).any(|purpose| changes(subject, purpose))
         });
         affected.collect()
     }
@@ -224,7 +229,7 @@ impl State {
     ) -> Option<Millis> {
         let mut since = Millis(0);
         for subject in affected {
-            for purpose in &change.opt_out {
+            for purpose in &change.denied {
                 let existing = self.records_of(change, subject).signal_at(*purpose);
                 since = since.max(existing.filter(|record| record.opts_out())?.stated_at());
             }

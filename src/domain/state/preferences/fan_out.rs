@@ -15,7 +15,7 @@ impl State {
     pub fn is_slow_to_apply(&self, body: &Body) -> bool {
         match body {
             Body::SetPreference(set) => {
-                let new = set.opt_out.len();
+                let new = set.denied.len();
                 self.fans_out(&set.namespace, &set.tokens, new, &set.children)
             }
             Body::ReportSignal(signal) => {

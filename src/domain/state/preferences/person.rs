@@ -175,7 +175,7 @@ impl Apply<'_> {
         self.propagate(id, namespace, tokens, change.service)?;
         self.link_in_parent(id, tokens, change.service)?;
         self.link_in_children(id, change.children, change.service)?;
-        if !change.opt_out.is_empty() || !self.state.supports(Feature::ChildLinks) {
+        if !change.denied.is_empty() || !self.state.supports(Feature::ChildLinks) {
             for (child, tokens) in change.children {
                 self.propagate_to_child(change, child, tokens)?;
             }

@@ -41,7 +41,7 @@ impl State {
         let persons = self.persons(change.namespace_id, change.tokens);
         persons.iter().flatten().all(|identifier| {
             let records = self.records.get(&identifier.key);
-            let mut opt_out = change.opt_out.iter();
+            let mut opt_out = change.denied.iter();
             opt_out.all(|purpose| records.is_opted_out(&self.registry, *purpose))
         })
     }
@@ -229,7 +229,7 @@ impl Apply<'_> {
         let missing = state.missing(&sources, &keys);
         // If the child namespace already has the opt-out, mark it as repeated now.
         for subject in subjects.iter().filter(|_| change.is_direct_statement()) {
-            for purpose in &change.opt_out {
+            for purpose in &change.denied {
                 self.state
                     .repeat(id, subject, *purpose, self.state.log_time);
             }

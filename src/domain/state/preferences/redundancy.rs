@@ -33,7 +33,7 @@ impl State {
             |children: &Namespace| change.children.iter().any(|(name, _)| name == children);
         let mut children = self.namespaces.children(change.namespace_id);
         if change.is_direct_statement()
-            && !change.opt_out.is_empty()
+            && !change.denied.is_empty()
             && !children.all(|(_, name)| has_tokens_for(name))
         {
             return None;
@@ -90,7 +90,7 @@ impl State {
     /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
     fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Record> {
         let mut newest: Option<Record> = None;
-        for subject in change.tokens.iter().filter(|_| change.opt_out.is_empty()) {
+        for subject in change.tokens.iter().filter(|_| change.denied.is_empty()) {
             let key = Key::new(change.namespace_id, subject.token);
             let records = self.records.get(&key);
             for purpose in &change.opt_in {

@@ -4,7 +4,7 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::change::SubjectChange;
 use crate::{
-    command::{Body, ReportSignal, SetPreference, Signal},
+    command::{Body, ReportSignal, SetPreference},
     feature::Feature,
     outcome::{CommandOutcome, Reply},
     registry::PurposeId,
@@ -27,12 +27,12 @@ impl Apply<'_> {
         let state = &*self.state;
         let namespace_id = state.namespaces.id(&set.namespace)?;
         state.registry.check_schema(set.schema_version)?;
-        let opt_out = state.preferable(&set.opt_out)?;
+        let denied = state.preferable(&set.denied)?;
         let opt_in = state.preferable(&set.opt_in)?;
-        // Reject a purpose that is in both `opt_in` and `opt_out`. This must be checked by ID,
+        // Reject a purpose that is in both `opt_in` and `denied`. This must be checked by ID,
         // because a renamed purpose can appear under its old name in one list and its new name in
         // the other.
-        if opt_in.iter().any(|purpose| opt_out.contains(purpose)) {
+        if opt_in.iter().any(|purpose| denied.contains(purpose)) {
             return Err(Rejection::DuplicatePurpose);
         }
         // Enforce the minimum schema version only for opt-ins: a caller that records consent must
@@ -57,8 +57,8 @@ impl Apply<'_> {
         if !opt_in.is_empty() {
             state.check_parent_tokens(namespace_id, &set.tokens)?;
         }
-        let consents = if set.signal == Signal::Unconfirmed {
-            &opt_out
+        let consents = if set.awaits_confirmation() {
+            &denied
         } else {
             &opt_in
         };
@@ -79,7 +79,7 @@ impl Apply<'_> {
             namespace: &set.namespace,
             namespace_id,
             tokens: set.recorded_tokens(),
-            opt_out,
+            denied,
             opt_in,
             signal: set.signal,
             channel: set.channel,
@@ -106,7 +106,7 @@ impl Apply<'_> {
             namespace: &report.namespace,
             namespace_id,
             tokens: &report.tokens,
-            opt_out: self.state.preferable(&purposes)?,
+            denied: self.state.preferable(&purposes)?,
             opt_in: Vec::new(),
             signal: report.signal,
             channel: None,

@@ -173,7 +173,7 @@ impl State {
             subjects.extend(linked.filter_map(|one| self.namespaces.subject(one)));
         }
         for subject in &subjects {
-            for purpose in &change.opt_out {
+            for purpose in &change.denied {
                 self.repeat(change.namespace_id, subject, *purpose, stated_at);
             }
         }

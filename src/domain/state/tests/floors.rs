@@ -177,7 +177,7 @@ fn mixed_write_is_one_atomic_event() {
     assert_eq!(preference_outcome(&again).1, revision);
 
     let mut set = harness.preference(Change::OptIn, &[1], &["analytics"]);
-    set.opt_out = names(&["marketing"]);
+    set.denied = names(&["marketing"]);
     set.evidence = None;
     assert_eq!(
         rejection_reason(&harness.send(Body::SetPreference(set))),

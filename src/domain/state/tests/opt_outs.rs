@@ -19,9 +19,9 @@ type Mutation<'a> = &'a dyn Fn(&mut SetPreference);
 #[test]
 fn opt_out_applies_despite_partial_rejection() {
     let cases: [(&str, Mutation); 5] = [
-        ("PURPOSE_UNKNOWN", &|set| set.opt_out.push(name("nosuch"))),
+        ("PURPOSE_UNKNOWN", &|set| set.denied.push(name("nosuch"))),
         ("PURPOSE_ESSENTIAL", &|set| {
-            set.opt_out.push(name("service"));
+            set.denied.push(name("service"));
         }),
         ("SCHEMA_UNKNOWN", &|set| set.schema_version = 99),
         ("REVISION_AHEAD", &|set| set.min_revision = 99),
@@ -30,7 +30,7 @@ fn opt_out_applies_despite_partial_rejection() {
     for (reason, mutate) in cases {
         let mut harness = StateHarness::new();
         let mut set = harness.preference(Change::OptIn, &[1], &["marketing"]);
-        set.opt_out = names(&["sale"]);
+        set.denied = names(&["sale"]);
         mutate(&mut set);
         let reply = harness.send(Body::SetPreference(set.clone()));
         assert_eq!(opted_out(&reply), (names(&["sale"]), reason));
@@ -42,7 +42,7 @@ fn opt_out_applies_despite_partial_rejection() {
         );
         // The corrected request can be resent under the same ID.
         set = SetPreference {
-            opt_out: names(&["sale"]),
+            denied: names(&["sale"]),
             schema_version: 0,
             min_revision: 0,
             if_last_revision: None,
@@ -77,7 +77,7 @@ fn opt_out_is_accepted_with_any_request_id() {
     }
     // An opt-in with a reused request ID is still rejected.
     let mut both = harness.preference(Change::OptIn, &[6], &["marketing"]);
-    both.opt_out = names(&["sale"]);
+    both.denied = names(&["sale"]);
     both.request_id = used;
     let reply = harness.send(Body::SetPreference(both));
     assert_eq!(opted_out(&reply), (names(&["sale"]), "REQUEST_ID_REUSED"));

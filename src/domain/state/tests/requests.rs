@@ -65,7 +65,7 @@ fn reused_request_id_is_rejected() {
             set.signal = Signal::Operator;
         }),
         changed(&|set| {
-            set.opt_in = std::mem::take(&mut set.opt_out);
+            set.opt_in = std::mem::take(&mut set.denied);
             set.evidence = Some(evidence("x"));
         }),
         changed(&|set| {
@@ -268,13 +268,13 @@ fn opt_in_requires_evidence_and_explicit_signal() {
         rejection_reason(&harness.send(Body::SetPreference(set.clone()))),
         "EVIDENCE_REQUIRED"
     );
-    set.opt_out = std::mem::take(&mut set.opt_in);
+    set.denied = std::mem::take(&mut set.opt_in);
     set.evidence = Some(evidence("x"));
     assert_eq!(
         rejection_reason(&harness.send(Body::SetPreference(set.clone()))),
         "EVIDENCE_INVALID"
     );
-    set.opt_in = std::mem::take(&mut set.opt_out);
+    set.opt_in = std::mem::take(&mut set.denied);
     for signal in [Signal::Gpc, Signal::ListUnsubscribe, Signal::Import] {
         set.signal = signal;
         assert_eq!(
