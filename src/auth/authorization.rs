@@ -128,8 +128,8 @@ fn requirements(body: &Body) -> Requirements<'_> {
         | Body::RotateWrappingKey(_)
         | Body::ChangeGates(_)
         | Body::RaiseFeatureLevel(_)
-        | Body::RecallLinks(_)
-        | Body::EndUndone(_)
+        | Body::BackfillLinks(_)
+        | Body::CleanUpUndone(_)
         | Body::DatePurposes(_) => Requirement::everywhere(Cluster),
     };
     requirement.into()

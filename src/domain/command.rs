@@ -136,12 +136,12 @@ pub enum Body {
     RotateWrappingKey(RotateWrappingKey),
     RaiseFeatureLevel(RaiseFeatureLevel),
     LinkIdentifiers(LinkIdentifiers),
-    RecallLinks(RecallLinks),
+    BackfillLinks(BackfillLinks),
     DatePurposes(DatePurposes),
     RemovePurpose(RemovePurpose),
     RemoveNamespace(RemoveNamespace),
     RenamePurpose(RenamePurpose),
-    EndUndone(EndUndone),
+    CleanUpUndone(CleanUpUndone),
     ReadEvidence(ReadEvidence),
     ChangeGates(ChangeGates),
     ExportEvidenceKeys(ExportEvidenceKeys),
@@ -217,8 +217,8 @@ impl Body {
             Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
             Self::ChangeGates(_) => Feature::Gates,
             Self::ReadEvidence(_) => Feature::EvidenceReads,
-            Self::EndUndone(_) => Feature::Lists,
-            Self::LinkIdentifiers(_) | Self::RecallLinks(_) => Feature::LinkedIdentifiers,
+            Self::CleanUpUndone(_) => Feature::Lists,
+            Self::LinkIdentifiers(_) | Self::BackfillLinks(_) => Feature::LinkedIdentifiers,
             Self::RemoveNamespace(_) => Feature::NamespaceSettings,
             Self::DatePurposes(_) | Self::RemovePurpose(_) | Self::RenamePurpose(_) => {
                 Feature::PurposeSettings
@@ -416,7 +416,7 @@ pub struct LinkIdentifiers {
 /// Identifiers that appeared in the same event are linked. Each command processes one batch of
 /// events.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecallLinks {
+pub struct BackfillLinks {
     /// The last revision scanned by the previous batch.
     pub after: Revision,
     /// The last revision scanned by this batch.
@@ -453,7 +453,7 @@ pub struct AppendRows {
 /// A command that cleans up after imports have been undone, by removing the records that those
 /// imports added to a list. Each command handles one batch of identifiers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct EndUndone {
+pub struct CleanUpUndone {
     pub namespace: Namespace,
     pub list: ListName,
     /// The subject tokens that were added by the imports being undone. Includes only the tokens

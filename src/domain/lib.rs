@@ -51,9 +51,9 @@ pub use change::{
     Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
-    AddNamespace, AppendRows, Body, Change, Channel, Command, ConfigureNamespace, Create,
-    DatePurposes, Decision, EncodedProposal, EndUndone, ImportChunk, ImportRow, LinkIdentifiers,
-    Proposal, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace, RemovePurpose,
+    AddNamespace, AppendRows, BackfillLinks, Body, Change, Channel, CleanUpUndone, Command,
+    ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal, ImportChunk, ImportRow,
+    LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RemoveNamespace, RemovePurpose,
     RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
     TokensByNamespace,
 };

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use refrain_domain::{
-    Body, DatePurposes, Detail, Event, Proposal, Purpose, RecallLinks, Revision, State,
+    BackfillLinks, Body, DatePurposes, Detail, Event, Proposal, Purpose, Revision, State,
     linkable_identifiers,
 };
 use refrain_storage::{journal::Journal, off_thread};
@@ -74,7 +74,7 @@ async fn backfill_batch(core: &Core, after: Revision, until: Revision) -> Result
             purposes: chunk.to_vec(),
         })
     });
-    for body in dated.chain([Body::RecallLinks(links)]) {
+    for body in dated.chain([Body::BackfillLinks(links)]) {
         let done = core.propose(&Proposal::internal(body)).await;
         done.map_err(|error| error.to_string())?;
     }
@@ -88,7 +88,7 @@ fn read(
     journal: &Journal,
     after: Revision,
     until: Revision,
-) -> Result<(RecallLinks, Vec<PurposeDefinition>), String> {
+) -> Result<(BackfillLinks, Vec<PurposeDefinition>), String> {
     let leaves = journal.read(after + 1, until, FEED_READ_BYTES);
     let leaves = leaves.map_err(|error| error.to_string())?;
     let (mut persons, mut identifiers) = (BTreeMap::new(), 0);
@@ -121,7 +121,7 @@ fn read(
     if to == after {
         return Err(format!("the journal has no events after revision {after}"));
     }
-    let links = RecallLinks {
+    let links = BackfillLinks {
         after,
         to,
         persons: persons.into_iter().collect(),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use refrain_domain::{
-    Body, EndUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
+    Body, CleanUpUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
 };
 use refrain_storage::{journal::Journal, off_thread};
 
@@ -40,7 +40,7 @@ pub async fn run(core: Arc<Core>) {
     }
 }
 
-/// Reads one batch of the journal, and proposes the `EndUndone` commands for it.
+/// Reads one batch of the journal, and proposes the `CleanUpUndone` commands for it.
 async fn revert_batch(
     core: &Core,
     (namespace, list, after, until): (Namespace, ListName, Revision, Revision),
@@ -52,7 +52,7 @@ async fn revert_batch(
     loop {
         let count = core.with_state(|state| fitting(state, &rest));
         let tokens = rest.drain(..count).collect();
-        let proposal = Proposal::internal(Body::EndUndone(EndUndone {
+        let proposal = Proposal::internal(Body::CleanUpUndone(CleanUpUndone {
             namespace: namespace.clone(),
             list: list.clone(),
             tokens,

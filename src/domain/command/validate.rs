@@ -2,7 +2,7 @@
 //! applied.
 
 use super::{
-    Body, Create, ImportRow, LinkIdentifiers, RecallLinks, ReportSignal, SetPreference, Signal,
+    BackfillLinks, Body, Create, ImportRow, LinkIdentifiers, ReportSignal, SetPreference, Signal,
     TokensByNamespace,
 };
 use crate::{
@@ -42,7 +42,7 @@ impl Body {
             Self::RewrapEvidence(rewrap) => rewrap.validate(),
             Self::RotateWrappingKey(rotate) => rotate.validate(),
             Self::LinkIdentifiers(link) => link.validate(),
-            Self::RecallLinks(recall) => recall.validate(),
+            Self::BackfillLinks(recall) => recall.validate(),
             Self::RenamePurpose(rename) if rename.name.is_root() => {
                 Err(Rejection::PurposeInvalid {
                     why: "`*` is reserved for the root of all non-essential purposes; choose \
@@ -60,7 +60,7 @@ impl Body {
             | Self::RemovePurpose(_)
             | Self::RemoveNamespace(_) => Ok(()),
             Self::RaiseFeatureLevel(raise) => check_level(raise.level),
-            Self::EndUndone(end) => fits(end.tokens.len() <= limits::MAX_UNDO_IDENTIFIERS),
+            Self::CleanUpUndone(end) => fits(end.tokens.len() <= limits::MAX_UNDO_IDENTIFIERS),
             Self::DatePurposes(date) => {
                 fits(date.purposes.len() <= limits::MAX_PURPOSES_PER_REQUEST)
             }
@@ -192,7 +192,7 @@ impl LinkIdentifiers {
     }
 }
 
-impl RecallLinks {
+impl BackfillLinks {
     fn validate(&self) -> Result<(), Rejection> {
         let persons = self.persons.iter().flat_map(|(_, persons)| persons);
         fits(persons.map(Vec::len).sum::<usize>() <= limits::MAX_BACKFILL_IDENTIFIERS)

@@ -20,8 +20,8 @@ one_of! {
         Create, SetPreference, ReportSignal, ImportChunk, PutPurpose, AddNamespace,
         ConfigureNamespace, SetSchemaFloor, ConfigureAnomalies, Propose, Approve, Withdraw,
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
-        RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, RecallLinks,
-        DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, EndUndone, ReadEvidence,
+        RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, BackfillLinks,
+        DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, CleanUpUndone, ReadEvidence,
         ChangeGates, ExportEvidenceKeys, AppendRows
     }
 }

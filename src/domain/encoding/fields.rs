@@ -16,9 +16,9 @@ use crate::{
         ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
     },
     command::{
-        AddNamespace, AppendRows, ConfigureNamespace, Create, DatePurposes, Decision, EndUndone,
-        ImportChunk, LinkIdentifiers, PutPurpose, RaiseFeatureLevel, RecallLinks, RemoveNamespace,
-        RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
+        AddNamespace, AppendRows, BackfillLinks, CleanUpUndone, ConfigureNamespace, Create,
+        DatePurposes, Decision, ImportChunk, LinkIdentifiers, PutPurpose, RaiseFeatureLevel,
+        RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
     },
     erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
     event::{Detail, Event, EventToken, ListRef},
@@ -119,7 +119,7 @@ pairs! {
 // Other commands.
 messages! {
     LinkIdentifiers = persisted::LinkIdentifiers { request_id, namespace, tokens, children }
-    RecallLinks = persisted::RecallLinks { after, to, persons }
+    BackfillLinks = persisted::BackfillLinks { after, to, persons }
     ReportSignal = persisted::ReportSignal {
         request_id, namespace, tokens, signal, schema_version, service, children, opaque_key
     }
@@ -127,7 +127,7 @@ messages! {
         import_id, namespace, schema_version, first_row, rows, list
     }
     AppendRows = persisted::AppendRows { namespace, list, rows, keep_times }
-    EndUndone = persisted::EndUndone { namespace, list, tokens, after, to }
+    CleanUpUndone = persisted::CleanUpUndone { namespace, list, tokens, after, to }
     PutPurpose = persisted::PutPurpose { request_id, purpose }
     DatePurposes = persisted::DatePurposes { purposes }
     RemovePurpose = persisted::RemovePurpose { request_id, purpose }

@@ -110,7 +110,7 @@ fn with_level_4_features(
     imported: &mut RequestId,
 ) -> Body {
     if let Some((namespace, list, after, to)) = state.undo_progress().into_iter().next() {
-        return Body::EndUndone(EndUndone {
+        return Body::CleanUpUndone(CleanUpUndone {
             namespace,
             list,
             tokens: (0..20).map(subject).collect(),

@@ -22,7 +22,7 @@ fn identifier_links_match_golden() {
         namespace: Namespace::default_namespace(),
         tokens: subjects(&[2]),
     });
-    let recall = Body::RecallLinks(RecallLinks {
+    let recall = Body::BackfillLinks(BackfillLinks {
         after: 0,
         to: 9,
         persons: vec![(

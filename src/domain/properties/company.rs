@@ -256,14 +256,14 @@ impl Company {
         driven.approve("bob", id, ChangeKind::Registry).unwrap();
         for (namespace, list, after, to) in driven.state.undo_progress() {
             let tokens = PEOPLE.map(|person| token(&namespace, person)).to_vec();
-            let end = EndUndone {
+            let end = CleanUpUndone {
                 namespace,
                 list,
                 tokens,
                 after,
                 to,
             };
-            driven.send(Body::EndUndone(end)).unwrap();
+            driven.send(Body::CleanUpUndone(end)).unwrap();
         }
         true
     }

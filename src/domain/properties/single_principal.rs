@@ -64,13 +64,13 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::ReportUsage(_)
         | Body::RaiseFeatureLevel(_)
         | Body::LinkIdentifiers(_)
-        | Body::RecallLinks(_)
+        | Body::BackfillLinks(_)
         | Body::DatePurposes(_)
         | Body::RemovePurpose(_)
         | Body::RemoveNamespace(_)
         | Body::RenamePurpose(_)
         // This command only completes an import undo that two principals have already approved.
-        | Body::EndUndone(_) => PermittedWidening::Nothing,
+        | Body::CleanUpUndone(_) => PermittedWidening::Nothing,
     }
 }
 

@@ -210,10 +210,10 @@ impl Model {
             | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)
             | Body::LinkIdentifiers(_)
-            | Body::RecallLinks(_)
+            | Body::BackfillLinks(_)
             | Body::DatePurposes(_)
             | Body::RenamePurpose(_)
-            | Body::EndUndone(_) => Err("test scripts never generate this command"),
+            | Body::CleanUpUndone(_) => Err("test scripts never generate this command"),
         }
     }
 

@@ -9,7 +9,7 @@ use super::super::registry::{ListInfo, NamespaceId};
 use super::record::{Key, Record};
 use crate::{
     change::UndoImport,
-    command::{EndUndone, SetPreference, Signal},
+    command::{CleanUpUndone, SetPreference, Signal},
     event::{Detail, Event, EventKind, EventToken, ListRef},
     evidence::SealedEvidence,
     feature::Feature,
@@ -352,7 +352,7 @@ impl Apply<'_> {
     /// Removes the data that undone imports left behind for one batch of identifiers. A record or
     /// identifier link is removed if every import that added it has been undone. A batch that was
     /// already processed is ignored.
-    pub fn clean_up_undone(&mut self, end: &EndUndone) -> Reply {
+    pub fn clean_up_undone(&mut self, end: &CleanUpUndone) -> Reply {
         let id = self.state.namespaces.id(&end.namespace)?;
         let partition = self.state.namespaces.list(id, &end.list);
         let listed =

@@ -10,7 +10,7 @@ use super::change::SubjectChange;
 use super::links::{Identifier, Linkability, PersonCache};
 use crate::{
     change::Unlink,
-    command::{LinkIdentifiers, RecallLinks, TokensByNamespace},
+    command::{BackfillLinks, LinkIdentifiers, TokensByNamespace},
     event::{Detail, Event, EventKind, ListRef},
     feature::Feature,
     ids::{EventId, Revision},
@@ -286,7 +286,7 @@ impl Apply<'_> {
 
     /// Applies a backfill batch, linking identifiers that appeared together in earlier events. A
     /// batch that was already processed is ignored.
-    pub fn backfill_links(&mut self, batch: &RecallLinks) -> Reply {
+    pub fn backfill_links(&mut self, batch: &BackfillLinks) -> Reply {
         if batch.after == self.state.link_backfill.scanned_to {
             for (namespace, persons) in &batch.persons {
                 let id = self.state.namespaces.id(namespace)?;

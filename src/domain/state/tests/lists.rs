@@ -72,14 +72,14 @@ pub(super) fn undo(harness: &mut StateHarness, import_id: RequestId) {
             of_list && event.follows.is_none() && event.revision > after
         });
         let tokens: BTreeSet<SubjectToken> = named.flat_map(Event::named_tokens).cloned().collect();
-        let end = EndUndone {
+        let end = CleanUpUndone {
             namespace,
             list,
             tokens: tokens.into_iter().collect(),
             after,
             to: until,
         };
-        harness.send(Body::EndUndone(end)).unwrap();
+        harness.send(Body::CleanUpUndone(end)).unwrap();
     }
     assert!(harness.state.undo_progress().is_empty());
 }

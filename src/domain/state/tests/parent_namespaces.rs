@@ -336,14 +336,14 @@ fn child_import_links_in_parent_until_undone() {
     );
     for (namespace, list, after, to) in harness.state.undo_progress() {
         let tokens = (1..=2).chain(101..=102).map(subject).collect();
-        let end = EndUndone {
+        let end = CleanUpUndone {
             namespace,
             list,
             tokens,
             after,
             to,
         };
-        harness.send(Body::EndUndone(end)).unwrap();
+        harness.send(Body::CleanUpUndone(end)).unwrap();
     }
     assert_eq!(decision(&harness), Decision::Allow);
 }
