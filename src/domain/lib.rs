@@ -18,8 +18,6 @@ mod feature;
 #[cfg(any(test, feature = "test-util"))]
 pub mod fixtures;
 mod gate;
-#[cfg(test)]
-mod golden;
 mod ids;
 mod limits;
 mod member;
@@ -27,14 +25,14 @@ mod monitor;
 mod names;
 mod normalize;
 mod outcome;
-#[cfg(test)]
-mod properties;
 mod purpose;
 mod region;
 mod registry;
 mod rejection;
 pub mod response;
 mod state;
+#[cfg(test)]
+mod tests;
 mod token;
 mod tokenizer;
 mod usage;

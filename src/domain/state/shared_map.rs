@@ -136,7 +136,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     proptest! {
-        #![proptest_config(crate::properties::cases(256))]
+        #![proptest_config(crate::tests::properties::cases(256))]
 
         #[test]
         fn behaves_like_btree_map(

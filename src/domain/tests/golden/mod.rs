@@ -16,7 +16,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::PathBuf;
 
-use super::*;
+use crate::*;
 
 /// Asserts that `bytes` match a hex-encoded golden file, or rewrites the file if
 /// `REFRAIN_WRITE_GOLDEN` is set.

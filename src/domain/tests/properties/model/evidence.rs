@@ -23,7 +23,7 @@ impl Model {
     }
 
     /// Returns the revisions of the events whose evidence is still readable.
-    pub(in crate::properties) fn evidence_revisions(&self) -> Vec<Revision> {
+    pub(in crate::tests::properties) fn evidence_revisions(&self) -> Vec<Revision> {
         self.evidence.iter().map(|event| event.revision).collect()
     }
 

@@ -21,7 +21,7 @@ fn content(command: &Command) -> (Principal, Body) {
 
 impl Model {
     /// Applies a command and returns the reply expected from [`State::apply`].
-    pub(in crate::properties) fn apply(&mut self, command: &Command) -> ModelReply {
+    pub(in crate::tests::properties) fn apply(&mut self, command: &Command) -> ModelReply {
         self.log_time = self.log_time.max(command.received_at.0);
         self.end_overrides();
         self.end_imports();
