@@ -3,6 +3,8 @@
 //! This crate is pure, synchronous and deterministic. It must not read a clock, generate random
 //! numbers or depend on hash map iteration order.
 
+#![cfg_attr(not(test), warn(clippy::too_many_lines))]
+
 mod anomaly;
 mod change;
 mod command;
