@@ -25,7 +25,7 @@ const PURGED: Envelope = Envelope {
     kind: b"RFPG",
     format: 1,
 };
-/// Key of the ring's head at the last checkpoint, in sled's default tree.
+/// Key of the ring's head at the last flush, in sled's default tree.
 const RING_HEAD_KEY: &str = "ring_head";
 const RING_HEAD: Envelope = Envelope {
     kind: b"RFRH",

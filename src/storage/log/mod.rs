@@ -12,7 +12,7 @@
 //! Any inconsistency found when opening the log prevents the node from starting.
 //!
 //! After [`Log::enable_ring`], a small batch is acknowledged from a write-ahead ring instead, which
-//! stores it twice. Periodic checkpoints move the entries to sled as described above.
+//! stores it twice. Periodic flushes move the entries to sled as described above.
 
 use std::io;
 use std::ops::Range;
@@ -251,7 +251,7 @@ impl Sizes {
 
     /// Returns the maximum size of a record that is moved from the ring to sled. Such a record fits
     /// in the high-water mark file, which backs it up after a restart.
-    fn checkpoint_record(&self) -> usize {
+    fn flush_record(&self) -> usize {
         self.record.min(self.tail_copy / 2)
     }
 }

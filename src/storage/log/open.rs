@@ -273,7 +273,7 @@ fn save_replayed(
         tail_copy.push(&[record], options.sizes.tail_copy);
         database.sync()
     };
-    let mut packer = Packer::new(options.sizes.checkpoint_record(), 0);
+    let mut packer = Packer::new(options.sizes.flush_record(), 0);
     for entry in entries {
         packer.push(entry, &mut save)?;
     }

@@ -1,5 +1,5 @@
 //! The write-ahead ring: a preallocated circular file that makes a small batch of entries durable
-//! with one write and one `fdatasync`. The entries are moved to sled later, at a checkpoint.
+//! with one write and one `fdatasync`. The entries are moved to sled later, at a flush.
 //!
 //! ```text
 //! frame   two copies of one log record, each padded to a whole number of 4096-byte blocks
@@ -149,9 +149,9 @@ impl Ring {
     }
 
     /// Returns whether a batch of approximately `bytes` bytes can be written before the next
-    /// checkpoint.
+    /// flush.
     ///
-    /// The frames between two checkpoints may fill a quarter of the ring. Recovery from the older
+    /// The frames between two flushes may fill a quarter of the ring. Recovery from the older
     /// slot of the high-water mark reads three such spans, which must not be overwritten.
     pub fn has_room(&self, bytes: usize) -> bool {
         let blocks = frame_blocks(bytes + record::HEADER_BYTES) as u64;
@@ -194,11 +194,11 @@ impl Ring {
     }
 
     /// Records that sled has synced the entries of all frames.
-    pub fn finish_checkpoint(&mut self) {
+    pub fn finish_flush(&mut self) {
         self.saved = self.head;
     }
 
-    /// Excludes the checkpointed frames from recovery, once the high-water mark is next written.
+    /// Excludes the flushed frames from recovery, once the high-water mark is next written.
     pub fn release(&mut self) {
         self.start = self.saved;
     }

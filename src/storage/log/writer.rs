@@ -18,7 +18,7 @@ use super::{Change, Done, LogEntry, LogOptions, Position};
 use crate::{files::Files, identity, space::is_disk_full};
 
 /// Maximum time for which an entry is stored only in the ring.
-const CHECKPOINT_DELAY: Duration = Duration::from_millis(100);
+const FLUSH_DELAY: Duration = Duration::from_millis(100);
 
 /// A callback to invoke once the log is durable up to a given entry.
 struct PendingAck {
@@ -40,7 +40,7 @@ pub(super) struct Writer {
     /// Entries that are durable in the ring but not yet in sled.
     unsaved: Vec<LogEntry>,
     /// The time by which `unsaved` must be moved to sled.
-    checkpoint_due: Option<Instant>,
+    flush_due: Option<Instant>,
     /// A backup of the newest records, which is written to the high-water mark file.
     pub tail_copy: TailCopy,
     /// The last entry that is durable in sled.
@@ -70,7 +70,7 @@ impl Writer {
             options: options.clone(),
             ring: None,
             unsaved: Vec::new(),
-            checkpoint_due: None,
+            flush_due: None,
             tail_copy: TailCopy::default(),
             synced: None,
             purging: None,
@@ -100,17 +100,17 @@ impl Writer {
     fn serve(&mut self) -> io::Result<()> {
         loop {
             let background = self.purging.map(|_| Instant::now());
-            match self.shared.next(background.or(self.checkpoint_due)) {
+            match self.shared.next(background.or(self.flush_due)) {
                 Next::Ops(ops) => {
                     self.ops = ops;
                     self.create_ring_if_wanted()?;
                     self.process_ops()?;
-                    if self.checkpoint_due.is_some_and(|due| due <= Instant::now()) {
-                        self.checkpoint()?;
+                    if self.flush_due.is_some_and(|due| due <= Instant::now()) {
+                        self.flush_ring()?;
                     }
                     self.purge_some()?;
                 }
-                Next::Closed => return self.checkpoint().and_then(|()| self.write_mark()),
+                Next::Closed => return self.flush_ring().and_then(|()| self.write_mark()),
                 Next::Failed => return Ok(()),
             }
         }
@@ -135,10 +135,10 @@ impl Writer {
     fn process_ops(&mut self) -> io::Result<()> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while let Some(op) = self.ops.front() {
-            // Checkpoint before queuing the callback. Otherwise, the callback would run before the
+            // Flush before queuing the callback. Otherwise, the callback would run before the
             // truncation or purge is durable.
             if matches!(op.change, Change::TruncateAfter(_) | Change::Purge(_)) {
-                self.checkpoint()?;
+                self.flush_ring()?;
             }
             let Some(op) = self.ops.pop_front() else {
                 break;
@@ -190,7 +190,7 @@ impl Writer {
         }
         let fits = |ring: &Ring| ring.accepts(bytes) && ring.has_room(bytes);
         if !self.ring.as_ref().is_some_and(fits) {
-            self.checkpoint()?;
+            self.flush_ring()?;
         }
         let Some(ring) = self.ring.as_mut().filter(|ring| fits(ring)) else {
             return self.save(&entries, self.options.sizes.record);
@@ -198,26 +198,26 @@ impl Writer {
         ring.write(&entries, bytes)?;
         if self.unsaved.is_empty() {
             self.shared.lock().view.ring_only = entries.first().map(|entry| entry.index);
-            self.checkpoint_due = Some(Instant::now() + CHECKPOINT_DELAY);
+            self.flush_due = Some(Instant::now() + FLUSH_DELAY);
         }
         self.unsaved.extend(entries);
         Ok(())
     }
 
     /// Moves the entries that are stored only in the ring to sled.
-    fn checkpoint(&mut self) -> io::Result<()> {
-        if self.checkpoint_due.take().is_none() {
+    fn flush_ring(&mut self) -> io::Result<()> {
+        if self.flush_due.take().is_none() {
             return Ok(());
         }
-        // Release only the previous checkpoint's frames. Recovery needs the newer ones if this
-        // checkpoint is interrupted or the end of sled's data file is damaged.
+        // Release only the previous flush's frames. Recovery needs the newer ones if this
+        // flush is interrupted or the end of sled's data file is damaged.
         self.ring.iter_mut().for_each(Ring::release);
         if let Some(ring) = &self.ring {
             self.shared.database.put_ring_head(ring.head())?;
         }
         let entries = std::mem::take(&mut self.unsaved);
-        self.save(&entries, self.options.sizes.checkpoint_record())?;
-        self.ring.iter_mut().for_each(Ring::finish_checkpoint);
+        self.save(&entries, self.options.sizes.flush_record())?;
+        self.ring.iter_mut().for_each(Ring::finish_flush);
         self.shared.lock().view.ring_only = None;
         Ok(())
     }

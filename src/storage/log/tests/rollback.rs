@@ -13,7 +13,7 @@ const FILES: [&str; 4] = ["log", "log.mark", "log.ring", "log.committed"];
 fn commit_and_kill(log: &SledLog, dir: &TestDir, length: usize) -> TestDir {
     let index = log.ends().last.map_or(0, |(_, index)| index + 1);
     let ((paused, is_paused), (resume, resumed)) = (channel(), channel::<()>());
-    // The callback blocks the storage thread, so that no checkpoint interferes with the copy.
+    // The callback blocks the storage thread, so that no flush interferes with the copy.
     let done = move |result| {
         paused.send(result).unwrap();
         resumed.recv().unwrap();
@@ -28,7 +28,7 @@ fn commit_and_kill(log: &SledLog, dir: &TestDir, length: usize) -> TestDir {
 }
 
 /// Moves the ring's entries to sled with a truncation that removes nothing.
-fn checkpoint(log: &SledLog) {
+fn flush_ring(log: &SledLog) {
     log.truncate_sync(log.ends().last.map(|(_, index)| index));
 }
 
@@ -52,7 +52,7 @@ fn history() -> Vec<TestDir> {
     let mut copies = vec![commit_and_kill(&log, &dir, 50)];
     log.enable_ring();
     copies.push(commit_and_kill(&log, &dir, 50));
-    checkpoint(&log);
+    flush_ring(&log);
     // This entry is too large for the ring.
     copies.push(commit_and_kill(&log, &dir, 10_000));
     copies.push(commit_and_kill(&log, &dir, 50));
@@ -101,7 +101,7 @@ fn older_ring_is_detected_without_the_commit_hint() {
     log.enable_ring();
     let older = commit_and_kill(&log, &dir, 50);
     commit_and_kill(&log, &dir, 50);
-    checkpoint(&log);
+    flush_ring(&log);
     let current = commit_and_kill(&log, &dir, 50);
     for (older, names, outdated) in [
         (&older, &["log.ring"][..], "log.ring"),
