@@ -24,9 +24,14 @@ pub struct AtomicFile {
 impl AtomicFile {
     /// Creates the temporary file next to `path`, with `mode` minus the umask.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
+        Self::with_prefix(path, mode, TEMP_PREFIX)
+    }
+
+    /// Like [`Self::create`], but with another prefix, which [`remove_temp_files`] does not match.
+    pub fn with_prefix(path: &Path, mode: u32, prefix: &str) -> io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         // Truncate the name to stay within the length limit of the file system.
-        let name = format!("{TEMP_PREFIX}{name:.48}.{:016x}", rand::random::<u64>());
+        let name = format!("{prefix}{name:.48}.{:016x}", rand::random::<u64>());
         let temp_path = parent_dir(path).join(name);
         let mut options = File::options();
         let options = options.write(true).create_new(true).mode(mode);
@@ -46,7 +51,12 @@ impl AtomicFile {
     pub fn finish(mut self) -> io::Result<()> {
         self.file.sync_all()?;
         self.rename()?;
-        sync_dir(parent_dir(&self.path))
+        match sync_dir(parent_dir(&self.path)) {
+            // A write-only directory cannot be opened. Journaling file systems commit the rename
+            // when the file is synced again.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => self.file.sync_all(),
+            synced => synced,
+        }
     }
 
     /// Renames the file without syncing, for a caller that finishes several files together.
@@ -86,7 +96,7 @@ pub fn write(path: &Path, mode: u32, contents: impl AsRef<[u8]>) -> io::Result<(
 }
 
 /// Removes the temporary files and directories that a crash left in `dir`, for all final names that
-/// start with `name`. No other process may be writing them.
+/// start with `name`, which must be short. No other process may be writing them.
 pub fn remove_temp_files(dir: &Path, name: &str) -> io::Result<()> {
     let prefix = format!("{TEMP_PREFIX}{name}");
     let entries = match fs::read_dir(dir) {
@@ -157,5 +167,8 @@ mod tests {
         remove_temp_files(dir.path(), "a").unwrap();
         removed.finish().unwrap_err();
         kept.finish().unwrap();
+        let foreign = AtomicFile::with_prefix(&dir.path().join("a"), DEFAULT_MODE, ".").unwrap();
+        remove_temp_files(dir.path(), "").unwrap();
+        foreign.finish().unwrap();
     }
 }

@@ -56,7 +56,9 @@ impl Target {
             }
         }
         let destination = canonical_path(path).map_err(&unwritable)?;
-        let output = AtomicFile::create(&destination, mode | 0o600).map_err(&unwritable)?;
+        // The directory may belong to another command, which removes its own temporary files.
+        let output =
+            AtomicFile::with_prefix(&destination, mode | 0o600, ".").map_err(&unwritable)?;
         Ok(Self {
             file: Arc::new(output.file.try_clone().map_err(unwritable)?),
             is_pipe: false,
