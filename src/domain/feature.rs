@@ -34,7 +34,8 @@ features! {
     /// out after it was requested. Repeated opt-outs are tracked for this purpose.
     StaleOptInCheck = 2,
 
-    /// An opt-out covers all of the person's linked identifiers.
+    /// An opt-out covers all of the person's linked identifiers. Preference events record links and
+    /// regions.
     LinkedIdentifiers = 3,
     /// An opt-out of a purpose also denies checks of its ancestors.
     DescendantOptOuts = 3,
@@ -80,7 +81,8 @@ features! {
     /// exist outside the cluster.
     Gates = 8,
 
-    /// Nodes replicate wrapping keys and can export evidence keys.
+    /// Nodes replicate wrapping keys and can export evidence keys. Evidence keys are never
+    /// rewrapped with a retired key.
     KeyReplication = 9,
     /// The digest of evidence is hashed again with a key that gates never receive.
     BlindedEvidence = 9,
@@ -89,7 +91,7 @@ features! {
     /// Repeated opt-outs are recorded in the journal.
     JournaledRepeats = 9,
     /// Identifiers that are linked in a parent namespace are also linked in its children, and a
-    /// child's unsubscribe link links them in the parent.
+    /// child's unsubscribe link links them in the parent. Only opt-outs propagate to children.
     ChildLinks = 9,
     /// An ended consent does not hide an older opt-out of a descendant purpose.
     OptOutsOutliveConsent = 9,

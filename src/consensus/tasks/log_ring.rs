@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::core::Core;
 use refrain_domain::Feature;
+
+use crate::core::Core;
 
 pub async fn enable(core: Arc<Core>) {
     let mut progress = core.replica.progress();

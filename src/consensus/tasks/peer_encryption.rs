@@ -7,12 +7,14 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use refrain_domain::Feature;
+
 use super::timer::ticks;
 use crate::{
     core::{Core, Parts},
     limits::TASK_INTERVAL,
 };
-use refrain_domain::Feature;
+
 /// The name of the marker file that is created in the data directory once encryption is required.
 const MARKER: &str = "encrypted_peers";
 

@@ -42,7 +42,7 @@ impl Body {
             Self::RewrapEvidence(rewrap) => rewrap.validate(),
             Self::RotateWrappingKey(rotate) => rotate.validate(),
             Self::LinkIdentifiers(link) => link.validate(),
-            Self::BackfillLinks(recall) => recall.validate(),
+            Self::BackfillLinks(backfill) => backfill.validate(),
             Self::RenamePurpose(rename) if rename.name.is_root() => {
                 Err(Rejection::PurposeInvalid {
                     why: "`*` is reserved for the root of all non-essential purposes; choose \
@@ -60,7 +60,9 @@ impl Body {
             | Self::RemovePurpose(_)
             | Self::RemoveNamespace(_) => Ok(()),
             Self::RaiseFeatureLevel(raise) => check_level(raise.level),
-            Self::CleanUpUndone(end) => fits(end.tokens.len() <= limits::MAX_UNDO_IDENTIFIERS),
+            Self::CleanUpUndone(cleanup) => {
+                fits(cleanup.tokens.len() <= limits::MAX_UNDO_IDENTIFIERS)
+            }
             Self::DatePurposes(date) => {
                 fits(date.purposes.len() <= limits::MAX_PURPOSES_PER_REQUEST)
             }

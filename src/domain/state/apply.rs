@@ -125,13 +125,13 @@ impl Apply<'_> {
             Body::ReportViolations(report) => self.report_violations(report),
             Body::RaiseFeatureLevel(raise) => self.raise_feature_level(*raise),
             Body::LinkIdentifiers(link) => self.link_identifiers(link),
-            Body::BackfillLinks(recall) => self.backfill_links(recall),
+            Body::BackfillLinks(backfill) => self.backfill_links(backfill),
             Body::DatePurposes(date) => self.date_purposes(date),
             Body::RemovePurpose(remove) => self.remove_purpose(remove),
             Body::RemoveNamespace(remove) => self.remove_namespace(remove),
             Body::RenamePurpose(rename) => self.rename_purpose(rename),
             Body::ChangeGates(change) => self.change_gates(change),
-            Body::CleanUpUndone(end) => self.clean_up_undone(end),
+            Body::CleanUpUndone(cleanup) => self.clean_up_undone(cleanup),
         }
     }
 

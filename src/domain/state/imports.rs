@@ -224,7 +224,7 @@ impl Apply<'_> {
         }))
     }
 
-    /// Applies a row of an import without a list, as if the person had opted out directly.
+    /// Applies a row of an import without a list to the namespace's own partition.
     fn import_stated_row(
         &mut self,
         row: ValidRow<'_>,

@@ -97,8 +97,8 @@ impl<'a> Update<'a> {
         updates.collect()
     }
 
-    /// Returns the list of an imported row. Returns `None` if the event removes an opt-out or copies
-    /// one from a linked identifier.
+    /// Returns the list of an imported row. Returns `None` if the event removes an opt-out or
+    /// copies one from a linked identifier.
     fn source_list(&self) -> Option<&ListRef> {
         let is_row = self.event.kind == EventKind::OptOut && self.event.follows.is_none();
         self.event.list.as_ref().filter(|_| is_row)
@@ -127,7 +127,7 @@ impl<'a> Update<'a> {
             self.kind,
             RecordKind::SignalOptOut | RecordKind::LinkedSignal
         );
-        let replaced = own.select(Selector {
+        let replaced = own.selected(Selector {
             purpose: self.purpose,
             is_signal,
         });

@@ -352,29 +352,29 @@ impl Apply<'_> {
     /// Removes the data that undone imports left behind for one batch of identifiers. A record or
     /// identifier link is removed if every import that added it has been undone. A batch that was
     /// already processed is ignored.
-    pub fn clean_up_undone(&mut self, end: &CleanUpUndone) -> Reply {
-        let id = self.state.namespaces.id(&end.namespace)?;
-        let partition = self.state.namespaces.list(id, &end.list);
+    pub fn clean_up_undone(&mut self, cleanup: &CleanUpUndone) -> Reply {
+        let id = self.state.namespaces.id(&cleanup.namespace)?;
+        let partition = self.state.namespaces.list(id, &cleanup.list);
         let listed =
             partition.and_then(|id| Some((id, self.state.namespaces.list_info(id)?.clone())));
         let Some((partition, listed)) = listed else {
             return Ok(self.done());
         };
-        let Some(ending) = listed
+        let Some(undo) = listed
             .undo_progress
-            .filter(|ending| ending.scanned_to == end.after)
+            .filter(|undo| undo.scanned_to == cleanup.after)
         else {
             return Ok(self.done());
         };
-        for subject in &end.tokens {
+        for subject in &cleanup.tokens {
             self.clean_up_undone_subject(
-                &end.namespace,
+                &cleanup.namespace,
                 (partition, &listed),
-                ending.undone_by,
+                undo.undone_by,
                 subject,
             )?;
         }
-        self.state.advance_undo(partition, end.to);
+        self.state.advance_undo(partition, cleanup.to);
         Ok(self.done())
     }
 

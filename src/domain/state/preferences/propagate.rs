@@ -103,7 +103,7 @@ impl State {
                     self.supports(Feature::RepeatOrdering),
                 );
                 records.lacks(&self.registry, record, since)
-                    || is_listed && records.select(record.selector()).is_some_and(older)
+                    || is_listed && records.selected(record.selector()).is_some_and(older)
             };
             let mut by_event: BTreeMap<(Revision, bool), (EventId, Millis, Vec<PurposeId>)> =
                 BTreeMap::new();
@@ -273,7 +273,7 @@ impl Apply<'_> {
             let has_source = |record: &Record| {
                 others.iter().any(|other| {
                     let records = self.state.records.get(&other.key);
-                    let other_record = records.select(record.selector());
+                    let other_record = records.selected(record.selector());
                     other_record.is_some_and(|source| !source.kind().is_linked())
                 })
             };
@@ -372,7 +372,7 @@ impl<'a> SubjectRecords<'a> {
         let repeated_here =
             |own: &Record| own.revision() == opt_out.revision() && own.repeated_at() == repeated_at;
         let repeated_here =
-            ordering_enabled && self.select(opt_out.selector()).is_some_and(repeated_here);
+            ordering_enabled && self.selected(opt_out.selector()).is_some_and(repeated_here);
         Millis(repeated_at.0 + u64::from(!repeated_here))
     }
 
@@ -386,7 +386,7 @@ impl<'a> SubjectRecords<'a> {
             return false;
         }
         let existing = self
-            .select(opt_out.selector())
+            .selected(opt_out.selector())
             .filter(|record| record.opts_out());
         existing.is_none_or(|existing| {
             let mut consents = self.consents(registry, purpose);

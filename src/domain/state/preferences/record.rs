@@ -130,8 +130,8 @@ pub struct Key {
     namespace: u16,
 }
 
-/// Selects one of a subject's records. For each purpose, a subject has at most one stated preference
-/// and one browser signal.
+/// Selects one of a subject's records. For each purpose, a subject has at most one stated
+/// preference and one browser signal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Selector {
     pub(crate) purpose: PurposeId,

@@ -230,7 +230,7 @@ impl<V> Sorted<V> {
         &mut self.pages[index / Self::PAGE_ENTRIES][index % Self::PAGE_ENTRIES]
     }
 
-    /// Interpolates a key's directory bucket. Tokens are uniformly distributed, so buckets are small.
+    /// Interpolates a key's bucket. Tokens are uniformly distributed, so buckets are small.
     fn bucket_of(&self, key: &Key) -> usize {
         let mut bits = key.leading_bits();
         if self.is_one_shard {
@@ -243,7 +243,7 @@ impl<V> Sorted<V> {
     }
 
     /// Returns the entries of the directory bucket of `key` that do not precede `key`, with their
-    /// indexes. The search bisects, because callers can choose tokens that all fall into one bucket.
+    /// indexes. The search bisects, because callers can choose tokens with the same bucket.
     fn starting_at(&self, key: &Key) -> impl Iterator<Item = (usize, &(Key, V))> + use<'_, V> {
         let bucket = self.bucket_of(key);
         let [mut start, bucket_end] =

@@ -44,7 +44,7 @@ impl State {
         let records = self
             .records
             .get(&Key::new(partition, location.subject.token));
-        let record = records.select(Selector {
+        let record = records.selected(Selector {
             purpose: self.registry.id(location.purpose)?,
             is_signal: location.from_signal,
         });

@@ -474,19 +474,19 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the person's stated preference for exactly this purpose.
     pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.select(Selector::stated(purpose))
+        self.selected(Selector::stated(purpose))
     }
 
     /// Returns the signal record for exactly this purpose.
     pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.select(Selector {
+        self.selected(Selector {
             purpose,
             is_signal: true,
         })
     }
 
     /// Returns the selected record, unless it is a tombstone.
-    pub(crate) fn select(self, selector: Selector) -> Option<&'a Record> {
+    pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
         self.iter().find(|record| record.selector() == selector)
     }
 
