@@ -542,10 +542,27 @@ fn consent_since(current: &Purpose, put: &Purpose, revision: Revision) -> Revisi
 
 /// Returns whether replacing `current` with `put` would allow processing that is currently denied.
 fn allows_more(current: &Purpose, put: &Purpose) -> bool {
-    let is_dropped = |other: &PurposeName| !put.also_denied_by.contains(other);
+    // Destructured, so that a new setting cannot escape approval.
+    let Purpose {
+        essential,
+        also_denied_by,
+        // Compared by `allows_more_than`.
+        default_deny: _,
+        regions: _,
+        name: _,
+        description: _,
+        schema_version: _,
+        since: _,
+        since_at: _,
+        former_names: _,
+        removed: _,
+        consent_text: _,
+        consent_since: _,
+    } = put;
+    let is_dropped = |other: &PurposeName| !also_denied_by.contains(other);
     // An essential purpose is always allowed, so no update can make it more permissive.
     !current.essential
-        && (put.essential
+        && (*essential
             || put.allows_more_than(current)
             || current.also_denied_by.iter().any(is_dropped))
 }

@@ -220,31 +220,40 @@ impl Shared {
     /// Returns `None` if the request is invalid, asks for a stamp, or needs data that this gate
     /// does not replicate. Such requests are sent to the cluster, which reports any error.
     pub fn resolve(&self, request: &CheckRequest) -> Option<ResolvedCheck> {
+        // Destructured, so that a gate cannot ignore a new field.
+        let CheckRequest {
+            namespace,
+            identifiers,
+            purpose,
+            schema_version,
+            min_revision,
+            service,
+            want_stamp,
+            region,
+        } = request;
         let own_version = self.client.0.settings.schema_version;
         self.with_lease(|replica, _| {
-            let naming = self
-                .naming(replica, &request.namespace)
-                .filter(|_| !request.want_stamp)?;
+            let naming = self.naming(replica, namespace).filter(|_| !want_stamp)?;
             Some(ResolvedCheck {
                 namespace: naming.namespace.clone(),
                 country: naming.country,
-                tokens: naming.tokens(&request.identifiers).ok()?,
-                purpose: replica.purpose(&request.purpose)?.into_owned(),
-                service: if request.service.is_empty() {
+                tokens: naming.tokens(identifiers).ok()?,
+                purpose: replica.purpose(purpose)?.into_owned(),
+                service: if service.is_empty() {
                     self.service.clone()
                 } else {
-                    request.service.parse().ok()?
+                    service.parse().ok()?
                 },
-                schema_version: if request.schema_version == 0 {
+                schema_version: if *schema_version == 0 {
                     own_version
                 } else {
-                    request.schema_version
+                    *schema_version
                 },
-                min_revision: request.min_revision,
-                region: if request.region.is_empty() {
+                min_revision: *min_revision,
+                region: if region.is_empty() {
                     None
                 } else {
-                    Some(Region::parse(&request.region).ok()?)
+                    Some(Region::parse(region).ok()?)
                 },
             })
         })

@@ -93,10 +93,17 @@ pub fn is_below(name: &str, ancestor: &str) -> bool {
 /// Returns the person's choices. The purposes in `by_descendant` are left out: an opt-out of a
 /// child also denies a check for its parent, but is not a choice about the parent.
 pub fn choices(preferences: &GetPreferencesResponse, by_descendant: &[String]) -> Vec<Choice> {
-    use Reason::{ConsentEnded, OptedIn, OptedOut};
     let chosen = preferences.decisions.iter().filter(|decision| {
-        matches!(decision.reason(), OptedOut | OptedIn | ConsentEnded)
-            && !by_descendant.contains(&decision.purpose)
+        let is_choice = match decision.reason() {
+            Reason::OptedOut | Reason::OptedIn | Reason::ConsentEnded => true,
+            Reason::Unspecified
+            | Reason::DefaultDeny
+            | Reason::DefaultAllow
+            | Reason::Essential
+            | Reason::Overridden
+            | Reason::Unconfirmed => false,
+        };
+        is_choice && !by_descendant.contains(&decision.purpose)
     });
     let choices = chosen.map(|decision| Choice {
         purpose: decision.purpose.clone(),
