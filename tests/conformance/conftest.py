@@ -1,16 +1,16 @@
 import shutil
 import sys
-from contextlib import closing
 
 import pytest
-from nodes import ROOT, Cluster, Node, binary, run
+from harness import ROOT, Node, binary, run
+from nodes import Cluster
 
 DRIVERS = ROOT / "tests/conformance/drivers"
 
 
 @pytest.fixture(scope="session")
 def cluster(tmp_path_factory):
-    with closing(Cluster(tmp_path_factory.mktemp("cluster"))) as cluster:
+    with Cluster.running(tmp_path_factory.mktemp("cluster")) as cluster:
         yield cluster
 
 
@@ -23,9 +23,8 @@ def secure(tmp_path_factory):
     config = directory / "refrain.toml"
     token = run(binary(), "principal", "new", "service", "--permissions", "check", "--config", config)
     (directory / "token").write_text(token)
-    node = Node(directory / "node", "--config", config, "--tls-cert", directory / "secure/127.0.0.1.pem")
-    yield node
-    node.kill()
+    with Node(directory / "node", "--config", config, "--tls-cert", directory / "secure/127.0.0.1.pem") as node:
+        yield node
 
 
 @pytest.fixture(scope="session")

@@ -2,7 +2,6 @@
 
 import json
 import select
-import socket
 import subprocess
 import tomllib
 from contextlib import ExitStack, closing
@@ -10,9 +9,10 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from nodes import ENVIRONMENT, TIMEOUT, fetch
+from harness import closed_address, fetch, running
 from proxy import Proxy
 
+CALL_TIMEOUT = 60
 CASES = [
     pytest.param(client, case, fault, id="-".join([client, name, *([fault] if "each_fault" in case else [])]))
     for name, case in tomllib.loads(Path(__file__).with_name("cases.toml").read_text()).items()
@@ -38,7 +38,7 @@ class Session:
         people = [self.address(name) for name in people] * times
         request = {"call": call, "purpose": "sale", "person": self.address(person), "people": people, **fields}
         print(json.dumps(request), file=self.driver.stdin, flush=True)
-        assert select.select([self.driver.stdout], [], [], TIMEOUT)[0], f"{call} did not return"
+        assert select.select([self.driver.stdout], [], [], CALL_TIMEOUT)[0], f"{call} did not return"
         self.last = json.loads(self.driver.stdout.readline())
         expected = {name: value * times if name == "results" else value for name, value in expect.items()}
         assert {name: self.last.get(name) for name in expected} == expected, self.last
@@ -67,7 +67,8 @@ class Session:
                 self.token_file.write_text(token)
             case {"follow_link": True}:
                 url = f"http://{self.nodes[0].address}{self.last['value']}"
-                assert fetch(url, "POST", b"List-Unsubscribe=One-Click")[0] == 200
+                form = {"content-type": "application/x-www-form-urlencoded"}
+                assert fetch(url, "POST", b"List-Unsubscribe=One-Click", form)[0] == 200
             case {"nodes": count}:
                 assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
             case {"max_timeout_ms": limit}:
@@ -97,18 +98,14 @@ def test_case(client, case, fault, cluster, request, tmp_path):
         }
         match case.get("endpoints"):
             case "closed":
-                held = stack.enter_context(socket.socket())
-                held.bind(("127.0.0.1", 0))
-                settings["endpoints"] = [f"http://127.0.0.1:{held.getsockname()[1]}"]
+                settings["endpoints"] = [f"http://{stack.enter_context(closed_address())}"]
             case "secure" | "untrusted" as authority:
                 node = request.getfixturevalue("secure")
                 (tmp_path / "token").write_text(case.get("token") or (node.directory.parent / "token").read_text())
                 settings["endpoints"] = [f"https://{node.address}"]
                 settings["ca_file"] = str(node.directory.parent / authority / "ca.pem")
                 settings["token_file"] = str(tmp_path / "token")
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "env": ENVIRONMENT}
-        driver = stack.enter_context(subprocess.Popen([*command, json.dumps(settings)], **pipes))
-        stack.callback(driver.kill)
+        driver = stack.enter_context(running(*command, json.dumps(settings), stdout=subprocess.PIPE, text=True))
         session = Session(cluster, nodes, proxy, driver, tmp_path / "token")
         for step in case["steps"]:
             session.step(step)

@@ -1,8 +1,6 @@
 """Follows the manual's steps for a client that is generated from the OpenAPI document."""
 
-import re
-
-from nodes import ROOT, run
+from harness import ROOT, code_blocks, run
 
 
 def test_generated_client_checks_and_opts_out(cluster, tmp_path):
@@ -10,6 +8,6 @@ def test_generated_client_checks_and_opts_out(cluster, tmp_path):
     section = section.replace("127.0.0.1:7400", cluster.leader_first()[0].address)
     # Other tests share the cluster, and expect that Ada has not opted out.
     section = section.replace("ada@", "generated@")
-    generate, program, *_ = re.findall(r"^```\w+\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    generate, program, *_ = code_blocks(section)
     run("bash", "-ec", generate, cwd=tmp_path)
     assert run("ruby", "-I", "refrain_api/lib", input=program, cwd=tmp_path) == "true\nfalse\n"

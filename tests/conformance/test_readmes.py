@@ -2,24 +2,21 @@
 
 import re
 import shutil
-import socket
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 import pytest
-from nodes import ENVIRONMENT, ROOT, binary, fetch, run, wait_until
+from harness import ENVIRONMENT, ROOT, binary, code_blocks, free_port, probe, run, running, wait_until
 
 
 @pytest.fixture
 def project(request, tmp_path, cluster, packages):
     """Installs the package. Returns the README's other code blocks, the service's URL and the environment."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     text = (ROOT / "clients" / request.param / "README.md").read_text()
     # The port comes last, because it can contain the account ID's digits.
     text = text.replace("4711", tmp_path.name).replace("8000", str(port))
-    install, *blocks = re.findall(r"^```\w+\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+    install, *blocks = code_blocks(text)
     shutil.copytree(packages, tmp_path, dirs_exist_ok=True)
     environment = ENVIRONMENT | {
         "PATH": f"{binary().parent}:{ENVIRONMENT['PATH']}",
@@ -45,15 +42,15 @@ def test_service_survives_a_killed_node(project, tmp_path, cluster):
     statuses, done = [], Event()
 
     def status(account):
-        return fetch(url, headers={"x-account": account})[0]
+        return probe(url, headers={"x-account": account})[0]
 
     def load():
         while not done.is_set():
             statuses.append(status(tmp_path.name))
 
-    with subprocess.Popen(command, cwd=tmp_path, env=environment) as server, ThreadPoolExecutor() as pool:
+    with running(*command, cwd=tmp_path, env=environment), ThreadPoolExecutor() as pool:
         try:
-            wait_until(lambda: fetch(url)[0] == 403)
+            wait_until(lambda: probe(url)[0] == 403)
             output = run("bash", "-ec", commands, env=environment).splitlines()
             assert (output[0], output[-1]) == ("Recommended for you", "Forbidden")
             loads = [pool.submit(load) for _ in range(2)]
@@ -66,7 +63,6 @@ def test_service_survives_a_killed_node(project, tmp_path, cluster):
             assert status("another") == 503
         finally:
             done.set()
-            server.kill()
     assert [one.result() for one in loads] and 200 not in statuses
 
 

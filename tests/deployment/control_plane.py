@@ -1,12 +1,10 @@
 """A Kubernetes API server with its controllers, on a Docker network that has no route to other hosts."""
 
 import json
-import socket
-import subprocess
 from contextlib import ExitStack, contextmanager
 from uuid import uuid4
 
-from shell import attempt, run, wait_until
+from harness import attempt, free_port, run, running, wait_until
 
 HOST = "kubernetes.default.svc.cluster.local"
 CUSTOM_KINDS = {
@@ -37,8 +35,7 @@ class ControlPlane:
 
 
 def free_url():
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return f"http://127.0.0.1:{free.getsockname()[1]}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 @contextmanager
@@ -46,10 +43,8 @@ def control_plane(directory, refrain):
     with ExitStack() as stack:
 
         def start(program, **flags):
-            log = stack.enter_context((directory / f"{program}.log").open("w"))
             args = [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()]
-            process = stack.enter_context(subprocess.Popen([program, *args], cwd=directory, stdout=log, stderr=log))
-            stack.callback(process.kill)
+            stack.enter_context(running(program, *args, cwd=directory, log=directory / f"{program}.log"))
 
         network = f"refrain-test-{uuid4().hex[:8]}"
         run("docker", "network", "create", "--internal", network)

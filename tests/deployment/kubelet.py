@@ -1,33 +1,15 @@
 """A minimal stand-in for the kubelet. It runs the API server's pods in Docker and reports their status."""
 
 import base64
-import http.client
 import json
 import os
 import re
-import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from datetime import UTC, datetime
 
 from control_plane import HOST
-from shell import attempt, run
-
-
-def request(address, port, path, method="GET", body=None, headers=None, plain=False):
-    """Returns the status and the body. The status is 0 if the connection fails."""
-    if plain:
-        connection = http.client.HTTPConnection(address, port, timeout=20)
-    else:
-        connection = http.client.HTTPSConnection(address, port, timeout=20, context=ssl._create_unverified_context())
-    try:
-        with closing(connection):
-            connection.request(method, path, body, headers or {})
-            response = connection.getresponse()
-            return response.status, response.read().decode()
-    except OSError:
-        return 0, ""
+from harness import attempt, probe, run
 
 
 class Kubelet:
@@ -104,9 +86,8 @@ class Kubelet:
             return attempt("docker", "exec", uid, "/refrain", "health").returncode == 0
         ports = {port["name"]: port["containerPort"] for port in container.get("ports", [])}
         probes = [container[name]["httpGet"] for name in container if name.endswith("Probe")]
-        return all(
-            request(address, ports[one["port"]], one["path"], plain=one["scheme"] == "HTTP")[0] == 200 for one in probes
-        )
+        urls = [f"{one['scheme'].lower()}://{address}:{ports[one['port']]}{one['path']}" for one in probes]
+        return all(probe(url, timeout=20)[0] == 200 for url in urls)
 
     def _create(self, uid, pod, mounts, environment):
         spec, namespace = pod["spec"], pod["metadata"]["namespace"]

@@ -7,17 +7,26 @@ import json
 import os
 import re
 import shlex
+import textwrap
 import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from control_plane import control_plane
-from kubelet import Kubelet, request
-from shell import ALL_OPTIONS, CHART, ROOT, attempt, block, run, wait_until
+from harness import ROOT, attempt, binary, code_blocks, probe, run, wait_until
+from kubelet import Kubelet
 
+CHART = ROOT / "deploy/helm/refrain"
+ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
 ADA = ["--email", "ada@example.com", "--purpose", "marketing.email"]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+
+
+def block(page, marker):
+    """Returns the shell block of a guide that contains the marker."""
+    (found,) = [one for one in code_blocks((ROOT / "docs/guides" / page).read_text(), "sh") if marker in one]
+    return textwrap.dedent(found)
 
 
 class Deployment:
@@ -71,7 +80,7 @@ class Deployment:
 
 @pytest.fixture
 def deployment(tmp_path):
-    refrain = Path(os.environ["REFRAIN_BIN"]).resolve()
+    refrain = binary()
     for name in ("plane", "volumes", "home"):
         (tmp_path / name).mkdir()
     (tmp_path / "home/deploy").symlink_to(ROOT / "deploy")
@@ -181,18 +190,20 @@ def test_all_options(deployment):
     assert deployment.cli("opt-out", *ADA, token="mailer.token").returncode == 77
 
     node = kubelet.addresses[namespace, "refrain-0"]
-    assert "Example &quot;Shop&quot; &lt;3" in request(node, 7402, "/u/form/do-not-sell")[1]
-    assert request(node, 7402, "/console")[0] == 404
+    assert "Example &quot;Shop&quot; &lt;3" in probe(f"https://{node}:7402/u/form/do-not-sell")[1]
+    assert probe(f"https://{node}:7402/console")[0] == 404
     (endpoint,) = plane.get("-n", namespace, "servicemonitor", "refrain")["spec"]["endpoints"]
     credentials = endpoint["authorization"]["credentials"]
     headers = {"authorization": f"Bearer {deployment.secret(credentials['name'])[credentials['key']]}"}
-    assert "refrain_ready 1" in request(node, 7400, "/metrics", headers=headers)[1]
+    assert "refrain_ready 1" in probe(f"https://{node}:7400/metrics", headers=headers)[1]
 
     body, now = json.dumps({"data": {"identifier": "bob@example.com"}}), str(int(time.time()))
     signature = base64.b64encode(hmac.digest(webhook_key, f"1.{now}.{body}".encode(), hashlib.sha256)).decode()
     hook = {"webhook-id": "1", "webhook-timestamp": now, "webhook-signature": f"v1,{signature}"}
     connector = namespace, "refrain-sync-0"
-    wait_until(lambda: request(kubelet.addresses[connector], 7411, "/shop", "POST", body, hook, plain=True)[0] == 200)
+    wait_until(
+        lambda: probe(f"http://{kubelet.addresses[connector]}:7411/shop", "POST", body, hook, timeout=20)[0] == 200
+    )
     assert deployment.cli("check", "--email", "bob@example.com", "--purpose", "marketing.email").returncode == 3
     wait_until(lambda: '"shop"' in deployment.cli("sync", "status").stdout)
 

@@ -4,14 +4,15 @@ import json
 import os
 import re
 import stat
-import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 from cyclonedx.schema import SchemaVersion
 from cyclonedx.validation.json import JsonStrictValidator
-from shell import ALL_OPTIONS, attempt, run, wait_until
+from harness import attempt, run, running, wait_until
+
+ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
 
 
 def artifact(pattern):
@@ -52,19 +53,14 @@ def test_debian_package_serves_checks_and_keeps_its_key(root):
     unit = (root / "lib/systemd/system/refrain.service").read_text().replace("%d", "/etc/refrain")
     command = [*re.findall("^Environment=(.*)", unit, re.MULTILINE), "chroot", root]
     command += re.search("^ExecStart=(.*)", unit, re.MULTILINE)[1].split()
-    with subprocess.Popen(
-        ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command]
-    ) as node:
-        try:
-            # The node creates this directory only after it has entered its namespace.
-            wait_until(lambda: (root / "var/lib/refrain").exists() or node.poll() is not None)
-            cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", root, "/usr/bin/refrain"]
-            ada = ["--email", "ada@example.com", "--purpose", "sale", "--timeout", "60s"]
-            assert run(*cli, "check", *ada).startswith("ALLOW")
-            run(*cli, "opt-out", *ada)
-            assert attempt(*cli, "check", *ada).returncode == 3
-        finally:
-            node.kill()
+    with running("unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command) as node:
+        # The node creates this directory only after it has entered its namespace.
+        wait_until(lambda: (root / "var/lib/refrain").exists() or node.poll() is not None)
+        cli = ["nsenter", f"--target={node.pid}", "--net", "chroot", root, "/usr/bin/refrain"]
+        ada = ["--email", "ada@example.com", "--purpose", "sale", "--timeout", "60s"]
+        assert run(*cli, "check", *ada).startswith("ALLOW")
+        run(*cli, "opt-out", *ada)
+        assert attempt(*cli, "check", *ada).returncode == 3
 
     run(*dpkg, "--install", artifact("*.deb"))
     run(*dpkg, "--purge", "refrain")

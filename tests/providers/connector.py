@@ -1,10 +1,15 @@
 """A `refrain sync` process with its configuration and state directory."""
 
 import json
+import os
 import re
 
 from cluster import PURPOSE
-from support import SENSITIVE, fetch, kill, run, spawn, wait_until
+from harness import attempt, binary, kill, spawn
+from support import SENSITIVE, TIMEOUT, fetch, wait_until
+
+# A connector must not find real credentials in the environment or the instance metadata.
+ENVIRONMENT = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"}
 
 
 def toml(value):
@@ -48,7 +53,7 @@ class Connector:
 
     def start(self):
         offset = len(self.log.read_text())
-        self.process = spawn(self.log, "sync", "--config", self.config)
+        self.process = spawn(binary(), "sync", "--config", self.config, log=self.log, env=ENVIRONMENT)
 
         def listening():
             assert self.process.poll() is None, self.log.read_text()
@@ -62,8 +67,11 @@ class Connector:
             kill(self.process)
             self.process = None
 
+    def _attempt(self, *args):
+        return attempt(binary(), "sync", *args, "--config", self.config, env=ENVIRONMENT, timeout=TIMEOUT)
+
     def run(self, *args, check=True):
-        result = run("sync", *args, "--config", self.config)
+        result = self._attempt(*args)
         with self.log.open("a") as log:
             log.write(result.stderr + ("" if "--show-identifiers" in args else result.stdout))
         assert result.returncode == 0 or not check, result.stderr
@@ -82,13 +90,13 @@ class Connector:
         return next((report["status"] for report in reports if report["status"]["name"] == self.name), {})
 
     def request(self, hook, method="POST"):
-        return fetch(self.address, method, f"/{self.name}{hook.query}", hook.body.encode(), hook.headers)
+        return fetch(f"http://{self.address}/{self.name}{hook.query}", method, hook.body.encode(), hook.headers)
 
     def deliver(self, hook):
         return self.request(hook)[0]
 
     def leaks(self):
-        status = run("sync", "status", "--config", self.config, "-o", "json").stdout
+        status = self._attempt("status", "-o", "json").stdout
         texts = {"log": self.log.read_text(), "status": status, "metrics": self.cluster.metrics()}
         for path in filter(lambda path: path.is_file(), self.state.rglob("*")):
             texts[path.name] = path.name + path.read_text("latin-1")

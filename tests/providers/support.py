@@ -1,27 +1,19 @@
-"""Polling, HTTP requests, and the registry of values that must not leak."""
+"""Test data, timeouts, and the registry of values that must not leak."""
 
 import hashlib
-import http.client
 import itertools
-import os
 import secrets
-import subprocess
 import time
-from contextlib import closing, suppress
 from datetime import UTC, datetime
+from functools import partial
+
+import harness
 
 TIMEOUT = 40
-ENVIRONMENT = {"PATH": os.environ["PATH"], "AWS_EC2_METADATA_DISABLED": "true"}
+wait_until = partial(harness.wait_until, timeout=TIMEOUT)
+fetch = partial(harness.fetch, timeout=TIMEOUT)
 SENSITIVE = set()
 _phone_numbers = itertools.count(12025551000)
-
-
-def wait_until(condition, description):
-    deadline = time.monotonic() + TIMEOUT
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"timed out waiting until {description}"
-        time.sleep(0.02)
-    return value
 
 
 def sensitive(value):
@@ -55,29 +47,3 @@ def rfc3339(at):
 
 def parse_time(text):
     return datetime.fromisoformat(text).timestamp()
-
-
-def fetch(address, method, path, body=None, headers=None):
-    """Returns the response's status and body."""
-    with closing(http.client.HTTPConnection(address, timeout=TIMEOUT)) as connection:
-        # A server may respond and close the connection before it has read an oversized body.
-        with suppress(BrokenPipeError, ConnectionResetError):
-            connection.request(method, path, body, headers or {})
-        response = connection.getresponse()
-        return response.status, response.read().decode()
-
-
-def run(*args):
-    command = [os.environ["REFRAIN_BIN"], *map(str, args)]
-    return subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=TIMEOUT)
-
-
-def spawn(log, *args, **variables):
-    command = [os.environ["REFRAIN_BIN"], *map(str, args)]
-    with log.open("a") as file:
-        return subprocess.Popen(command, env=ENVIRONMENT | variables, stdin=subprocess.PIPE, stdout=file, stderr=file)
-
-
-def kill(process):
-    process.kill()
-    process.communicate()

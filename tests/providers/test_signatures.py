@@ -41,7 +41,7 @@ def test_invalid_requests_are_rejected(fake, connect, serve, cluster):
     assert connector.deliver(Hook("[" * 100_000, valid.headers)) in (400, 401)
     assert connector.deliver(replace(valid, body=valid.body + " " * 2**21)) == 413
     assert connector.request(valid, "PUT")[0] == 405
-    assert fetch(connector.address, "POST", "/unknown", valid.body, valid.headers)[0] == 404
+    assert fetch(f"http://{connector.address}/unknown", "POST", valid.body, valid.headers)[0] == 404
     assert not cluster.is_out(person)
     assert connector.deliver(valid) == 200
     assert cluster.is_out(person)

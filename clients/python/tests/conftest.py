@@ -1,9 +1,9 @@
-import socket
 from collections.abc import Iterator
 
 import pytest
+from harness import Node, closed_address
 from stand_in import MockNode
-from support import Node, new_client, random_person, serve
+from support import new_client, random_person
 
 from refrain import Client
 from refrain._background import run
@@ -11,7 +11,7 @@ from refrain._background import run
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
-    with serve(tmp_path_factory.mktemp("node")) as node:
+    with Node(tmp_path_factory.mktemp("node")) as node:
         with new_client(node.address) as client:
             client.check(random_person(), "sale").require()
         yield node
@@ -25,10 +25,8 @@ def client(node: Node) -> Iterator[Client]:
 
 @pytest.fixture
 def dead() -> Iterator[str]:
-    """An address that rejects connections. The port stays bound so that no other process can use it."""
-    with socket.socket() as held:
-        held.bind(("127.0.0.1", 0))
-        yield f"127.0.0.1:{held.getsockname()[1]}"
+    with closed_address() as address:
+        yield address
 
 
 @pytest.fixture

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from celery import Celery
 from celery.signals import task_postrun
-from support import TIMEOUT, new_client, random_person, wait_until
+from harness import wait_until
+from support import TIMEOUT, new_client, random_person
 
 from refrain import account, email
 from refrain.celery import current_permit, guarded

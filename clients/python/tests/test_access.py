@@ -5,7 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import TIMEOUT, command, new_client, random_person, serve
+from harness import Node, binary, run
+from support import TIMEOUT, new_client, random_person
 
 import refrain
 from refrain import Client, Error, Identifier, account, email
@@ -17,7 +18,7 @@ TOKEN = "secret" * 8
 def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
     directory = tmp_path_factory.mktemp("secured")
     for name in ("127.0.0.1", "mailer"):
-        command("cert", "--folder", str(directory), name)
+        run(binary(), "cert", "--folder", directory, name)
     (directory / "node.toml").write_text(f"""
         tls_cert = "{directory}/127.0.0.1.pem"
         tls_client_ca = "{directory}/ca.pem"
@@ -28,7 +29,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Pat
         [[principal.grant]]
         permissions = ["check", "opt_out"]
     """)
-    with serve(directory, "--config", str(directory / "node.toml")) as node:
+    with Node(directory, "--config", directory / "node.toml") as node:
         yield f"https://{node.address}", directory
 
 

@@ -8,8 +8,9 @@ import pytest
 from google.rpc.error_details_pb2 import ErrorInfo
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
+from harness import Node, wait_until
 from stand_in import MockNode
-from support import TIMEOUT, Node, new_client, random_person, wait_until
+from support import TIMEOUT, new_client, random_person
 
 from refrain import AsyncClient, Client, Denied, Error, Identifier, Processing, account, email
 from refrain.v1.decision_pb2 import BatchCheckResponse, CheckResponse

@@ -14,9 +14,10 @@ from celery import Celery
 from celery.exceptions import Reject
 from grpclib.const import Status
 from grpclib.exceptions import GRPCError
+from harness import ROOT, Node, running, wait_until
 from kombu.exceptions import OperationalError
 from stand_in import MockNode, allow, responding_with, unavailable
-from support import TIMEOUT, Node, running, wait_until
+from support import TIMEOUT
 
 from refrain import Client, account
 from refrain._background import run
@@ -46,7 +47,8 @@ class Jobs:
                 sys.executable,
                 *args,
                 *flags,
-                PYTHONPATH=str(Path(__file__).parent),
+                process_group=0,
+                PYTHONPATH=f"{Path(__file__).parent}:{ROOT}/tests/python",
                 JOBS_FOLDER=str(self.directory),
                 JOBS_NODE=node.address,
                 JOBS_STAND_IN=self.stand_in.address,
@@ -58,7 +60,7 @@ class Jobs:
         path.unlink(missing_ok=True)
         flags = ["--port", "0", "--unixsocket", str(path), "--dir", str(self.directory)]
         self.redis = self._stack.enter_context(
-            running("redis-server", *flags, "--appendonly", "yes", "--appendfsync", "always")
+            running("redis-server", *flags, "--appendonly", "yes", "--appendfsync", "always", process_group=0)
         )
         wait_until(path.exists)
 

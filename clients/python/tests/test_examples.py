@@ -3,13 +3,13 @@ import importlib
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import django
 import django.test
 import pytest
 from fastapi.testclient import TestClient
-from support import TIMEOUT, Node, wait_until
+from harness import ROOT, Node, code_blocks, wait_until
+from support import TIMEOUT
 
 from refrain import Client, Denied, account
 
@@ -45,8 +45,8 @@ def test_job_does_not_start_after_opt_out(node: Node, client: Client, monkeypatc
 
 
 def test_documented_examples_run(node: Node) -> None:
-    manual = (Path(__file__).parents[3] / "docs/guides/python.md").read_text()
-    code = "".join(re.findall(r"```python\n(.*?)```", manual, re.DOTALL))
+    manual = (ROOT / "docs/guides/python.md").read_text()
+    code = "".join(code_blocks(manual, "python"))
     code = code.replace('"127.0.0.1:7400"', f'"{node.address}", deadline={TIMEOUT}, permit_life=600')
     output = subprocess.check_output([sys.executable, "-c", code], text=True, stderr=subprocess.STDOUT, timeout=TIMEOUT)
     assert "Unclosed" not in output

@@ -6,8 +6,9 @@ from pathlib import Path
 from queue import Queue
 
 import pytest
+from harness import Node, wait_until
 from stand_in import MockNode, allow
-from support import TIMEOUT, new_client, random_person, serve, wait_until
+from support import TIMEOUT, new_client, random_person
 
 from refrain import Client, Decision, Denied, Error
 
@@ -52,7 +53,7 @@ def test_permit_lifetime_starts_when_check_is_sent(stand_in: MockNode) -> None:
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
 def test_permit_expires_when_cluster_is_unavailable(tmp_path: Path, fault: int) -> None:
     ended = Queue[Decision](1)
-    with serve(tmp_path) as node, new_client(node.address, permit_life=2) as client:
+    with Node(tmp_path) as node, new_client(node.address, permit_life=2) as client:
 
         def granted() -> bool:
             try:

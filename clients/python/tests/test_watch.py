@@ -1,21 +1,17 @@
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from support import TIMEOUT, command, new_client, random_person, serve
+from harness import Cluster
+from support import TIMEOUT, new_client, random_person
 
 from refrain import Client, Error
 
 
 def test_node_failure_preserves_events_writes_and_permits(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        nodes = [stack.enter_context(serve(tmp_path / name, "--join")) for name in "abc"]
-        peers = [node.peer for node in nodes[1:]]
-        command("cluster", "init", "--endpoint", nodes[0].address, "--timeout", "60s", "--with", *peers)
-        client = stack.enter_context(new_client([node.address for node in nodes]))
+    with Cluster.running(tmp_path) as cluster, new_client(cluster.addresses) as client:
         events, permit = client.watch(), client.permit(ada := random_person(), "sale")
         first = client.opt_out(random_person(), "sale").revision
-        nodes[0].process.kill()
+        cluster.nodes[0].kill()
         client.opt_out(random_person(), "sale")
         assert permit
         last = client.opt_out(ada, "sale").revision
