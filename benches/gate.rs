@@ -9,21 +9,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::cast_precision_loss)]
 
-#[path = "compare/echo_server.rs"]
-mod echo_server;
-#[allow(
-    dead_code,
-    reason = "shared with the tests, which use the remaining items"
-)]
-#[path = "../tests/processes/gated.rs"]
-mod gated;
-#[allow(
-    dead_code,
-    reason = "shared with the tests, which use the remaining items"
-)]
-#[path = "../tests/processes/support.rs"]
-mod support;
-
 use std::{
     sync::Mutex,
     time::{Duration, Instant},
@@ -31,6 +16,7 @@ use std::{
 
 use refrain::client::{Client, gate::Answer, identifier::email};
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
+use test_support::{echo_server, gated::Gated};
 
 /// Use the same allocator as the `refrain` binary, so that the comparison with the echo server is
 /// fair.
@@ -55,7 +41,7 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn measure() -> anyhow::Result<()> {
-    let gated = gated::Gated::start(3).await;
+    let gated = Gated::start(3).await;
     let (node, list) = (
         &gated.cluster.nodes[0],
         gated.cluster.dir.path().join("list.csv"),
@@ -68,7 +54,7 @@ async fn measure() -> anyhow::Result<()> {
                 csv + "\n" + &address(person)
             }),
     )?;
-    support::expect(
+    test_support::expect(
         &node.run(&["import", list.to_str().unwrap(), "--purpose", "marketing"]),
         0,
     );

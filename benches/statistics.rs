@@ -3,15 +3,7 @@
 //! `cargo bench --bench statistics [-- EVENTS]` starts one node and records one opt-out for each of
 //! `EVENTS` people, 10 million by default. The requests are dated at random over the last year.
 
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "the harness is shared with the tests, which use the remaining items"
-)]
-
-#[path = "../tests/processes/support.rs"]
-mod support;
+#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::time::{Duration, Instant};
 
@@ -23,9 +15,8 @@ use refrain::{
     clock::{Clock as _, DAY_MS, Millis, SystemClock},
     proto::v1::{self, Signal},
 };
+use test_support::{Node, http_client};
 use tokio::time::sleep;
-
-use self::support::{Node, http_client};
 
 const PURPOSES: [&str; 6] = [
     "*",

@@ -4,32 +4,15 @@
 //! Each row has an account ID and an email address, and every tenth person has opted out. The
 //! default sizes are 1 and 10 million, which take about 9 minutes on two cores.
 
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "the harness is shared with the tests, which use the remaining items"
-)]
-
-#[path = "../tests/processes/sync/connector.rs"]
-mod connector;
-#[path = "../tests/processes/sync/database.rs"]
-mod database;
-#[path = "../tests/processes/skip.rs"]
-mod skip;
-#[path = "../tests/processes/support.rs"]
-mod support;
+#![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::fs::{self, File};
 use std::io::{BufWriter, Write as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use test_support::{Cluster, connector::Connector, database::Database, expect};
 use tokio_postgres::{Client, NoTls};
-
-use self::connector::Connector;
-use self::database::Database;
-use self::support::{Cluster, expect};
 
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Number of opt-outs whose delay is measured.

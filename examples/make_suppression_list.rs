@@ -71,7 +71,7 @@ sha256_email,purposes,collected_at,source
 ";
 
 /// Returns the contents of the CSV file.
-pub fn suppression_list() -> String {
+fn suppression_list() -> String {
     let mut random = Random(0x5245_4652_4149_4e00);
     let mut used: HashSet<String> = HashSet::from([KNOWN.1.to_owned()]);
     let mut hashes: Vec<String> = Vec::new();
@@ -175,8 +175,23 @@ fn date(day: u64) -> String {
     format!("{year:04}-{month:02}-{day:02}")
 }
 
-#[allow(dead_code)] // Unused when a test includes this file as a module.
 fn main() -> std::io::Result<()> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/suppression-list.csv");
     std::fs::write(path, suppression_list())
+}
+
+#[test]
+fn example_list_matches_generator_output() {
+    const SHIPPED: &str = include_str!("suppression-list.csv");
+    // Avoid `assert_eq!`, which would print both megabyte-sized strings on failure.
+    assert!(
+        suppression_list() == SHIPPED,
+        "run `cargo run --example make_suppression_list`"
+    );
+    assert!(SHIPPED.len() < 2 << 20);
+    let rows = SHIPPED.lines().filter(|line| !line.starts_with('#'));
+    assert!(rows.count() > 10_000);
+    let hash = sha256("grace@example.com");
+    let row = SHIPPED.lines().find(|line| line.starts_with(&hash));
+    assert!(row.is_some_and(|row| row.contains(",marketing.email,")));
 }

@@ -1,7 +1,8 @@
 //! Baseline that runs the check workloads against the gRPC echo server.
 
+use test_support::echo_server::Process;
+
 use super::caller::NodePool;
-use super::echo_server::Process;
 use super::load::Load;
 use super::{System, Workload, requests};
 

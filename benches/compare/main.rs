@@ -24,21 +24,11 @@
 //! and `postgresql`). Without etcd, it reports no ratios. `--counts` uses `perf`, or `strace` for
 //! system calls if `perf` fails, and prints `n/a` for each count that it cannot measure.
 
-#[allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "shared with the tests, which use the remaining items"
-)]
-#[path = "../../tests/processes/support.rs"]
-mod support;
-
 mod caller;
 mod callgrind;
 mod counts;
 mod disk;
 mod echo;
-mod echo_server;
 mod etcd;
 mod load;
 mod options;
@@ -56,6 +46,7 @@ use std::io;
 use std::net::TcpListener;
 
 use anyhow::Context as _;
+use test_support::echo_server;
 
 use self::{
     load::Load,
@@ -184,7 +175,7 @@ async fn count(options: &Options) -> anyhow::Result<()> {
 
 async fn profile(options: &Options) -> anyhow::Result<()> {
     println!("| per operation | binary | instructions | allocations |\n| --- | --- | --- | --- |");
-    for binary in [&support::REFRAIN.into()]
+    for binary in [&test_support::binary().into()]
         .into_iter()
         .chain(&options.binaries)
     {

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use test_support::{Cluster, binary, channel, check, get_page, opt_out_through};
 
 use super::caller::NodePool;
 use super::load::Load;
-use super::support::{Cluster, REFRAIN, channel, check, get_page, opt_out_through};
 use super::{PEOPLE, System, Workload, is_opted_out, requests};
 
 const PEER_MESSAGES: &str = "refrain_peer_messages_total";
@@ -22,7 +22,7 @@ impl Refrain {
     /// Starts one cluster for the current build and one for each of `binaries`. Each additional
     /// cluster is named after its file, or after the full path if that name is already in use.
     pub async fn start_all(binaries: &[PathBuf]) -> anyhow::Result<Vec<Self>> {
-        let mut clusters = vec![Self::start("refrain".to_owned(), Path::new(REFRAIN)).await?];
+        let mut clusters = vec![Self::start("refrain".to_owned(), binary()).await?];
         for binary in binaries {
             let program = binary.canonicalize();
             let program = program.with_context(|| format!("--binary {}", binary.display()))?;

@@ -6,10 +6,10 @@ use refrain::proto::v1::{
     BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, CheckStreamRequest,
     CheckStreamResponse, Decision, SetOptOutResponse, batch_check_item, check_stream_response,
 };
+use test_support::{email, opt_out};
 
 use super::caller::NodePool;
 use super::load::{BATCH, Load};
-use super::support::{email, opt_out};
 use super::{PEOPLE, Workload, is_opted_out, people};
 
 const CHECK: &str = "/refrain.v1.DecisionService/Check";

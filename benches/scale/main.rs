@@ -7,15 +7,6 @@
 //! million, which need about five minutes, 4 GB of memory and 10 GB of disk space. `--binary`
 //! selects another build for the nodes and the CLI.
 
-#[allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "shared with the tests, which use the remaining items"
-)]
-#[path = "../../tests/processes/support.rs"]
-mod support;
-
 mod plot;
 
 use std::fs::{self, File};
@@ -26,8 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
-
-use self::support::{Cluster, Node, REFRAIN};
+use test_support::{Cluster, Node};
 
 const PURPOSE: &str = "sale";
 /// Checks per second during latency measurements, far below the cluster's capacity.
@@ -64,7 +54,7 @@ fn main() -> anyhow::Result<()> {
         .skip(1)
         .filter(|argument| argument != "--bench");
     let (mut sizes, mut plot) = (Vec::new(), None);
-    let mut binary = PathBuf::from(REFRAIN);
+    let mut binary = test_support::binary().to_owned();
     while let Some(argument) = arguments.next() {
         if argument == "--plot" {
             plot = Some(arguments.next().context("--plot requires a file name")?);

@@ -6,14 +6,11 @@ use anyhow::Context as _;
 use prost::Message;
 use refrain::{client::Client, node::auth::Permission, proto::v1};
 use tempfile::TempDir;
+use test_support::{LaunchOptions, Node, TEST_TIMEOUT};
 use tonic::{Request, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
-use crate::{
-    Options,
-    meter::Meter,
-    support::{self, LaunchOptions, Node, TEST_TIMEOUT},
-};
+use crate::{Options, meter::Meter};
 
 /// The principals, whose access tokens are their names. Approvals need two.
 pub const OPERATOR: &str = "operator";
@@ -37,15 +34,15 @@ impl Driver {
         let dir = tempfile::tempdir()?;
         let folder = dir.path().display().to_string();
         let certificate = ["cert", "localhost", "127.0.0.1", "--folder", &folder];
-        support::expect(&support::refrain("", &certificate), 0);
-        support::write_key(&dir.path().join("peer.key"), "6c");
+        test_support::expect(&test_support::refrain("", &certificate), 0);
+        test_support::write_key(&dir.path().join("peer.key"), "6c");
         let principals =
-            [OPERATOR, APPROVER].map(|name| support::principal(name, &Permission::ALL));
-        support::write_secret(&dir.path().join("refrain.toml"), &principals.concat());
+            [OPERATOR, APPROVER].map(|name| test_support::principal(name, &Permission::ALL));
+        test_support::write_secret(&dir.path().join("refrain.toml"), &principals.concat());
         let node = launch(&options, &dir, "first").await;
         let driver = Self {
             options,
-            channel: support::channel(&node.client).context("invalid node address")?,
+            channel: test_support::channel(&node.client).context("invalid node address")?,
             node,
             results: RefCell::default(),
             failures: RefCell::default(),
@@ -53,8 +50,8 @@ impl Driver {
         };
         (driver.rpc("ClusterService/Init", v1::InitRequest {})).await?;
         let ready = format!("http://{}/readyz", driver.node.client);
-        support::eventually("the node is ready", || async {
-            support::get_page(&ready).ok()
+        test_support::eventually("the node is ready", || async {
+            test_support::get_page(&ready).ok()
         })
         .await;
         Ok(driver)
@@ -161,6 +158,6 @@ async fn launch(options: &Options, dir: &TempDir, name: &str) -> Node {
     if std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 2) {
         launch.wrapper = ["taskset", "-c", "0,1"].map(str::to_owned).into();
     }
-    let (data, key) = (dir.path().join(name), support::token_key(dir.path()));
+    let (data, key) = (dir.path().join(name), test_support::token_key(dir.path()));
     Node::start_at(launch, &data, &key, &flags, Vec::new()).await
 }

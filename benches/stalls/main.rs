@@ -4,15 +4,6 @@
 //! console page with the largest documented input. It fails if a call fails, exceeds the limit or
 //! is missing. `--help` lists the options. Requires Linux.
 
-#[allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "shared with the tests, which use the remaining items"
-)]
-#[path = "../../tests/processes/support.rs"]
-mod support;
-
 mod data;
 mod driver;
 mod meter;
@@ -32,7 +23,7 @@ use self::driver::Driver;
 #[derive(Parser)]
 pub struct Options {
     /// The build that the nodes run
-    #[arg(long, default_value = support::REFRAIN)]
+    #[arg(long, default_value_os_t = test_support::binary().to_owned())]
     binary: PathBuf,
     /// Number of records to import
     #[arg(long, default_value_t = 4_000_000)]

@@ -11,8 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-
-use crate::support::Node;
+use test_support::Node;
 
 const PROBE_PAUSE: Duration = Duration::from_millis(1);
 

@@ -13,7 +13,6 @@ use refrain::{
 use crate::{
     data::{self, LISTED, max_purposes, person},
     driver::{APPROVER, Driver, OPERATOR, call},
-    support,
 };
 
 /// A person who consents, with evidence.
@@ -159,7 +158,7 @@ pub async fn reads(driver: &Driver) -> Result<()> {
     rpc!(driver, "BackupService/GetEvents", GetEventsRequest);
 
     let statistics = message!(GetStatisticsRequest, totals: true, checkpoint: true);
-    support::eventually("the statistics have caught up", || async {
+    test_support::eventually("the statistics have caught up", || async {
         let (method, request) = ("AuditService/GetStatistics", vec![statistics.clone()]);
         (call(&driver.channel, method, OPERATOR, request, |()| true).await).ok()
     })

@@ -6,6 +6,7 @@ use refrain::node::{
     auth::{Permission, TokenHash},
     config::Config,
 };
+use test_support::binary;
 use tokio::process::Command;
 
 use super::{
@@ -15,7 +16,7 @@ use super::{
 
 /// Returns a `refrain` command that does not inherit `REFRAIN_*` environment variables.
 pub fn refrain_command(arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_refrain"));
+    let mut command = Command::new(binary());
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("REFRAIN_") {
             command.env_remove(name);

@@ -11,6 +11,7 @@ use refrain::{
     proto::v1::{Decision, Purpose, PutPurposeRequest},
 };
 use serde_json::json;
+use test_support::binary;
 
 use super::{
     http::{RawResponse, send_raw},
@@ -624,7 +625,7 @@ async fn approvals_page_describes_affected_import_and_namespace() {
     let dir = tempfile::tempdir().unwrap();
     let list = dir.path().join("bounces.csv");
     std::fs::write(&list, format!("email\n{ADA}\n")).unwrap();
-    let mut import = tokio::process::Command::new(env!("CARGO_BIN_EXE_refrain"));
+    let mut import = tokio::process::Command::new(binary());
     import
         .args(["import", "--purpose=sale", "--list=bounces"])
         .arg(list);

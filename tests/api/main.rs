@@ -22,7 +22,6 @@ mod history;
 mod http;
 mod identifiers;
 mod import;
-mod issuer;
 mod journal;
 mod late_opt_in;
 mod lists;

@@ -10,41 +10,39 @@ use refrain::node::{
     auth::{Claim, Issuer, OidcIdentity, Permission, PrincipalEntry},
     domain::Principal,
 };
+use test_support::issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT};
 use tonic::Code;
 
 use super::{
     http::send_raw,
-    issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT},
     principals::{grant, with_token},
     support::{Node, assert_rejected, check_request},
 };
 
-impl MockIssuer {
-    /// Starts a node that grants `check` to tokens from this issuer with the given subject.
-    async fn node(&self, subject: &str) -> Node {
-        let issuer = Arc::new(Issuer {
-            url: self.url.clone(),
-            audience: "refrain".to_owned(),
-            ca_file: None,
-            jwks_url: None,
-            redirect_url: Some(REDIRECT_URI.to_owned()),
-            client_secret_file: Some(self.secret.path().to_owned()),
-            scopes: None,
-        });
-        let grants = vec![grant(&[Permission::Check], None, None)];
-        let entry = PrincipalEntry::new(
-            Principal::parse("mailer").expect("name"),
-            Vec::new(),
-            grants,
-        );
-        let claims = BTreeMap::from([("sub".to_owned(), Claim::Text(subject.to_owned()))]);
-        let sign_on = Some(OidcIdentity { issuer, claims });
-        let entry = PrincipalEntry {
-            oidc: sign_on,
-            ..entry
-        };
-        Node::start_with(|config| config.principals.add(entry).expect("principal")).await
-    }
+/// Starts a node that grants `check` to tokens from `provider` with the given subject.
+async fn node_for(provider: &MockIssuer, subject: &str) -> Node {
+    let issuer = Arc::new(Issuer {
+        url: provider.url.clone(),
+        audience: "refrain".to_owned(),
+        ca_file: None,
+        jwks_url: None,
+        redirect_url: Some(REDIRECT_URI.to_owned()),
+        client_secret_file: Some(provider.secret.path().to_owned()),
+        scopes: None,
+    });
+    let grants = vec![grant(&[Permission::Check], None, None)];
+    let entry = PrincipalEntry::new(
+        Principal::parse("mailer").expect("name"),
+        Vec::new(),
+        grants,
+    );
+    let claims = BTreeMap::from([("sub".to_owned(), Claim::Text(subject.to_owned()))]);
+    let sign_on = Some(OidcIdentity { issuer, claims });
+    let entry = PrincipalEntry {
+        oidc: sign_on,
+        ..entry
+    };
+    Node::start_with(|config| config.principals.add(entry).expect("principal")).await
 }
 
 const POD: &str = "system:serviceaccount:prod:mailer";
@@ -52,7 +50,7 @@ const POD: &str = "system:serviceaccount:prod:mailer";
 #[tokio::test]
 async fn service_account_token_works_across_key_rotation() {
     let provider = MockIssuer::start(Options::default()).await;
-    let node = provider.node(POD).await;
+    let node = node_for(&provider, POD).await;
     let check = async |token: String| {
         let request = check_request("ada@example.com", "sale");
         node.decisions().check(with_token(&token, request)).await
@@ -81,7 +79,7 @@ async fn insecure_jwks_url_is_not_fetched() {
     let provider = MockIssuer::start(Options::default()).await;
     // The node must not fetch keys from a URL that is neither HTTPS nor loopback.
     *provider.jwks_uri.lock().expect("address") = "http://keys.example/keys".to_owned();
-    let node = provider.node(POD).await;
+    let node = node_for(&provider, POD).await;
     let request = with_token(
         &provider.token(POD),
         check_request("ada@example.com", "sale"),
@@ -94,7 +92,7 @@ async fn insecure_jwks_url_is_not_fetched() {
 #[tokio::test]
 async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
     let provider = MockIssuer::start(Options::default()).await;
-    let node = provider.node(SUBJECT).await;
+    let node = node_for(&provider, SUBJECT).await;
     let get = async |path: &str, cookies: &str| {
         let headers = format!("Cookie: {cookies}\r\n");
         send_raw(&node, "GET", path, &headers, &[]).await

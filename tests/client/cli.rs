@@ -6,12 +6,13 @@ use std::{
 };
 
 use serde_json::Value;
+use test_support::binary;
 
 use super::fake::Fake;
 
 /// Returns a `refrain` command that targets `node` and ignores inherited `REFRAIN_*` variables.
 pub fn refrain_command(node: &Fake) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_refrain"));
+    let mut command = Command::new(binary());
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("REFRAIN_") {
             command.env_remove(name);

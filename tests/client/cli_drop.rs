@@ -5,9 +5,9 @@ use std::{os::unix::fs::PermissionsExt as _, path::PathBuf, process::Output};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use refrain::client::identifier;
 use sha2::{Digest as _, Sha256};
+use test_support::agency::{Agency, Fault, KEY, zipped};
 
 use super::{
-    agency::{Agency, Fault, KEY, zipped},
     cli::{json, refrain_command, status, stderr, stdout},
     fake::Fake,
 };

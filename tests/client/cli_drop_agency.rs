@@ -2,8 +2,9 @@
 
 use std::net::TcpListener;
 
+use test_support::agency::{Agency, Fault, KEY};
+
 use super::{
-    agency::{Agency, Fault, KEY},
     cli::{refrain_command, status, stderr},
     cli_drop::{Broker, assert_success},
 };

@@ -1,7 +1,8 @@
 //! `refrain drop answer`, `upload` and `amend` against a fake agency.
 
+use test_support::agency::Fault;
+
 use super::{
-    agency::Fault,
     cli::{status, stderr, stdout},
     cli_drop::{Broker, assert_success, hash, list},
 };

@@ -4,8 +4,9 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use test_support::agency::{Fault, zipped};
+
 use super::{
-    agency::{Fault, zipped},
     cli::{status, stderr, stdout},
     cli_drop::{Broker, assert_success, list},
 };

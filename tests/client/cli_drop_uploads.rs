@@ -3,10 +3,10 @@
 
 use std::fs;
 
+use test_support::agency::Fault;
 use tokio::net::TcpSocket;
 
 use super::{
-    agency::Fault,
     cli::{status, stderr, stdout},
     cli_drop::{Broker, assert_success, list},
 };

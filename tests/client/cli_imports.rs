@@ -1,11 +1,8 @@
 //! `refrain import`: rejected rows, interruptions and resumption.
 
-use std::{
-    io::Write as _,
-    path::{Path, PathBuf},
-    process::Stdio,
-};
+use std::{io::Write as _, path::PathBuf, process::Stdio};
 
+use test_support::root;
 use tonic::Code;
 
 use super::{
@@ -431,7 +428,7 @@ fn unusable_files_are_rejected() {
 #[test]
 fn example_suppression_list_imports_completely() {
     let node = Fake::start();
-    let list = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/suppression-list.csv");
+    let list = root().join("examples/suppression-list.csv");
     let mut command = refrain_command(&node);
     // Read from standard input to avoid creating a progress file in the source tree.
     command.args(["import", "-", "--output", "json"]);

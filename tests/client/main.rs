@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used)]
 
 mod administration;
-mod agency;
 mod calls;
 mod cli;
 mod cli_administration;
@@ -27,5 +26,4 @@ mod guard;
 mod imports;
 mod retries;
 mod stamps;
-mod suppression_list;
 mod watching;

@@ -6,8 +6,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::support::{REFRAIN, get_page};
+use test_support::{binary, get_page};
 
 /// A demo process that gets SIGINT on drop, because SIGKILL would leave its temporary directory
 /// behind.
@@ -23,7 +22,7 @@ impl Drop for Demo {
 #[test]
 #[ignore = "slow: .ci/run"]
 fn demo_links_open_console_and_preference_center() {
-    let mut command = Command::new(REFRAIN);
+    let mut command = Command::new(binary());
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
     let lines = BufReader::new(demo.0.stdout.as_mut().unwrap()).lines();
     let lines = lines.map(Result::unwrap);
@@ -45,7 +44,9 @@ fn demo_links_open_console_and_preference_center() {
 #[test]
 #[ignore = "slow: .ci/run"]
 fn provider_demo_suppresses_the_linked_address() {
-    let output = Command::new(REFRAIN).args(["demo", "--providers"]).output();
+    let output = Command::new(binary())
+        .args(["demo", "--providers"])
+        .output();
     let output = output.unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");

@@ -6,9 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use test_support::{Cluster, TEST_TIMEOUT, channel, eventually, not_denied, opt_out};
 use tokio::sync::Mutex;
-
-use crate::support::{Cluster, TEST_TIMEOUT, channel, eventually, not_denied, opt_out};
 
 const WRITERS: usize = 64;
 

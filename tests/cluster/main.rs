@@ -6,9 +6,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-#[allow(dead_code, reason = "shared with other test binaries")]
-#[path = "../processes/collector.rs"]
-mod collector;
 mod demo;
 mod failover;
 mod golden;
@@ -19,6 +16,3 @@ mod membership;
 mod privacy;
 mod recovery;
 mod startup_errors;
-#[allow(dead_code, reason = "shared with other test binaries")]
-#[path = "../processes/support.rs"]
-mod support;

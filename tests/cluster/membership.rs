@@ -2,8 +2,7 @@
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::Value;
-
-use crate::support::{Cluster, channel, eventually, expect, not_denied, opt_out_through};
+use test_support::{Cluster, channel, eventually, expect, not_denied, opt_out_through};
 
 async fn write_some(cluster: &Cluster, node: usize, subjects: &mut Vec<String>, count: usize) {
     let address = &cluster.nodes[node].client;
@@ -94,7 +93,7 @@ async fn cluster_grows_and_shrinks_without_data_loss() {
     }
     assert_membership_events(&cluster, stay[0], &leave);
     eventually("the removed node stops serving", || async {
-        crate::support::check(&cluster.nodes[leave[0]].client, &subjects[0])
+        test_support::check(&cluster.nodes[leave[0]].client, &subjects[0])
             .await
             .err()
     })
@@ -133,7 +132,7 @@ async fn checked_init_never_forms_a_second_cluster() {
     let init = |cluster: &Cluster, first: usize, other: usize| {
         let other = format!("--endpoint=http://{}", cluster.nodes[other].client);
         let flags = ["--if-needed", "--check-endpoints", "--timeout=2s", &other];
-        let mut command = std::process::Command::new(crate::support::REFRAIN);
+        let mut command = std::process::Command::new(test_support::binary());
         command.args([
             "cluster",
             "init",

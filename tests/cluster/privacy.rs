@@ -11,9 +11,9 @@ use refrain::proto::v1::{
     stamp_service_client::StampServiceClient,
 };
 use serde_json::{Value, json};
-
-use crate::collector::Collector;
-use crate::support::{Node, TEST_TIMEOUT, channel, email, eventually, expect, token_key};
+use test_support::{
+    Node, TEST_TIMEOUT, channel, collector::Collector, email, eventually, expect, token_key,
+};
 
 /// The test person's data. Each value is unique, so any match in a search is a leak.
 const ADDRESS: &str = "Grace.Hopper.4711@Example.com";

@@ -3,10 +3,7 @@
 use std::time::Instant;
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-
-use crate::support::{
-    Cluster, Node, TEST_TIMEOUT, channel, eventually, not_denied, opt_out_through,
-};
+use test_support::{Cluster, Node, TEST_TIMEOUT, channel, eventually, not_denied, opt_out_through};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_survive_killing_all_nodes() {

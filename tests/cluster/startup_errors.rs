@@ -2,10 +2,10 @@
 
 use std::process::{Command, Stdio};
 
-use crate::support::{Node, REFRAIN, expect, serve_args, token_key, write_key};
+use test_support::{Node, binary, expect, serve_args, token_key, write_key};
 
 fn serve(args: &[String]) -> std::process::Output {
-    Command::new(REFRAIN)
+    Command::new(binary())
         .args(args)
         .stdin(Stdio::null())
         .output()
@@ -103,14 +103,14 @@ async fn node_with_wrong_token_key_does_not_serve() {
     );
     write_key(&dir.path().join("token.key"), "77");
     node.restart().await;
-    crate::support::eventually("the node reports the token key mismatch", || async {
+    test_support::eventually("the node reports the token key mismatch", || async {
         let status = node.status().await?;
         let health = status.members.first()?.health.clone()?;
         (!health.ready && health.reason == "token_key_mismatch").then_some(())
     })
     .await;
     assert!(
-        crate::support::check(&node.client, "ada@example.com")
+        test_support::check(&node.client, "ada@example.com")
             .await
             .is_err()
     );

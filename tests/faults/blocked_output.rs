@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fcntl_setfl, mknodat};
+use test_support::{Node, binary, channel, opt_out, serve_args, skip, token_key};
 use tokio::time::{sleep, timeout};
 
 use crate::disk::Shim;
-use crate::skip::skip;
-use crate::support::{Node, REFRAIN, channel, opt_out, serve_args, token_key};
 
 /// Timeout for detecting a hang.
 const HANG_TIMEOUT: Duration = Duration::from_secs(20);
@@ -71,7 +70,7 @@ async fn failed_startup_exits_with_blocked_output() {
     // is already in use, the node exits after logging is initialized.
     for (wrong, status) in [(["--listen", "nowhere"], 64), (["--listen", &taken], 1)] {
         let out = File::options().write(true).open(&log).unwrap();
-        let child = Command::new(REFRAIN)
+        let child = Command::new(binary())
             .args(serve_args(&dir.path().join("node"), &key))
             .args(wrong)
             .stdin(Stdio::null())

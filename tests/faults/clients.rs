@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use test_support::{
+    invariants::history::{Call, CallTiming, Change, Node, Outcome},
+    workload::{
+        calls,
+        requests::{self, CheckQuery, SUBJECTS},
+    },
+};
 use tokio::time::{Instant, sleep};
 use tonic::{Status, transport::Channel};
 
-use crate::calls;
-use crate::invariants::history::{Call, CallTiming, Change, Node, Outcome};
 use crate::record::{Phase, SharedRecord};
-use crate::requests::{self, CheckQuery, SUBJECTS};
-use crate::support;
 
 /// Number of subjects used by burst writers.
 pub const BURST_SUBJECTS: usize = 256;
@@ -286,7 +289,7 @@ impl Client {
             .as_ref()
             .is_none_or(|cached| cached.0 != address)
         {
-            let channel = support::channel(&address)?;
+            let channel = test_support::channel(&address)?;
             self.channels[node] = Some((address, channel));
         }
         self.channels[node].as_ref().map(|cached| cached.1.clone())

@@ -11,10 +11,8 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use refrain::client::Client;
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
 use rustix::process::{Signal, kill_process};
+use test_support::{email, eventually, gated::Gated};
 use tokio::{sync::Semaphore, task::JoinSet, time::sleep};
-
-use crate::gated::Gated;
-use crate::support::{email, eventually};
 
 const FAULTS: [&str; 5] = [
     "a gate is paused",
@@ -170,7 +168,10 @@ async fn gates_never_allow_after_acknowledged_opt_out() {
         }
         rig.cluster.nodes[node].until_ready().await;
         let (decided, written): (Vec<u64>, _) = (
-            gates.iter().map(crate::gated::Sidecar::decided).collect(),
+            gates
+                .iter()
+                .map(test_support::gated::Sidecar::decided)
+                .collect(),
             stats.acknowledged.lock().unwrap().clone(),
         );
         eventually(

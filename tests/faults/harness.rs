@@ -5,15 +5,13 @@ use std::time::{Duration, Instant};
 
 use refrain::proto::v1::StatusResponse;
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::{eventually, expect, invariants::history::Node, skip, token_key};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 use crate::disk::{Disk, Shim};
-use crate::invariants::history::Node;
 use crate::links::Links;
 use crate::record::SharedRecord;
-use crate::skip::skip;
-use crate::support::{self, eventually, expect, token_key};
 
 /// Maximum time for every member to resume serving requests after a fault is healed (invariant
 /// I10).
@@ -40,7 +38,7 @@ pub struct Harness {
     pub max_recovery_time: Duration,
     /// Number of snapshots that were installed by nodes whose data was later wiped.
     installed_before: usize,
-    nodes: Vec<Option<support::Node>>,
+    nodes: Vec<Option<test_support::Node>>,
     pub(crate) peers: Vec<String>,
     dir: PathBuf,
 }
@@ -97,13 +95,13 @@ impl Harness {
     }
 
     /// Returns the node in `slot`. Panics if the slot is empty.
-    pub fn node(&self, slot: Node) -> &support::Node {
+    pub fn node(&self, slot: Node) -> &test_support::Node {
         self.nodes[slot]
             .as_ref()
             .expect("the slot should contain a node")
     }
 
-    pub fn node_mut(&mut self, slot: Node) -> &mut support::Node {
+    pub fn node_mut(&mut self, slot: Node) -> &mut test_support::Node {
         self.nodes[slot]
             .as_mut()
             .expect("the slot should contain a node")
@@ -149,7 +147,7 @@ impl Harness {
             extra.push("--insecure");
         }
         let home = self.links.home(slot);
-        let node = support::Node::start_at(home, &data, &key, &extra, env).await;
+        let node = test_support::Node::start_at(home, &data, &key, &extra, env).await;
         self.nodes[slot] = Some(node);
         self.mark_up(slot);
     }
@@ -261,7 +259,7 @@ impl Harness {
                 return;
             }
             assert!(
-                began.elapsed() < support::TEST_TIMEOUT,
+                began.elapsed() < test_support::TEST_TIMEOUT,
                 "{args:?}: {}",
                 String::from_utf8_lossy(&output.stderr)
             );
@@ -305,7 +303,7 @@ impl Harness {
             loop {
                 let result = timeout(
                     REQUEST_TIMEOUT,
-                    support::check(&address, "nobody@example.com"),
+                    test_support::check(&address, "nobody@example.com"),
                 )
                 .await;
                 if matches!(result, Ok(Ok(_))) {
@@ -338,6 +336,6 @@ impl Drop for Harness {
     }
 }
 
-fn installed(node: &support::Node) -> usize {
+fn installed(node: &test_support::Node) -> usize {
     node.log().matches("installed a snapshot").count()
 }

@@ -6,14 +6,15 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient,
 };
+use test_support::{
+    channel, eventually,
+    invariants::history::{Rule, State},
+    workload::{calls::identifiers, requests::SUBJECTS},
+};
 
-use crate::calls::identifiers;
 use crate::clients::{BURST_SUBJECTS, burst_subject, subject};
 use crate::harness::Harness;
-use crate::invariants::history::{Rule, State};
 use crate::record::Phase;
-use crate::requests::SUBJECTS;
-use crate::support::{channel, eventually};
 use crate::watchers::journal;
 
 impl Harness {

@@ -6,34 +6,18 @@
 
 mod alerts;
 mod blocked_output;
-#[path = "../simulation/calls.rs"]
-mod calls;
 mod clients;
 mod disk;
-#[path = "../simulation/feed.rs"]
-mod feed;
-#[allow(dead_code, reason = "shared with another test binary")]
-#[path = "../processes/gated.rs"]
-mod gated;
 mod gates;
 mod harness;
 mod inspect;
-#[path = "../invariants/mod.rs"]
-mod invariants;
 mod links;
 mod nemesis;
 mod node_faults;
 mod paused_leader;
 mod record;
-#[path = "../simulation/requests.rs"]
-mod requests;
 mod run;
-#[path = "../processes/skip.rs"]
-mod skip;
 mod slow_reader;
-#[allow(dead_code, reason = "shared with another test binary")]
-#[path = "../processes/support.rs"]
-mod support;
 mod synced;
 mod watchers;
 
@@ -42,7 +26,7 @@ use std::time::{Duration, Instant};
 use links::Links;
 use nemesis::FaultKind;
 use run::{RunConfig, Summary, run};
-use skip::skip;
+use test_support::skip;
 use tokio::sync::Mutex;
 
 /// Serializes the tests, because each runs up to five nodes and is sensitive to timing.

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use rustix::process::Signal;
+use test_support::{
+    TEST_TIMEOUT,
+    invariants::history::{FailClosedReason, Node},
+};
 use tokio::time::sleep;
 
 use crate::harness::Harness;
-use crate::invariants::history::{FailClosedReason, Node};
 use crate::links::{LinkState, Links};
 use crate::run::RunConfig;
-use crate::support::TEST_TIMEOUT;
 
 /// The nodes' default minimum election timeout.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);

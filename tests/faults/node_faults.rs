@@ -4,14 +4,16 @@ use std::fs::File;
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::Member;
+use test_support::{
+    TEST_TIMEOUT, eventually,
+    invariants::history::{FailClosedReason, Node},
+};
 use tokio::time::sleep;
 
 use crate::blocked_output::Pipe;
 use crate::harness::ON_DISK;
-use crate::invariants::history::{FailClosedReason, Node};
 use crate::links::LinkState;
 use crate::nemesis::Nemesis;
-use crate::support::{TEST_TIMEOUT, eventually};
 
 /// Free space in bytes at which a node keeps running but stops accepting writes.
 const LOW_SPACE_BYTES: u64 = 48 << 20;

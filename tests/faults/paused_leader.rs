@@ -14,6 +14,7 @@ use refrain::proto::v1::{
     watch_service_client::WatchServiceClient,
 };
 use rustix::process::Signal;
+use test_support::{Node, TEST_TIMEOUT, channel, check, email, eventually, opt_out};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,7 +26,6 @@ use crate::harness::Harness;
 use crate::links::{LinkState, Links};
 use crate::nemesis::ELECTION_TIMEOUT;
 use crate::record::SharedRecord;
-use crate::support::{Node, TEST_TIMEOUT, channel, check, email, eventually, opt_out};
 
 /// Duration of the pause in each round, in election timeouts.
 const PAUSES: [f64; 8] = [0.5, 1.0, 2.0, 3.0, 3.5, 4.0, 5.0, 10.0];

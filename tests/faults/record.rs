@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::invariants::history::{
-    Call, CallTiming, FailClosedReason, Filter, History, Node, Outcome, Revision, Watch, WatchItem,
+use test_support::invariants::{
+    history::{
+        Call, CallTiming, FailClosedReason, Filter, History, Node, Outcome, Revision, Watch,
+        WatchItem,
+    },
+    record::PendingCall,
 };
-use crate::invariants::record::PendingCall;
 
 /// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,7 +135,7 @@ impl Record {
 
     /// Counts the completed calls to `node` that began after the tick `since`.
     pub fn calls_since(&self, node: Node, since: u64) -> usize {
-        let of_node = |operation: &&crate::invariants::history::Operation| {
+        let of_node = |operation: &&test_support::invariants::history::Operation| {
             operation.node == node && operation.begun > since && operation.ended.is_some()
         };
         self.history.operations.iter().rev().filter(of_node).count()

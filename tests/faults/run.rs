@@ -9,20 +9,24 @@ use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use rand::seq::SliceRandom as _;
+use test_support::{
+    TEST_TIMEOUT,
+    invariants::{
+        check_invariants,
+        coverage::{RequiredCoverage, shortfalls},
+        history::History,
+        tally::Tally,
+    },
+    workload::feed,
+};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::clients::{Client, Role};
-use crate::feed;
 use crate::harness::Harness;
-use crate::invariants::check_invariants;
-use crate::invariants::coverage::{RequiredCoverage, shortfalls};
-use crate::invariants::history::History;
-use crate::invariants::tally::Tally;
 use crate::links::Links;
 use crate::nemesis::{FaultKind, MIN_RESPONSES, Nemesis};
 use crate::record::{Phase, SharedRecord};
-use crate::support::TEST_TIMEOUT;
 use crate::watchers::watch;
 
 /// Number of clients that send random requests throughout the run.

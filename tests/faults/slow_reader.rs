@@ -11,11 +11,11 @@ use refrain::proto::v1::{
     import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
 };
 use rustix::process::{Signal, kill_process};
+use test_support::{Cluster, channel, email};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use crate::SERIAL;
-use crate::support::{Cluster, channel, email};
 
 /// Duration of the leader's pause, long enough for a new leader to be elected.
 const PAUSE: Duration = Duration::from_secs(3);

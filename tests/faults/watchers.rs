@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
+use test_support::{
+    invariants::history::{Filter, Journal, Node, Revision, WatchItem},
+    workload::feed::{Feed, process_item},
+};
 use tokio::time::sleep;
 use tonic::Status;
 
-use crate::feed::{Feed, process_item};
-use crate::invariants::history::{Filter, Journal, Node, Revision, WatchItem};
 use crate::record::{Phase, SharedRecord};
-use crate::support;
 
 /// Idle time after which a stream is considered dead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,7 +22,7 @@ async fn open(
     record: &SharedRecord,
 ) -> Result<Feed, Status> {
     let address = record.lock().addresses[node].clone();
-    let channel = address.and_then(|address| support::channel(&address));
+    let channel = address.and_then(|address| test_support::channel(&address));
     let channel = channel.ok_or_else(|| Status::unavailable("the node is down"))?;
     Feed::open(channel, from, filter, IDLE_TIMEOUT).await
 }

@@ -10,12 +10,10 @@ mod documents;
 mod mutations;
 mod proto;
 mod rules;
-#[path = "../processes/skip.rs"]
-mod skip;
 mod source;
 mod workspace;
 
-use std::fs;
+use std::{fs, io::Write as _};
 
 use source::{File, files, has_extension, root, rust_files};
 
@@ -146,9 +144,17 @@ fn mutation_patches_apply() {
     let apply_errors = apply_errors.map(|patch| mutations::apply_error(&patch, root()));
     match apply_errors.collect::<Result<Vec<_>, _>>() {
         Ok(apply_errors) => assert_no_violations(apply_errors.into_iter().flatten()),
-        Err(error) => skip::skip(
-            "git",
-            &format!("cannot run git to check the patches: {error}"),
-        ),
+        Err(error) => {
+            // The same notice as `test_support::skip`, which would link Refrain's crates.
+            let required = std::env::var("TEST_REQUIRE").unwrap_or_default();
+            assert!(
+                !required.split(',').any(|tool| tool == "git"),
+                "git is required: {error}"
+            );
+            let _ = writeln!(
+                std::io::stderr(),
+                "SKIPPED (git): cannot check the patches: {error}"
+            );
+        }
     }
 }

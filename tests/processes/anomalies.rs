@@ -1,6 +1,6 @@
 //! Logging of anomalies.
 
-use crate::support::{Node, expect};
+use test_support::{Node, expect};
 
 #[tokio::test]
 async fn restarted_node_logs_only_new_anomalies() {

@@ -11,14 +11,17 @@ use axum::{Router, http::HeaderMap};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use refrain::node::auth::Permission;
 use tempfile::TempDir;
+use test_support::{
+    Node, eventually, expect, http_client,
+    issuer::{MockIssuer, Options},
+    principal, token_key,
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
 };
 
-use crate::issuer::{MockIssuer, Options};
 use crate::proxy::{Proxy, TOKEN};
-use crate::support::{Node, eventually, expect, http_client, principal, token_key};
 
 async fn get(address: &str, path: &str, headers: &str) -> Option<String> {
     send(address, "GET", path, headers).await

@@ -9,11 +9,11 @@ use std::process::{Child, Command, Output, Stdio};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::Value;
+use test_support::{
+    Cluster, Node, binary, channel, eventually, expect, not_denied, opt_out_through, refrain, root,
+};
 
 use crate::python::python;
-use crate::support::{
-    Cluster, Node, REFRAIN, channel, eventually, expect, not_denied, opt_out_through, refrain,
-};
 
 /// A cluster and an encryption key for its backups.
 struct Drill {
@@ -47,7 +47,7 @@ impl Drill {
     /// Starts `backup --follow` against a node.
     fn follow(&self, index: usize) -> FollowProcess {
         let (to, node) = (self.path("backup"), &self.cluster.nodes[index].client);
-        let mut command = Command::new(REFRAIN);
+        let mut command = Command::new(binary());
         command
             .args(["backup", text(&to), "--recipient", &self.recipient])
             .args(["--follow", "--endpoint", node])
@@ -173,7 +173,7 @@ async fn restore_after_total_loss_keeps_every_opt_out() {
     assert!(output.contains("new event"), "{output}");
     let output = drill.verify("backup", &["--keys", text(&keys)], 0);
     assert!(output.contains("verified the backup"), "{output}");
-    let others = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/receipts/keys");
+    let others = root().join("tests/golden/receipts/keys");
     drill.verify("backup", &["--keys", text(&others)], 65);
 
     drill.lose_everything();
@@ -310,7 +310,7 @@ struct S3 {
 
 impl S3 {
     fn start(python: PathBuf) -> Self {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/live/s3_server.py");
+        let script = root().join("tests/live/s3_server.py");
         let mut server = Command::new(python)
             .arg(script)
             .stdin(Stdio::piped())
@@ -329,7 +329,7 @@ impl S3 {
     /// Runs the CLI against this server. As in the container image, no CA certificates are
     /// available.
     fn refrain(&self, endpoint: &str, args: &[&str]) -> Output {
-        Command::new(REFRAIN)
+        Command::new(binary())
             .args(args)
             .env("REFRAIN_ENDPOINT", format!("http://{endpoint}"))
             .env("AWS_ENDPOINT_URL", &self.address)

@@ -5,8 +5,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-
-use crate::support::{Node, REFRAIN, TEST_TIMEOUT, eventually, expect};
+use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect};
 
 const CHECKS: [&str; 4] = ["bench", "--purpose", "analytics", "--output=json"];
 
@@ -119,7 +118,7 @@ async fn bench_exit_status_reflects_rejection_of_all_calls() {
 async fn interrupted_bench_prints_partial_results() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
-    let bench = Command::new(REFRAIN)
+    let bench = Command::new(binary())
         .args(CHECKS)
         .args(["--duration=60m", "--rate=100"])
         .env("REFRAIN_ENDPOINT", &node.client)

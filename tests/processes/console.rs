@@ -9,10 +9,9 @@ use std::{
 };
 
 use refrain::node::auth::Permission;
+use test_support::{Node, binary, eventually, expect, principal, skip, token_key};
 
 use crate::python::{live, python};
-use crate::skip::skip;
-use crate::support::{Node, eventually, expect, principal, token_key};
 
 /// Returns a Python interpreter with Playwright, if the browser named by `TEST_CHROMIUM` (default
 /// `chromium`) can be run.
@@ -79,7 +78,7 @@ fn demo_has_something_to_show_on_every_page() {
     let Some(python) = browser_python() else {
         return;
     };
-    let mut command = Command::new(env!("CARGO_BIN_EXE_refrain"));
+    let mut command = Command::new(binary());
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(demo.0.stdout.take().unwrap()).lines();
     let printed = lines.by_ref().map(Result::unwrap);

@@ -1,7 +1,7 @@
 //! A three-node cluster started from the container image and the Compose file.
 
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use refrain::proto::v1::{
@@ -9,10 +9,11 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
 };
 use tempfile::TempDir;
-
-use crate::script::{Guide, shell_blocks};
-use crate::skip::skip;
-use crate::support::{REFRAIN, channel, check, eventually, opt_out_through};
+use test_support::{
+    binary, channel, check, eventually, opt_out_through,
+    script::{Guide, shell_blocks},
+    skip,
+};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -63,7 +64,7 @@ impl Image {
         if let Some(binary) = std::env::var_os("TEST_STATIC_BIN") {
             script.arg("--binary").arg(binary);
         } else {
-            let profile = Path::new(REFRAIN).parent().unwrap();
+            let profile = binary().parent().unwrap();
             script.env("CARGO_TARGET_DIR", profile.parent().unwrap());
             if profile.ends_with("debug") {
                 script.arg("--dev");

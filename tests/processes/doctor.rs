@@ -1,7 +1,8 @@
 //! `refrain doctor` against a three-node cluster.
 
+use test_support::{Cluster, Node, eventually, expect, write_key};
+
 use crate::interfaces::trio::{ADA, STEADY, Trio};
-use crate::support::{Cluster, Node, eventually, expect, write_key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn doctor_reports_config_drift_and_unreachable_node() {

@@ -4,8 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-
-use crate::support::{Cluster, eventually, expect};
+use test_support::{Cluster, eventually, expect};
 
 const ADA: &str = "--email=ada@example.com";
 const BEN: &str = "--email=ben@example.com";

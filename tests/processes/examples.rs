@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
+use test_support::{Cluster, Node, TEST_TIMEOUT, binary, root};
+
 use crate::interfaces::trio::STEADY;
 use crate::python::python;
-use crate::support::{Cluster, Node, REFRAIN, TEST_TIMEOUT};
 
 fn example(name: &str) -> PathBuf {
     // Build the example explicitly, because `cargo test` skips the examples when a single test
@@ -28,7 +29,7 @@ fn example(name: &str) -> PathBuf {
         .unwrap();
     let printed = String::from_utf8_lossy(&built.stderr);
     assert!(built.status.success(), "{printed}");
-    let dir = Path::new(REFRAIN).parent().unwrap();
+    let dir = binary().parent().unwrap();
     dir.join("examples").join(name)
 }
 
@@ -84,7 +85,7 @@ async fn python_queue_example_drops_opted_out_events() {
     let node = Node::start_single(&dir).await;
     let run = |name: &str| {
         let output = Command::new(&python)
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/python"))
+            .current_dir(root().join("examples/python"))
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .args([name, &node.client])
             .stdin(Stdio::null())
@@ -101,7 +102,7 @@ async fn python_queue_example_drops_opted_out_events() {
 /// Runs a script to verify that the Python example replaces a stalled or lagging watch.
 fn assert_watch_recovers(python: &Path) {
     let output = Command::new(python)
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/live"))
+        .current_dir(root().join("tests/live"))
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .arg("stamps_recover.py")
         .stdin(Stdio::null())
@@ -176,7 +177,7 @@ async fn python_guarded_service_requires_fresh_allow() {
     let node = Node::start_single(&dir).await;
     let service = Service::start(
         Command::new(python)
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/python"))
+            .current_dir(root().join("examples/python"))
             .env("PYTHONDONTWRITEBYTECODE", "1")
             .args(["guarded_service.py", &node.client, "127.0.0.1:0"]),
     );

@@ -9,9 +9,9 @@ use refrain::proto::v1::{
     self, CheckRequest, Reason, decision_service_client::DecisionServiceClient,
 };
 use rustix::process::Signal;
-
-use crate::gated::Gated;
-use crate::support::{channel, email, eventually, expect, fetch, get_page, http_client, refrain};
+use test_support::{
+    channel, email, eventually, expect, fetch, gated::Gated, get_page, http_client, refrain,
+};
 
 fn run(address: &str, line: &str, status: i32) -> String {
     expect(

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use crate::{
+use test_support::{
     agency::{Agency, KEY},
     script::{Guide, shell_blocks},
-    skip::skip,
+    skip,
 };
 
 #[test]

@@ -4,9 +4,7 @@
 use std::process::Command;
 
 use tempfile::TempDir;
-
-use crate::skip::skip;
-use crate::support::{LaunchOptions, Node, check, token_key};
+use test_support::{LaunchOptions, Node, check, skip, token_key};
 
 const CHECKS: u64 = 300;
 

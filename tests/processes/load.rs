@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use refrain::proto::v1::{
     CheckRequest, Identifier, decision_service_client::DecisionServiceClient,
 };
-
-use crate::support::{Node, channel};
+use test_support::{Node, channel};
 
 /// Number of concurrent clients, each sending checks back to back.
 const CALLERS: usize = 4;

@@ -4,14 +4,10 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-#[allow(dead_code, reason = "the client tests use the rest")]
-#[path = "../client/agency.rs"]
-mod agency;
 mod anomalies;
 mod authorization;
 mod backup;
 mod bench;
-mod collector;
 mod console;
 mod damage;
 mod docker;
@@ -19,14 +15,10 @@ mod doctor;
 mod encryption;
 mod erasure;
 mod examples;
-mod gated;
 mod gates;
 mod guides;
 mod instructions;
 mod interfaces;
-#[allow(dead_code, reason = "the API tests use the rest")]
-#[path = "../api/issuer.rs"]
-mod issuer;
 mod load;
 mod manual;
 mod many_reports;
@@ -39,13 +31,9 @@ mod proxy;
 mod python;
 mod reload;
 mod restarts;
-mod script;
 mod shop;
-mod skip;
 mod spool;
 mod sso;
-#[allow(dead_code, reason = "other test binaries use the rest")]
-mod support;
 mod sync;
 mod traces;
 mod upgrade;

@@ -7,10 +7,10 @@ use std::{
     process::{Command, Output},
 };
 
-use crate::{
-    script::{DEFAULT_ADDRESSES, assert_contains_in_order, blocks, root, run_script, shell_blocks},
-    skip::skip,
-    support::{Node, REFRAIN},
+use test_support::{
+    Node, binary, root,
+    script::{DEFAULT_ADDRESSES, assert_contains_in_order, blocks, run_script, shell_blocks},
+    skip,
 };
 
 /// Returns the path and text of the README and of every page of the manual.
@@ -50,7 +50,7 @@ fn output_matches(expected: &[&str], printed: &[&str]) -> bool {
 async fn quick_start_output_matches_readme() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_single(&dir).await;
-    let programs = Path::new(REFRAIN).parent().unwrap().display();
+    let programs = binary().parent().unwrap().display();
     let path = format!("{programs}:{}", env::var("PATH").unwrap_or_default());
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
     let mut commands = 0;
@@ -131,7 +131,7 @@ fn phone_number_check_logs_no_library_warnings() {
 
 /// Runs `refrain` with the given subcommands and `--help`.
 fn help(commands: &[&str]) -> Output {
-    let mut refrain = Command::new(REFRAIN);
+    let mut refrain = Command::new(binary());
     refrain.args(commands).arg("--help").output().unwrap()
 }
 

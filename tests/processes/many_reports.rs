@@ -8,8 +8,7 @@ use refrain::proto::v1::{
     CheckRequest, Processing, ReportProcessingRequest,
     decision_service_client::DecisionServiceClient, monitor_service_client::MonitorServiceClient,
 };
-
-use crate::support::{Cluster, channel, email};
+use test_support::{Cluster, channel, email};
 
 const BATCH: u64 = 1_000;
 /// Number of concurrent clients, each sending checks back to back.

@@ -6,8 +6,7 @@ use std::net::TcpStream;
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::{Value, json};
-
-use crate::support::{Cluster, Node, channel, eventually, expect, opt_out};
+use test_support::{Cluster, Node, channel, eventually, expect, opt_out};
 
 const ONE_CLICK: (&str, &str) = (
     "Content-Type: application/x-www-form-urlencoded\r\n",

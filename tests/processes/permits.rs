@@ -8,9 +8,8 @@ use refrain::{
     proto::v1::{Reason, SetOptOutRequest},
 };
 use rustix::process::{Signal, kill_process};
+use test_support::{Node, TEST_TIMEOUT, email, eventually, expect};
 use tokio::{sync::oneshot, time::timeout};
-
-use crate::support::{Node, TEST_TIMEOUT, email, eventually, expect};
 
 fn client(node: &Node) -> Client {
     Client::builder()

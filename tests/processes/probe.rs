@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
+use test_support::{TEST_TIMEOUT, binary, expect};
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
-use crate::support::{REFRAIN, TEST_TIMEOUT, expect};
 
 fn step<'a>(pass: &'a Value, name: &str) -> &'a Value {
     let steps = pass["steps"].as_array().unwrap();
@@ -51,7 +51,7 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
         assert!(round == 0 || size == before + 2, "{before} and {size}");
         before = size;
     }
-    let mut unauthorized = Command::new(REFRAIN);
+    let mut unauthorized = Command::new(binary());
     unauthorized
         .env("REFRAIN_TOKEN", "revoked")
         .args(["probe", "-o", "json"]);
@@ -91,7 +91,7 @@ async fn probe_passes_when_healthy_and_reports_down_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn repeated_passes_serve_metrics() {
     let trio = Trio::start(&STEADY).await;
-    let mut probe = Command::new(REFRAIN)
+    let mut probe = Command::new(binary())
         .args([
             "probe",
             "--prepare",
@@ -114,7 +114,7 @@ async fn repeated_passes_serve_metrics() {
     });
     let address = line.unwrap();
     let address = address.strip_suffix("/metrics").unwrap();
-    let page = crate::support::eventually("two passes succeed", || async {
+    let page = test_support::eventually("two passes succeed", || async {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();

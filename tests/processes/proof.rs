@@ -9,9 +9,10 @@ use std::process::{Command, Output, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 
+use test_support::{TEST_TIMEOUT, binary, eventually, expect, root};
+
 use crate::interfaces::trio::{ADA, MAILER, STEADY, Trio};
 use crate::python::python;
-use crate::support::{REFRAIN, TEST_TIMEOUT, eventually, expect};
 
 /// A three-node cluster, and a directory with its verifier keys and a receipt.
 struct Fixture {
@@ -74,7 +75,7 @@ impl Fixture {
 }
 
 fn run_cli(principal: &str, address: &str, dir: &Path, args: &[&str]) -> Output {
-    Command::new(REFRAIN)
+    Command::new(binary())
         .args(args)
         .env("REFRAIN_ENDPOINT", address)
         .env("REFRAIN_TOKEN", principal)
@@ -296,7 +297,7 @@ async fn independent_verifier_accepts_journal() {
     std::fs::write(fixture.path("kept"), checkpoint).unwrap();
     fixture.grow();
     std::fs::write(fixture.path("token"), ADA).unwrap();
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/live/tlog_verifier.py");
+    let script = root().join("tests/live/tlog_verifier.py");
     let output = Command::new(python)
         .arg(script)
         .args(["keys", "kept", "receipt.json", "token"])

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::{skip::skip, support::free_port};
+use test_support::{free_port, root, skip};
 
 /// The access token for proxies that read it from `REFRAIN_TOKEN`.
 pub const TOKEN: &str = "proxy";
@@ -34,9 +34,7 @@ impl Proxy {
         upstreams: &[(&str, &str)],
         dir: &Path,
     ) -> Option<Self> {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("deploy")
-            .join(example);
+        let path = root().join("deploy").join(example);
         let text = std::fs::read_to_string(&path).unwrap();
         let address = format!("127.0.0.1:{}", free_port());
         let ports = [upstreams, &[(listen_port, &*address)]].concat();

@@ -2,19 +2,17 @@
 //! schemathesis, which tests the REST API against its `OpenAPI` document.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use refrain::node::auth::Permission;
-
-use crate::skip::skip;
-use crate::support::{Node, REFRAIN, eventually, expect, principal, token_key};
+use test_support::{Node, binary, eventually, expect, principal, root, skip, token_key};
 
 /// Returns the first Python interpreter that can run `imports`. Tries `TEST_PYTHON`, the virtual
 /// environment of `.ci/run`, and then the system interpreter.
 pub fn python(imports: &str) -> Option<PathBuf> {
     let named = std::env::var_os("TEST_PYTHON").map(PathBuf::from);
-    let target = PathBuf::from(REFRAIN)
+    let target = binary()
         .ancestors()
         .nth(2)
         .map(|path| path.join("python/bin/python"));
@@ -52,9 +50,7 @@ fn run(client: &mut Command, node: &Node) {
 }
 
 pub fn live(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/live")
-        .join(name)
+    root().join("tests/live").join(name)
 }
 
 #[tokio::test]

@@ -9,14 +9,10 @@ use std::{
 use refrain::node::auth::Permission;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-
-use crate::{
-    skip::skip,
-    support::{self, Node, REFRAIN, eventually, expect, token_key},
-};
+use test_support::{Node, binary, eventually, expect, skip, token_key};
 
 fn principal(name: &str) -> String {
-    support::principal(name, &[Permission::Check, Permission::Cluster])
+    test_support::principal(name, &[Permission::Check, Permission::Cluster])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,8 +77,9 @@ async fn node_attached_to_terminal_stops_on_sighup() {
     let ready = dir.path().join("ready.json");
     // Reset the SIGHUP handler, because the test runner may have set the signal to be ignored.
     let command = format!(
-        "exec env --default-signal=HUP {REFRAIN} serve --listen 127.0.0.1:0 --peer-listen \
+        "exec env --default-signal=HUP {} serve --listen 127.0.0.1:0 --peer-listen \
          127.0.0.1:0 --data {} --ready-file {}",
+        binary().display(),
         dir.path().join("node").display(),
         ready.display()
     );

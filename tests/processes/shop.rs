@@ -10,11 +10,11 @@ use refrain::proto::v1::{
     stamp_service_client::StampServiceClient,
 };
 use serde_json::Value;
+use test_support::eventually;
 
 use crate::interfaces::trio::{
     ADA, STEADY, Trio, check_request, email_identifiers, unless_unavailable,
 };
-use crate::support::eventually;
 
 const CUSTOMERS: usize = 60;
 /// Every nth customer opts out.

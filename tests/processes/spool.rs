@@ -13,9 +13,9 @@ use refrain::node::domain::{
 use refrain::node::storage::{data_dir::DataDir, log::LogEntry, spool::Spool};
 use refrain_proto::persisted::{LogPayload, log_payload::Kind};
 use refrain_storage::replaced::ReplacedEntries;
+use test_support::{Cluster, Node, email, eventually, expect, not_denied};
 
 use crate::no_quorum::{click, link, signal, until_quorum_lost};
-use crate::support::{Cluster, Node, email, eventually, expect, not_denied};
 
 const SPOOL: &str = "kept_opt_outs";
 /// A timestamp in November 2023, far older than any request that the idempotency table still

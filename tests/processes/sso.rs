@@ -6,10 +6,10 @@ use std::{collections::BTreeMap, fs};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::{Method, header, redirect::Policy};
 use tempfile::TempDir;
-
-use crate::{
+use test_support::{
+    Node, eventually, http_client,
     issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT, group},
-    support::{Node, eventually, http_client, token_key},
+    token_key,
 };
 
 /// A simulated browser with a cookie jar, along with the node and the OIDC provider under test.

@@ -1,6 +1,8 @@
 //! Runs the examples of the relay guide with each broker's command-line tools.
 
-use crate::{kafka::Kafka, rabbitmq::Rabbit, scenarios::TestBroker as _, script::Guide};
+use test_support::script::Guide;
+
+use crate::{kafka::Kafka, rabbitmq::Rabbit, scenarios::TestBroker as _};
 
 #[test]
 #[ignore = "slow: .ci/run full relay"]

@@ -15,12 +15,10 @@ use rdkafka::{
         RDKafkaRespErr::RD_KAFKA_RESP_ERR_KAFKA_STORAGE_ERROR as STORAGE_ERROR,
     },
 };
+use test_support::TEST_TIMEOUT;
 use tokio::time::timeout;
 
-use crate::{
-    scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
-    support::TEST_TIMEOUT,
-};
+use crate::scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker};
 
 const PARTITIONS: i32 = 24;
 

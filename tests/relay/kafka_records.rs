@@ -7,11 +7,11 @@ use rdkafka::{
 };
 use rustix::process::Signal;
 use tempfile::TempDir;
+use test_support::{Node, expect};
 
 use crate::{
     kafka::Kafka,
     scenarios::{TEST_LOCK, TestBroker as _, start_relay},
-    support::{Node, expect},
 };
 
 const ROUTE: &str = "--from source --to passed --aside rejected";

@@ -3,12 +3,12 @@
 use std::fs;
 
 use rdkafka::Message as _;
+use test_support::{Node, eventually, expect};
 
 use crate::{
     kafka::Kafka,
     process::Process,
     scenarios::{TEST_LOCK, TestBroker as _, start_relay},
-    support::{Node, eventually, expect},
 };
 
 /// Starts a relay from the topic `in` to a new topic, `out-{number}`. `properties` is a

@@ -11,9 +11,6 @@
     )
 )]
 
-#[allow(dead_code, reason = "shared with another test binary")]
-#[path = "../processes/gated.rs"]
-mod gated;
 #[cfg(all(feature = "nats", feature = "rabbitmq", feature = "kafka"))]
 mod guide;
 #[cfg(feature = "kafka")]
@@ -30,15 +27,8 @@ mod rabbitmq;
 #[cfg(feature = "rabbitmq")]
 mod rabbitmq_queues;
 mod scenarios;
-#[path = "../processes/script.rs"]
-mod script;
-#[path = "../processes/skip.rs"]
-mod skip;
-#[allow(dead_code, reason = "shared with another test binary")]
-#[path = "../processes/support.rs"]
-mod support;
 
-use support::{Node, expect};
+use test_support::{Node, expect};
 
 #[tokio::test]
 async fn invalid_flags_are_rejected_with_hint() {
@@ -69,7 +59,7 @@ async fn invalid_flags_are_rejected_with_hint() {
             "did you mean `analytics`",
         ));
     } else {
-        skip::skip(
+        test_support::skip(
             "features",
             "the brokers are tested by `cargo test --all-features --test relay`",
         );

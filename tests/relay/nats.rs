@@ -14,12 +14,11 @@ use async_nats::{
     },
 };
 use rustix::process::Signal;
+use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, skip};
 
 use crate::{
     process::{Process, free_port},
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
-    skip::skip,
-    support::{Node, REFRAIN, TEST_TIMEOUT, eventually, expect},
 };
 
 struct Nats {
@@ -182,7 +181,7 @@ async fn shop_demo_opt_out_stops_proxy_queue_and_job() {
         return skip("brokers", "nginx or nats-server is not installed");
     }
     let output = expect(
-        &Command::new(REFRAIN)
+        &Command::new(binary())
             .args(["demo", "--shop"])
             .output()
             .unwrap(),

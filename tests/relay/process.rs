@@ -10,8 +10,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
-
-use crate::support::eventually;
+use test_support::eventually;
 
 pub struct Process {
     child: Child,

@@ -17,12 +17,11 @@ use lapin::{
     types::{AMQPValue, FieldTable},
 };
 use rustix::process::Signal;
+use test_support::{eventually, expect, skip};
 
 use crate::{
     process::{Process, free_port},
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
-    skip::skip,
-    support::{eventually, expect},
 };
 
 /// Returns the directory of the server's own scripts. The tests bypass Debian's wrappers on the

@@ -21,6 +21,7 @@ use lapin::{
     types::{AMQPValue, FieldTable},
 };
 use serde_json::{Value, json};
+use test_support::{Node, TEST_TIMEOUT, eventually};
 use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -32,7 +33,6 @@ use crate::{
     process::Process,
     rabbitmq::Rabbit,
     scenarios::{TEST_LOCK, TestBroker as _, start_relay},
-    support::{Node, TEST_TIMEOUT, eventually},
 };
 
 /// Forwards connections to the broker, with a connection limit and a way to delay `basic.consume`.

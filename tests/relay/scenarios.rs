@@ -11,16 +11,13 @@ use std::{
 use refrain::node::auth::Permission;
 use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
+use test_support::{
+    Node, TEST_TIMEOUT, binary, eventually, expect, fetch, gated::Gated, get_page, http_client,
+    principal, token_key,
+};
 use tokio::sync::Mutex;
 
-use crate::{
-    gated::Gated,
-    process::Process,
-    support::{
-        Node, REFRAIN, TEST_TIMEOUT, eventually, expect, fetch, get_page, http_client, principal,
-        token_key,
-    },
-};
+use crate::process::Process;
 
 pub const TOPICS: [&str; 3] = ["in", "allowed", "aside"];
 /// Headers attached to every test message.
@@ -67,7 +64,7 @@ pub fn relay(broker: &impl TestBroker, node: &Node, extra_flags: &str) -> Proces
 
 /// Starts a relay for the purpose `analytics`. `flags` must include the route and `--person`.
 pub fn start_relay(broker: &str, node: &Node, flags: &str) -> Process {
-    let mut command = Command::new(REFRAIN);
+    let mut command = Command::new(binary());
     command
         .args(["relay", "--purpose", "analytics", "--broker", broker])
         .args(flags.split_whitespace())

@@ -4,13 +4,17 @@
 use std::time::Duration;
 
 use rand::{Rng as _, rngs::StdRng};
+use test_support::{
+    invariants::history::{Call, CallTiming, Change, Node, Outcome},
+    workload::{
+        calls,
+        requests::{self, CheckQuery, SUBJECTS},
+    },
+};
 use tokio::time::{Instant, sleep};
 use tonic::{Status, transport::Channel};
 
-use crate::calls;
-use crate::invariants::history::{Call, CallTiming, Change, Node, Outcome};
 use crate::record::{Phase, SharedRecord};
-use crate::requests::{self, CheckQuery, SUBJECTS};
 use crate::world::{channel, request_id};
 
 /// Maximum number of attempts for a write.

@@ -10,9 +10,9 @@ use refrain::client::{
     gate::{Answer, Gate, GateOptions},
 };
 use refrain::net::Connector;
+use test_support::workload::calls::identifiers;
 use turmoil::Sim;
 
-use crate::calls::identifiers;
 use crate::clock::{DriftingClock, SimulatedClock};
 use crate::random::SeededEntropy;
 use crate::world::{CLIENT_PORT, connect, name};

@@ -10,13 +10,13 @@ use rand::{
 };
 use refrain::client::gate::{Answer, GateOptions};
 use refrain::proto::v1::ConfigureGatesRequest;
+use test_support::workload::requests::{self, PURPOSES, SUBJECTS};
 use tokio::time::sleep;
 use turmoil::Sim;
 
 use crate::gate_host::{GateHost, client_builder};
 use crate::random::{SeededEntropy, stream};
 use crate::record::{Phase, SharedRecord};
-use crate::requests::{self, PURPOSES, SUBJECTS};
 use crate::world::name;
 
 pub const KINDS: [&str; 5] = [

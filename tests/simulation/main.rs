@@ -4,26 +4,19 @@
 // Tests report failures by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod calls;
-#[path = "../invariants/tests/mod.rs"]
-mod checker_tests;
 mod clients;
 mod clock;
 mod disk;
 mod faults;
-mod feed;
 mod gate_host;
 mod gates;
 mod hosts;
-#[path = "../invariants/mod.rs"]
-mod invariants;
 mod log_counter;
 mod nemesis;
 mod operator;
 mod person;
 mod random;
 mod record;
-mod requests;
 mod run;
 mod scenarios;
 mod seeds;

@@ -10,13 +10,17 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient,
 };
+use test_support::{
+    invariants::history::{Node, Rule, State},
+    workload::{
+        calls::{self, identifiers},
+        requests::SUBJECTS,
+    },
+};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Status, transport::Channel};
 
-use crate::calls::{self, identifiers};
-use crate::invariants::history::{Node, Rule, State};
 use crate::record::{OperatorAction, Phase, SharedRecord};
-use crate::requests::SUBJECTS;
 use crate::watchers::{journal, recorded_members};
 use crate::world::{PEER_PORT, channel, name};
 

@@ -13,11 +13,10 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient,
 };
+use test_support::{invariants::history::Outcome, workload::calls};
 use tokio::time::sleep;
 use tonic::{Request, Status, transport::Channel};
 
-use crate::calls;
-use crate::invariants::history::Outcome;
 use crate::record::{Phase, SharedRecord};
 use crate::world::{channel, request_id};
 

@@ -8,11 +8,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
-
-use crate::invariants::history::{
-    Call, CallTiming, Entry, FailClosedReason, History, Node, Outcome, Revision, Watch, WatchItem,
+use test_support::invariants::{
+    history::{
+        Call, CallTiming, Entry, FailClosedReason, History, Node, Outcome, Revision, Watch,
+        WatchItem,
+    },
+    record::PendingCall,
 };
-use crate::invariants::record::PendingCall;
 
 /// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -178,7 +180,7 @@ impl Record {
     }
 
     /// Registers a watcher and returns its index.
-    pub fn watch(&mut self, filter: crate::invariants::history::Filter) -> usize {
+    pub fn watch(&mut self, filter: test_support::invariants::history::Filter) -> usize {
         self.history.watches.push(Watch {
             filter,
             seen: Vec::new(),

@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};
+use test_support::{
+    invariants::{
+        self,
+        coverage::{RequiredCoverage, shortfalls},
+        tally::Tally,
+    },
+    workload::feed,
+};
 
 use crate::clients::Client;
 use crate::faults::{KINDS, enabled_kinds};
-use crate::feed;
 use crate::gates::Gates;
 use crate::hosts::Host;
-use crate::invariants::{
-    self,
-    coverage::{RequiredCoverage, shortfalls},
-    tally::Tally,
-};
 use crate::log_counter::LogCounter;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;

@@ -7,8 +7,9 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use test_support::invariants::tally::Tally;
+
 use crate::faults::KINDS;
-use crate::invariants::tally::Tally;
 use crate::run::{Summary, run};
 use crate::subprocess;
 

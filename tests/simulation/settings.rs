@@ -261,7 +261,7 @@ async fn change_and_use(nodes: usize, round: u32, random: &mut StdRng) -> Result
     caller(&child).configure(settings(&parent)).await?;
     let is_valid = |status: &Status| {
         // A node with a skewed clock may reject an import ID.
-        let reason = crate::calls::reason(status);
+        let reason = test_support::workload::calls::reason(status);
         assert!(
             !matches!(status.code(), Code::InvalidArgument | Code::NotFound)
                 && reason != "TOKEN_INCOMPLETE"

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use rand::{Rng as _, rngs::StdRng};
 use refrain::proto::v1::{MembershipAct, watch_response::Item};
+use test_support::{
+    invariants::history::{Filter, Journal, Node, Revision, WatchItem},
+    workload::feed::{Feed, process_item},
+};
 use tokio::time::sleep;
 use tonic::Status;
 
-use crate::feed::{Feed, process_item};
-use crate::invariants::history::{Filter, Journal, Node, Revision, WatchItem};
 use crate::record::{Phase, SharedRecord};
 use crate::world::channel;
 

@@ -9,11 +9,11 @@ use refrain::proto::v1::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
+use test_support::{Node, TEST_TIMEOUT, binary, channel, expect};
 use tokio::time::timeout;
 
 use super::generator::ADA;
 use crate::http::{Calls, HttpResponse};
-use crate::support::{Node, REFRAIN, TEST_TIMEOUT, channel, expect};
 
 /// Response fields that vary with the time or the node, and are therefore not compared.
 const VOLATILE_FIELDS: [&str; 3] = ["decision_id", "evaluated_at", "ask_again_at"];
@@ -245,7 +245,7 @@ fn strip_volatile_fields(actual: &mut Value) {
 
 /// Returns the cluster status and the status of its only member.
 pub fn cluster(node: &Node) -> (Value, Value) {
-    let output = Command::new(REFRAIN)
+    let output = Command::new(binary())
         .args(["cluster", "status", "--output", "json"])
         .env("REFRAIN_ENDPOINT", format!("http://{}", node.client))
         .env("REFRAIN_TOKEN", ADA)

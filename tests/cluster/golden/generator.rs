@@ -9,10 +9,10 @@ use std::time::{Duration, Instant, SystemTime};
 use futures::future::join_all;
 use refrain::node::auth::Permission;
 use serde_json::{Value, json};
+use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, principal, token_key};
 
 use super::expected::{Exchange, Expected, call, cluster};
 use super::until_ready;
-use crate::support::{Node, REFRAIN, TEST_TIMEOUT, eventually, expect, principal, token_key};
 
 /// Principal with all permissions that acts as the proposer.
 pub const ADA: &str = "ada";
@@ -242,7 +242,7 @@ impl Generator<'_> {
     }
 
     fn run_import(&self, list: &Path, args: &[&str]) {
-        let import = Command::new(REFRAIN)
+        let import = Command::new(binary())
             .arg("import")
             .arg(list)
             .args(args)

@@ -4,12 +4,12 @@
 use std::process::{Command, Output};
 
 use serde_json::Value;
+use test_support::{Node, binary, expect};
 
 use super::{ADA, archive, start_from_fixture};
-use crate::support::{Node, REFRAIN, expect};
 
 fn run(node: &Node, line: &str) -> Output {
-    let mut command = Command::new(REFRAIN);
+    let mut command = Command::new(binary());
     command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
     command.env("REFRAIN_ENDPOINT", &node.client);
     command.output().unwrap()

@@ -22,8 +22,8 @@ use expected::Expected;
 use refrain::node::domain::FEATURE_LEVEL;
 use tempfile::TempDir;
 
-use crate::support::{Node, REFRAIN, eventually, expect, get_page, write_key};
 use generator::ADA;
+use test_support::{Node, binary, eventually, expect, get_page, write_key};
 
 /// Flags that keep the node from making background writes during the test.
 const IDLE: [&str; 4] = ["--usage-report-ms", "60000", "--stamp-key-days", "365"];
@@ -87,7 +87,7 @@ async fn upgrade_never_allows_previously_denied_checks() {
     for fixture in std::fs::read_dir(archive::root()).unwrap() {
         let fixture = fixture.unwrap().path();
         let (_copy, node, expected) = start_from_fixture(&fixture).await;
-        let upgrade = Command::new(REFRAIN)
+        let upgrade = Command::new(binary())
             .args(["cluster", "upgrade"])
             .env("REFRAIN_ENDPOINT", format!("http://{}", node.client))
             .env("REFRAIN_TOKEN", ADA)
@@ -127,7 +127,7 @@ async fn token_key_confirmation_link_expires_on_gate_upgrade() {
     write_key(&peer_key, "6c");
     let (_copy, mut node, _) = start_from_fixture(&archive::root().join("0.1.0-level-7")).await;
     let run = |node: &Node, line: &str| {
-        let mut command = Command::new(REFRAIN);
+        let mut command = Command::new(binary());
         command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
         expect(
             &command

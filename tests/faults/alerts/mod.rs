@@ -19,12 +19,12 @@ use tokio::time::{sleep, timeout};
 use self::prometheus::{Prometheus, RATE, shipped};
 use crate::SERIAL;
 use crate::harness::{Harness, ON_DISK};
-use crate::invariants::history::Node;
 use crate::links::{LinkState, Links};
 use crate::record::SharedRecord;
-use crate::skip::skip;
-use crate::support::{TEST_TIMEOUT, channel, check, eventually, expect, opt_out};
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
+use test_support::{
+    TEST_TIMEOUT, channel, check, eventually, expect, invariants::history::Node, opt_out, skip,
+};
 
 /// The target node for most faults. This node is never the leader. Faults that need a dedicated
 /// disk use a different node.

@@ -7,11 +7,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use test_support::{TEST_TIMEOUT, eventually, root};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::support::{TEST_TIMEOUT, eventually};
 
 /// Factor by which alert delays are shortened. `MAX_DELAY_SECS` caps the result.
 const SPEEDUP: u64 = 10;
@@ -21,9 +20,7 @@ pub const RATE: &str = "15s";
 
 /// Returns the absolute path of a file under `deploy`.
 pub fn shipped(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("deploy")
-        .join(path)
+    root().join("deploy").join(path)
 }
 
 /// A Prometheus process that is killed on drop.

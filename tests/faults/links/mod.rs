@@ -10,10 +10,10 @@ mod proxies;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use test_support::{LaunchOptions, invariants::history::Node};
+
 use self::namespaces::Namespaces;
 use self::proxies::Proxies;
-use crate::invariants::history::Node;
-use crate::support::LaunchOptions;
 
 /// The state of one direction of a link between two nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

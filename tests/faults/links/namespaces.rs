@@ -14,9 +14,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use test_support::{LaunchOptions, invariants::history::Node};
+
 use super::LinkState;
-use crate::invariants::history::Node;
-use crate::support::LaunchOptions;
 
 /// Peer port of every node. Each node has its own namespace, so the ports do not conflict.
 const PEER_PORT: u16 = 7401;

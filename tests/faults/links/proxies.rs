@@ -6,13 +6,13 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use test_support::invariants::history::Node;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::{LinkState, origin};
-use crate::invariants::history::Node;
 
 /// The peer address and process ID of a running node.
 #[derive(Debug, Clone, Copy)]

@@ -15,14 +15,13 @@ use std::time::Instant;
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::process::{Pid, Signal, kill_process};
-
-use self::calls::{Syscall, read};
-use self::frames::{Exchange, exchanges};
-use crate::skip::skip;
-use crate::support::{
-    LaunchOptions, Node, TEST_TIMEOUT, channel, eventually, expect, opt_out, token_key,
+use test_support::{
+    LaunchOptions, Node, TEST_TIMEOUT, channel, eventually, expect, opt_out, skip, token_key,
     until_ring_is_used,
+    workload::calls::{Syscall, read},
 };
+
+use self::frames::{Exchange, exchanges};
 
 /// Number of writes to trace.
 const CHANGES: usize = 20;

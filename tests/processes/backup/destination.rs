@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::process::Command;
 
+use test_support::{binary, expect, not_denied};
+
 use super::evidence::{is_readable, opt_in};
 use super::{Drill, text};
-use crate::support::{REFRAIN, expect, not_denied};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_backup_repairs_missing_and_damaged_objects() {
@@ -80,7 +81,7 @@ async fn unusable_store_is_rejected_with_its_cause() {
         ("memory://backup", "cannot be used for backups"),
         ("s3://backups/refrain", "set AWS_ALLOW_HTTP=true"),
     ] {
-        let output = Command::new(REFRAIN)
+        let output = Command::new(binary())
             .args(["backup", location, "--recipient", &drill.recipient])
             .env("REFRAIN_ENDPOINT", "http://127.0.0.1:1")
             .env("AWS_ENDPOINT_URL", "http://127.0.0.1:1")

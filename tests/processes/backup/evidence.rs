@@ -6,9 +6,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use refrain::node::auth::Permission;
 use refrain::proto::v1::{ExportEvidenceKeysRequest, backup_service_client::BackupServiceClient};
 use serde_json::Value;
+use test_support::{Node, channel, eventually, expect, get_page, principal};
 
 use super::{Drill, text};
-use crate::support::{Node, channel, eventually, expect, get_page, principal};
 
 /// Records an opt-in with evidence and returns its revision.
 pub fn opt_in(node: &Node, person: &str, more: &[&str]) -> u64 {

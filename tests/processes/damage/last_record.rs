@@ -11,8 +11,7 @@ use rand::Rng as _;
 use refrain::node::storage::data_dir::DataDir;
 use refrain::node::storage::log::{Done, Log as _, LogEntry, LogOptions, SledLog};
 use refrain::proto::v1::{Decision, preference_service_client::PreferenceServiceClient};
-
-use crate::support::{Node, channel, check, opt_out_through, until_ring_is_used};
+use test_support::{Node, channel, check, opt_out_through, until_ring_is_used};
 
 /// Number of times the node is killed.
 const ROUNDS: usize = 6;

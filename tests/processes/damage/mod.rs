@@ -25,9 +25,9 @@ use corruption::{ALL, Damage, QUICK};
 use futures::StreamExt as _;
 use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
 use tempfile::TempDir;
+use test_support::{Node, channel, email, eventually, token_key};
 
 use crate::power_cuts::traffic::{Acknowledged, Traffic, verify_acknowledged};
-use crate::support::{Node, channel, email, eventually, token_key};
 
 /// Node flags for an early snapshot and fast elections.
 const ARGS: [&str; 8] = [

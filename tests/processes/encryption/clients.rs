@@ -6,9 +6,9 @@ use std::process::Command;
 
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 use refrain::net::tls::Trust;
+use test_support::{Node, binary, eventually, expect, token_key};
 
 use super::{certificate, cluster_status};
-use crate::support::{Node, REFRAIN, eventually, expect, token_key};
 
 /// Starts a node with a certificate for `localhost`, waits until it is ready, and returns it with
 /// its HTTPS endpoint.
@@ -195,7 +195,7 @@ async fn certificate_reload_accepts_renewed_and_ignores_invalid() {
     })
     .await;
     assert_eq!(expiry(), first);
-    let renewed = Command::new(REFRAIN)
+    let renewed = Command::new(binary())
         .args(["cert", "localhost", "--days", "5", "--folder"])
         .arg(dir.path())
         .output()

@@ -7,12 +7,12 @@ mod speed;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::support::{REFRAIN, expect};
+use test_support::{binary, expect};
 
 /// Issues a certificate with `refrain cert` and returns its path. Also creates the CA, `ca.pem`, if
 /// necessary.
 fn certificate(dir: &Path, names: &[&str]) -> String {
-    let created = Command::new(REFRAIN)
+    let created = Command::new(binary())
         .arg("cert")
         .args(names)
         .arg("--folder")
@@ -25,7 +25,7 @@ fn certificate(dir: &Path, names: &[&str]) -> String {
 
 /// Runs `refrain cluster status` against `endpoint` with additional arguments.
 fn cluster_status(endpoint: &str, args: &[&str]) -> Output {
-    Command::new(REFRAIN)
+    Command::new(binary())
         .args(["cluster", "status", "--endpoint", endpoint])
         .args(args)
         .output()

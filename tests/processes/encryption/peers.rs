@@ -7,8 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-
-use crate::support::{
+use test_support::{
     Cluster, LaunchOptions, Node, channel, eventually, expect, opt_out_through, token_key,
     write_key,
 };

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use refrain::client::{Client, identifier};
 use refrain::proto::v1::CheckRequest;
+use test_support::{Node, eventually, token_key};
 
 use super::certificate;
-use crate::support::{Node, eventually, token_key};
 
 const ROUNDS: usize = 7;
 const ROUND_DURATION: Duration = Duration::from_secs(3);

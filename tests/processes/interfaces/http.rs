@@ -9,10 +9,9 @@ use hyper::header::HeaderMap;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
+use test_support::TEST_TIMEOUT;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::support::TEST_TIMEOUT;
 
 /// An HTTP response with a fully buffered body.
 #[derive(Debug)]

@@ -12,11 +12,11 @@ use refrain::proto::v1::{
     VerifyStampResponse, stamp_service_client::StampServiceClient,
 };
 use refrain::stamp::{KeySet, Offline, Wanted};
+use test_support::{TEST_TIMEOUT, eventually};
 use tokio::time::timeout;
 
 use super::http::Calls;
 use super::trio::{ADA, Trio, check_request, unless_unavailable};
-use crate::support::{TEST_TIMEOUT, eventually};
 
 const GRACE: &str = "grace@example.com";
 const PURPOSE: &str = "analytics";

@@ -13,12 +13,11 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
 };
 use tempfile::TempDir;
+use test_support::{Node, binary, channel, email, eventually, expect, token_key};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, GrpcMethod, Request, Status};
-
-use crate::support::{Node, REFRAIN, channel, email, eventually, expect, token_key};
 
 /// A principal with all permissions.
 pub const ADA: &str = "ada";
@@ -222,7 +221,7 @@ impl Trio {
 
     /// Like `run`, but returns the raw output without checking the exit status.
     pub fn output(&self, index: usize, principal: &str, args: &[&str]) -> Output {
-        Command::new(REFRAIN)
+        Command::new(binary())
             .args(args)
             .env(
                 "REFRAIN_ENDPOINT",

@@ -16,10 +16,8 @@ use std::time::{Duration, Instant};
 use loop_disk::{Cut, LoopDisk};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use test_support::{Node, TEST_TIMEOUT, binary, eventually, serve_args, skip, token_key};
 use traffic::{Acknowledged, Traffic, verify_acknowledged};
-
-use crate::skip::skip;
-use crate::support::{Node, REFRAIN, TEST_TIMEOUT, eventually, serve_args, token_key};
 
 /// Default number of power cuts. `POWER_CUTS` overrides it.
 const CUTS: u64 = 4;
@@ -129,7 +127,7 @@ async fn cut_during_writes(
 async fn cut_during_startup(disk: &mut LoopDisk, mode: Cut, rng: &mut StdRng) {
     let key = token_key(disk.scratch_dir());
     let log = std::fs::File::create(disk.scratch_dir().join("start.log")).unwrap();
-    let mut child = Command::new(REFRAIN)
+    let mut child = Command::new(binary())
         .args(serve_args(disk.mountpoint(), &key))
         .args(["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"])
         .args(SMALL_LOG)

@@ -10,10 +10,9 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient, watch_response::Item,
     watch_service_client::WatchServiceClient,
 };
+use test_support::{Node, TEST_TIMEOUT, channel, email, opt_out};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
-
-use crate::support::{Node, TEST_TIMEOUT, channel, email, opt_out};
 
 const CLIENTS: usize = 8;
 /// Every nth opt-out is followed by an opt-in with evidence.

@@ -1,10 +1,10 @@
 //! Rolling restarts behind the load balancers configured in `deploy/balancers`.
 
 use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
+use test_support::{Cluster, channel, email, eventually};
 
 use super::{Calls, DELAY, restart_all};
 use crate::proxy::Proxy;
-use crate::support::{Cluster, channel, email, eventually};
 
 /// Returns the node flags for running behind a load balancer. The test configures no principals, so
 /// the nodes need `--insecure` to accept proxied calls.

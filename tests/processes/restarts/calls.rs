@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use test_support::eventually;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
-
-use crate::support::eventually;
 
 /// Interval between calls of one kind. A call does not wait for the previous one to complete.
 const PAUSE: Duration = Duration::from_millis(10);

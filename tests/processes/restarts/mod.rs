@@ -3,13 +3,11 @@
 mod balancers;
 mod calls;
 
-use std::path::Path;
-
 use calls::Calls;
 use refrain::client::{Client, identifier};
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
+use test_support::{Cluster, binary};
 
-use crate::support::{Cluster, REFRAIN};
 use crate::upgrade::previous;
 
 /// A drain delay long enough for clients and load balancers to notice that a node is not ready.
@@ -87,7 +85,7 @@ async fn client_survives_rolling_upgrade_and_downgrade() {
     let before = previous();
     let mut cluster = Cluster::start_as(&before, 3, &[]).await;
     let calls = start_client_load(&cluster).await;
-    for program in [Path::new(REFRAIN), &before, Path::new(REFRAIN)] {
+    for program in [binary(), &before, binary()] {
         for node in &mut cluster.nodes {
             program.clone_into(&mut node.program);
         }

@@ -12,11 +12,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
-
-use crate::{
-    skip::skip,
-    support::{TEST_TIMEOUT, eventually, expect, free_port},
-};
+use test_support::{TEST_TIMEOUT, eventually, expect, free_port, skip};
 
 const MASTER: &str = "/usr/lib/postfix/sbin/master";
 

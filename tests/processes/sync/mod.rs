@@ -1,16 +1,12 @@
 //! `refrain sync` with real nodes, a real Postgres server and a real Postfix.
 
-mod connector;
-mod database;
 mod mail_server;
 mod postfix;
 mod postgres;
 mod providers;
 
 use tempfile::TempDir;
-
-use self::connector::Connector;
-use crate::support::{Node, expect, token_key};
+use test_support::{Node, expect, token_key};
 
 /// Runs a CLI command, given as space-separated arguments, and requires it to succeed.
 fn cli(node: &Node, command: &str) -> String {

@@ -6,13 +6,12 @@ use std::{
 };
 
 use refrain::node::auth::Permission;
-
-use super::{Connector, cli, mail_server::MailServer, start_with_principals};
-use crate::{
-    gated::Gated,
-    script::Guide,
-    support::{Cluster, Node, TEST_TIMEOUT, eventually, free_port, principal, write_secret},
+use test_support::{
+    Cluster, Node, TEST_TIMEOUT, connector::Connector, eventually, free_port, gated::Gated,
+    principal, script::Guide, write_secret,
 };
+
+use super::{cli, mail_server::MailServer, start_with_principals};
 
 const ADA: &str = "ada@example.com";
 const GRACE: &str = "grace@example.com";

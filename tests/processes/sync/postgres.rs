@@ -7,12 +7,12 @@ use std::{
 
 use prost_types::Timestamp;
 use refrain::node::auth::Permission;
-
-use super::{Connector, cli, database::Database, start_with_principals};
-use crate::{
-    script::Guide,
-    support::{Cluster, Node, eventually, expect, get_page, principal, write_secret},
+use test_support::{
+    Cluster, Node, database::Database, eventually, expect, get_page, principal, script::Guide,
+    write_secret,
 };
+
+use super::{Connector, cli, start_with_principals};
 
 const CUSTOMERS: &str = "
     CREATE TABLE customers (id bigint PRIMARY KEY, email text);

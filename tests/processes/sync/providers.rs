@@ -1,11 +1,11 @@
 //! The parts of the provider connectors that need this suite's harness. `tests/providers` has the
 //! rest.
 
-use super::{Connector, cli, database::Database};
-use crate::{
-    script::Guide,
-    support::{Node, expect, write_secret},
+use test_support::{
+    Node, connector::Connector, database::Database, expect, script::Guide, write_secret,
 };
+
+use super::cli;
 
 #[tokio::test]
 async fn audience_is_read_from_the_first_column_of_a_query() {

@@ -12,10 +12,12 @@ use refrain::proto::v1::{
     decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::{
+    Cluster, Node, channel,
+    collector::{Collector, ReceivedSpan},
+    email, opt_out, token_key,
+};
 use tonic::{Request, Status};
-
-use crate::collector::{Collector, ReceivedSpan};
-use crate::support::{Cluster, Node, channel, email, opt_out, token_key};
 
 /// The caller's span ID, used as the parent in every trace.
 const PARENT: &str = "b7ad6b7169203331";

@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use refrain::proto::v1::{
     GetTokensRequest, identifier::Form, preference_service_client::PreferenceServiceClient,
 };
+use test_support::{Node, channel, collector::Collector, email, eventually, opt_out, token_key};
 
 use super::{http, sampled_parent, start_traced_node, trace, traced_check, with_traceparent};
-use crate::collector::Collector;
-use crate::support::{Node, channel, email, eventually, opt_out, token_key};
 
 #[tokio::test]
 async fn spans_contain_no_caller_supplied_data() {

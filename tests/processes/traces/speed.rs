@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::collector::Collector;
+use test_support::{Cluster, collector::Collector, email};
+
 use crate::load::checks_per_second;
-use crate::support::{Cluster, email};
 
 /// Returns the checks per second on the leader of a three-node cluster.
 async fn rate(extra: &[&str]) -> f64 {

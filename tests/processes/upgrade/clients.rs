@@ -9,10 +9,9 @@ use refrain::proto::v1::{
     decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::{Cluster, Node, TEST_TIMEOUT, channel, email, eventually, opt_out};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
-
-use crate::support::{Cluster, Node, TEST_TIMEOUT, channel, email, eventually, opt_out};
 
 /// Number of writer tasks, and also of checker tasks.
 const TASKS_PER_KIND: usize = 2;

@@ -2,9 +2,10 @@
 
 use std::process::Command;
 
+use test_support::{Cluster, Node, binary, eventually, expect, not_denied, refrain};
+
 use super::previous;
 use crate::backup::evidence::{is_readable, opt_in};
-use crate::support::{Cluster, Node, REFRAIN, eventually, expect, not_denied, refrain};
 
 const PEOPLE: [&str; 3] = ["ada", "ben", "cyd"];
 
@@ -60,7 +61,7 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
 
     for node in &mut cluster.nodes {
         assert!(node.terminate().await.success());
-        node.program = REFRAIN.into();
+        node.program = binary().into();
         node.restart().await;
         node.until_ready().await;
     }

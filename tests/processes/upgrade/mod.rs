@@ -17,9 +17,7 @@ use refrain::node::domain::FEATURE_LEVEL;
 use refrain::proto::v1::{
     Member, StatusResponse, preference_service_client::PreferenceServiceClient,
 };
-
-use crate::skip::skip;
-use crate::support::{Cluster, REFRAIN, TEST_TIMEOUT, channel, eventually, expect, opt_out};
+use test_support::{Cluster, TEST_TIMEOUT, binary, channel, eventually, expect, opt_out, skip};
 
 /// Number of writes and checks to wait for after each step.
 const CALLS_PER_STEP: usize = 30;
@@ -36,7 +34,7 @@ pub fn previous() -> PathBuf {
             "previous",
             "TEST_PREVIOUS_BIN is not set; upgrading the current build to itself",
         );
-        REFRAIN.into()
+        binary().into()
     })
 }
 
@@ -77,7 +75,7 @@ impl Upgrade {
     }
 
     async fn upgrade(&mut self, index: usize) {
-        let serves = self.restart_with(index, Path::new(REFRAIN)).await;
+        let serves = self.restart_with(index, binary()).await;
         let output = self.cluster.nodes[index].log();
         assert!(
             serves,
@@ -99,7 +97,7 @@ impl Upgrade {
             let node = &mut self.cluster.nodes[index];
             assert!(self.level < 12, "the downgrade failed:\n{}", node.log());
             eprintln!("the previous release failed to start:\n{}", node.log());
-            node.program = REFRAIN.into();
+            node.program = binary().into();
             node.restart().await;
             node.until_ready().await;
         }
@@ -229,7 +227,7 @@ async fn purge(cluster: &Cluster) {
 #[ignore = "slow: .ci/run full upgrade"]
 async fn rolling_upgrade_and_downgrade_lose_no_writes() {
     let mut up = Upgrade::start().await;
-    let current = Path::new(REFRAIN);
+    let current = binary();
     let (previous, level) = (up.previous.clone(), up.level);
 
     // While the leader runs the previous release, upgrade a follower and add a new node that runs

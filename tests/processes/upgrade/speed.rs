@@ -8,10 +8,10 @@ use refrain::proto::v1::{
     Identifier, SetOptOutRequest, identifier::Form,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::{Cluster, binary, channel, email, expect};
 
 use super::previous;
 use crate::load::checks_per_second;
-use crate::support::{Cluster, REFRAIN, channel, email, expect};
 
 const ROUNDS: usize = 7;
 const ROUND_DURATION: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ async fn start(program: &Path, size: usize) -> Cluster {
 async fn check_cost_relative_to_previous_release() {
     for (size, identifiers) in [(1, 1), (1, 3), (3, 1), (3, 3)] {
         let before = start(&previous(), size).await;
-        let now = start(Path::new(REFRAIN), size).await;
+        let now = start(binary(), size).await;
         let leaders = (before.leader().await, now.leader().await);
         let person = &person()[..identifiers];
         let mut ratios = Vec::new();
@@ -66,12 +66,12 @@ fn print_ratios(label: &str, other: &str, mut ratios: Vec<f64>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "benchmark: takes minutes and needs a release build on an idle machine"]
 async fn check_cost_with_phone_number_and_list() {
-    let without = start(Path::new(REFRAIN), 1).await;
-    let with = start(Path::new(REFRAIN), 1).await;
+    let without = start(binary(), 1).await;
+    let with = start(binary(), 1).await;
     let dir = tempfile::tempdir().unwrap();
     let list = dir.path().join("list.csv");
     std::fs::write(&list, "email\neve@example.com\n").unwrap();
-    let import = Command::new(REFRAIN)
+    let import = Command::new(binary())
         .arg("import")
         .arg(list)
         .args(["--purpose", "sale"])

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
+use test_support::invariants::history::Change;
 use tokio::time::sleep;
 
 use super::harness::{
     TIMEOUT, check, find_leader, id, leader_term, opt_out, partition, reconnect, run_scenario, set,
     wait_for_decision,
 };
-use crate::invariants::history::Change;
 use crate::operator::{form, wait_until};
 
 /// Partitions the leader and `followers` other nodes from the rest of the cluster, and asserts that

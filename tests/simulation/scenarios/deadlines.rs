@@ -5,6 +5,10 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
+use test_support::{
+    invariants::history::{Change, Outcome},
+    workload::calls,
+};
 use tokio::time::Instant;
 use tonic::{Status, transport::Channel};
 
@@ -12,8 +16,6 @@ use super::harness::{
     SimControl, find_leader, id, opt_out, others, partition, reconnect, run_scenario,
     wait_for_decision,
 };
-use crate::calls;
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::form;
 use crate::world::{channel, name};
 

@@ -2,10 +2,12 @@
 //! its disk and is replaced.
 
 use refrain::proto::v1::{ReadEvidenceRequest, preference_service_client::PreferenceServiceClient};
+use test_support::{
+    invariants::history::{Change, Outcome},
+    workload::calls::identifiers,
+};
 
 use super::harness::{TIMEOUT, id, others, partition, reconnect, run_scenario, set};
-use crate::calls::identifiers;
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::{add, form, member_on, remove, status, wait_until};
 use crate::world::channel;
 

@@ -14,13 +14,15 @@ use refrain::proto::v1::{
     cluster_service_client::ClusterServiceClient, identifier::Form, import_opt_outs_request::Part,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::{
+    invariants::history::{Change, Outcome, Revision},
+    workload::calls,
+};
 use tokio::time::sleep;
 use tonic::Status;
 use turmoil::Sim;
 
-use crate::calls;
 use crate::hosts::Host;
-use crate::invariants::history::{Change, Outcome, Revision};
 use crate::log_counter::LogCounter;
 use crate::operator::{leader_host, status, wait_until};
 use crate::random::stream;

@@ -2,11 +2,11 @@
 //! returns ALLOW for that subject. The old leader also commits nothing without a quorum.
 
 use refrain::proto::v1::Decision;
+use test_support::invariants::history::Change;
 
 use super::harness::{
     check, find_leader, id, opt_out, others, run_scenario, set, wait_for_decision,
 };
-use crate::invariants::history::Change;
 use crate::operator::form;
 use crate::world::name;
 

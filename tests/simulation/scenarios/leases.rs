@@ -13,15 +13,17 @@ use refrain::proto::v1::{
     import_opt_outs_request::Part, journal_service_client::JournalServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::{
+    invariants::history::Change,
+    workload::calls::{self, identifiers},
+};
 use tokio::time::{Instant, sleep};
 
 use super::harness::{
     SimControl, TIMEOUT, check, find_leader, id, opt_out, partition, run_scenario,
 };
-use crate::calls::{self, identifiers};
 use crate::clock::{DriftingClock, SimulatedClock};
 use crate::gate_host::{GateHost, client_builder};
-use crate::invariants::history::Change;
 use crate::operator::{form, wait_until};
 use crate::random::SeededEntropy;
 use crate::world::{channel, name};

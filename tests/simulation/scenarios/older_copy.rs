@@ -9,6 +9,7 @@ use refrain::node::config::Config;
 use refrain::proto::v1::{
     Decision, ReplacedRequest, TransferLeaderRequest, cluster_service_client::ClusterServiceClient,
 };
+use test_support::invariants::history::Change;
 use tokio::time::{sleep, timeout};
 
 use super::harness::{
@@ -16,7 +17,6 @@ use super::harness::{
     run_scenario, set, wait_for_decision,
 };
 use crate::disk::SimulatedDisk;
-use crate::invariants::history::Change;
 use crate::operator::{add, form, wait_until};
 use crate::random::stream;
 use crate::world::channel;

@@ -7,12 +7,12 @@ use refrain::proto::v1::{
     CheckRequest, CheckStreamRequest, Decision, check_stream_response,
     decision_service_client::DecisionServiceClient,
 };
+use test_support::workload::calls::identifiers;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::harness::{find_leader, opt_out, others, run_scenario};
-use crate::calls::identifiers;
 use crate::operator::form;
 use crate::world::{channel, name};
 

@@ -13,12 +13,12 @@ use refrain::proto::v1::{
     decision_service_client::DecisionServiceClient, override_service_client::OverrideServiceClient,
     preference_service_client::PreferenceServiceClient, watch_service_client::WatchServiceClient,
 };
+use test_support::workload::calls::identifiers;
 use tokio::time::sleep;
 use tonic::Status;
 
 use super::harness::{SimControl, TIMEOUT, run_scenario_with_config};
 use super::principals::{ADA, BOB, add_principals, find_leader, form, with_token};
-use crate::calls::identifiers;
 use crate::clock::SimulatedClock;
 use crate::operator::wait_until;
 use crate::world::channel;

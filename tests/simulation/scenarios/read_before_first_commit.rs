@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
+use test_support::invariants::history::{Change, Outcome};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::harness::{TIMEOUT, check, find_leader, id, others, partition, run_scenario, set};
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::{form, status, wait_until};
 use crate::world::{channel, name};
 

@@ -7,11 +7,10 @@ use std::sync::{
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
+use test_support::{invariants::history::Outcome, workload::calls};
 use tokio::time::Instant;
 
 use super::harness::{TIMEOUT, find_leader, opt_out, others, run_scenario, wait_for_decision};
-use crate::calls;
-use crate::invariants::history::Outcome;
 use crate::operator::form;
 use crate::world::channel;
 

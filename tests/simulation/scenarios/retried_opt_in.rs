@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use futures::join;
 use refrain::proto::v1::Decision;
+use test_support::{
+    invariants::history::{Change, Outcome},
+    workload::calls::{self, reason},
+};
 use tokio::time::sleep;
 
 use super::harness::{
     SNAPSHOT_INSTALLED, TIMEOUT, find_leader, id, opt_out, others, run_scenario, set,
     wait_for_decision,
 };
-use crate::calls::{self, reason};
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::{form, wait_until};
 use crate::world::{channel, name};
 

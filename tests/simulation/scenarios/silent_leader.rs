@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
+use test_support::{
+    invariants::history::{Change, Outcome},
+    workload::calls,
+};
 use tokio::time::sleep;
 
 use super::harness::{find_leader, id, leader_term, opt_out, others, run_scenario};
-use crate::calls;
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::form;
 use crate::world::{channel, name};
 

@@ -6,14 +6,16 @@
 use std::time::Duration;
 
 use refrain::proto::v1::Decision;
+use test_support::{
+    invariants::history::{Change, Outcome},
+    workload::calls,
+};
 use tokio::time::sleep;
 
 use super::harness::{
     SNAPSHOT_INSTALLED, SimControl, TIMEOUT, check, find_leader, id, opt_out, others, partition,
     reconnect, run_scenario, wait_for_decision,
 };
-use crate::calls;
-use crate::invariants::history::{Change, Outcome};
 use crate::operator::{form, wait_until};
 use crate::world::{channel, name};
 

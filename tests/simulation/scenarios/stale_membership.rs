@@ -2,12 +2,12 @@
 //! after a restart.
 
 use refrain::proto::v1::Decision;
+use test_support::invariants::history::Change;
 
 use super::harness::{
     SNAPSHOT_INSTALLED, TIMEOUT, check, find_leader, id, opt_out, others, partition, quick_status,
     run_scenario, set, wait_for_decision,
 };
-use crate::invariants::history::Change;
 use crate::operator::{add, form, host, member_on, remove, wait_until};
 
 /// Returns the host indexes of the members that `node` reports.

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use test_support::invariants::history::Change;
 use tokio::time::sleep;
 
 use super::harness::{check, find_leader, id, others, run_scenario, set, wait_for_decision};
-use crate::invariants::history::Change;
 use crate::operator::form;
 
 #[test]

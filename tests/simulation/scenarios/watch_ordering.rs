@@ -4,6 +4,10 @@
 use std::time::Duration;
 
 use refrain::proto::v1::watch_response::Item;
+use test_support::{
+    invariants::history::{Filter, Revision},
+    workload::{calls::reason, feed::Feed},
+};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -11,9 +15,6 @@ use super::harness::{
     SNAPSHOT_INSTALLED, TIMEOUT, assert_converged, find_leader, id, import, opt_out, others,
     partition, reconnect, revision, run_scenario,
 };
-use crate::calls::reason;
-use crate::feed::Feed;
-use crate::invariants::history::{Filter, Revision};
 use crate::operator::{form, wait_until};
 use crate::world::channel;
 

@@ -12,10 +12,10 @@ use refrain::proto::v1::{
     RevokeOverrideRequest, SchemaFloor, SetSchemaFloorRequest, WithdrawChangeRequest,
     override_service_client::OverrideServiceClient, registry_service_client::RegistryServiceClient,
 };
+use test_support::eventually;
 
 use super::Fixture;
 use crate::interfaces::trio::{ADA, BOB, service_check_request};
-use crate::support::eventually;
 
 pub async fn registry(fixture: &Fixture) {
     let mut near = RegistryServiceClient::new(fixture.trio.channel(fixture.near, ADA));

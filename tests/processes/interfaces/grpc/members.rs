@@ -4,11 +4,11 @@ use refrain::proto::v1::{
     InitRequest, RemoveRequest, ReplacedRequest, StatusRequest, StatusResponse,
     TransferLeaderRequest, UpgradeRequest, cluster_service_client::ClusterServiceClient,
 };
+use test_support::eventually;
 use tonic::Code;
 
 use super::Fixture;
 use crate::interfaces::trio::{ADA, AuthChannel, add};
-use crate::support::eventually;
 
 async fn status(client: &ClusterServiceClient<AuthChannel>) -> StatusResponse {
     let response = client.clone().status(StatusRequest {}).await;

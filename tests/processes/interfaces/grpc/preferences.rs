@@ -13,11 +13,11 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
 };
+use test_support::{TEST_TIMEOUT, eventually};
 use tokio::time::timeout;
 
 use super::Fixture;
 use crate::interfaces::trio::{ADA, check_request, email_identifiers, request_id};
-use crate::support::{TEST_TIMEOUT, eventually};
 
 const EVE: &str = "eve@example.com";
 

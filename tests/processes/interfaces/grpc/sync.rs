@@ -1,10 +1,10 @@
 //! The sync service: audience checks, and connector reports that spread between the nodes.
 
 use refrain::proto::v1::{self, sync_service_client::SyncServiceClient};
+use test_support::eventually;
 
 use super::Fixture;
 use crate::interfaces::trio::ADA;
-use crate::support::eventually;
 
 pub async fn connector_reports_spread(fixture: &Fixture) {
     let client = |index| SyncServiceClient::new(fixture.trio.channel(index, ADA));

@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
+use test_support::eventually;
 
 use super::{Fixture, email};
 use crate::interfaces::trio::{ADA, BOB, MAILER, STRANGER};
-use crate::support::eventually;
 
 const CHANGES: &str = "/admin/v1/changes";
 const FLOORS: &str = "/admin/v1/schema-floors";

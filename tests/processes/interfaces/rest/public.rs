@@ -2,10 +2,10 @@
 
 use refrain::stamp::KeySet;
 use serde_json::{Value, json};
+use test_support::eventually;
 
 use super::{Fixture, email};
 use crate::interfaces::trio::ADA;
-use crate::support::eventually;
 
 /// Fetches the public routes from every node and returns the `OpenAPI` document.
 pub async fn documents(fixture: &Fixture) -> Value {

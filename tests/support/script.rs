@@ -1,16 +1,13 @@
 //! Extracts the manual's shell blocks and runs them as scripts.
 
-use std::{env, fs, net::TcpListener, path::Path, process::Command};
+use std::{env, fs, net::TcpListener, process::Command};
 
-use crate::support::REFRAIN;
+use crate::binary;
+use crate::root;
 
 /// Sets the default addresses explicitly, so that `run_script` can replace their ports.
 pub const DEFAULT_ADDRESSES: &str = "export REFRAIN_ENDPOINT=127.0.0.1:7400 \
     REFRAIN_LISTEN=127.0.0.1:7400 REFRAIN_PEER_LISTEN=127.0.0.1:7401\n";
-
-pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
 
 /// Returns the lines of each fenced code block tagged with `language`, including the indented
 /// blocks in lists.
@@ -57,7 +54,7 @@ pub fn run_script(script: &str, variables: &[(&str, &str)]) -> String {
         script = script.replace(&format!("<port {index}>"), &port.to_string());
     }
     let dir = tempfile::tempdir().unwrap();
-    let programs = Path::new(REFRAIN).parent().unwrap().display();
+    let programs = binary().parent().unwrap().display();
     let path = format!("{programs}:{}", env::var("PATH").unwrap_or_default());
     let output = Command::new("timeout")
         .args(["300", "bash", "-c", &script])

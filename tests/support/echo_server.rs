@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
 use futures::{StreamExt as _, stream::BoxStream};
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
     CheckStreamRequest, CheckStreamResponse, Decision, batch_check_item, check_stream_response,
     decision_service_server::{DecisionService, DecisionServiceServer},

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     BatchCheckRequest, CheckRequest, Decision, Identifier, SetOptOutRequest, batch_check_item,
     decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient,
 };
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Node, eventually};
+use crate::{Node, eventually};
 
 /// Returns a channel that connects on first use.
 pub fn channel(address: &str) -> Option<Channel> {

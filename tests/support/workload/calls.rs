@@ -1,9 +1,9 @@
-//! RPCs made by simulated clients, and the conversion of their responses to history outcomes.
+//! RPCs made by the workload's clients, and the conversion of their responses to history outcomes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     self as proto, BatchCheckRequest, CheckRequest, Decision, Evidence, GetPreferencesRequest,
     Identifier, SetOptInRequest, SetOptOutRequest, batch_check_item,
     decision_service_client::DecisionServiceClient, identifier::Form,
@@ -14,7 +14,7 @@ use tonic_types::StatusExt as _;
 
 use crate::invariants::history::{Change, Entry, Key, Outcome};
 
-/// The namespace that simulated clients use.
+/// The namespace that the workload uses.
 pub const NAMESPACE: &str = "default";
 
 /// Maps subject names (`s0`, `s1`, ...) to email identifiers.

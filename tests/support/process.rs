@@ -3,73 +3,24 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::time::{Duration, Instant};
 
-use refrain::node::auth::{Permission, TokenHash};
-use refrain::proto::v1::{
+use refrain_auth::{Permission, TokenHash};
+use refrain_proto::v1::{
     StatusRequest, StatusResponse, cluster_service_client::ClusterServiceClient,
 };
 use serde_json::Value;
 use tempfile::TempDir;
 
-// An explicit path is needed because other test binaries include this file with `#[path]`.
-#[path = "asking.rs"]
-mod asking;
-#[allow(unused_imports, reason = "each test binary uses a different subset")]
-pub use asking::{channel, check, email, not_denied, opt_out, opt_out_through};
-
-pub const REFRAIN: &str = env!("CARGO_BIN_EXE_refrain");
-
-/// Upper bound for any wait in a test. It detects hangs and is not a performance requirement.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::binary;
+use crate::channel;
+use crate::check;
+use crate::eventually;
 
 /// Returns a port for a server that cannot be started on port 0. Another process may claim it
 /// before it is used.
 pub fn free_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     listener.local_addr().unwrap().port()
-}
-
-/// Returns an HTTP client that follows redirects.
-pub fn http_client() -> reqwest::Client {
-    let builder = refrain::net::http::plaintext().unwrap();
-    let builder = builder.redirect(reqwest::redirect::Policy::default());
-    builder.referer(false).build().unwrap()
-}
-
-/// Sends a request, blocks until it completes, and returns the status code and the body.
-pub fn fetch(request: reqwest::RequestBuilder) -> reqwest::Result<(u16, String)> {
-    let exchange = async {
-        let response = request.send().await?;
-        Ok((response.status().as_u16(), response.text().await?))
-    };
-    refrain::net::http::block_on(exchange).unwrap()
-}
-
-/// Returns the body at `url`. A status of 400 or higher is an error.
-pub fn get_page(url: &str) -> Result<String, String> {
-    match fetch(http_client().get(url)) {
-        Ok((..400, body)) => Ok(body),
-        failed => Err(format!("{failed:?}")),
-    }
-}
-
-/// Polls until `poll` returns `Some`. Panics with `description` after `TEST_TIMEOUT`.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(
-    description: &str,
-    mut poll: impl FnMut() -> F,
-) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(value) = poll().await {
-            return value;
-        }
-        assert!(
-            started.elapsed() < TEST_TIMEOUT,
-            "timed out waiting for condition: {description}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 /// The binary and listen addresses for a node. Defaults to the current build on free loopback
@@ -87,7 +38,7 @@ pub struct LaunchOptions {
 impl Default for LaunchOptions {
     fn default() -> Self {
         Self {
-            program: REFRAIN.into(),
+            program: binary().into(),
             client: "127.0.0.1:0".to_owned(),
             peer: "127.0.0.1:0".to_owned(),
             wrapper: Vec::new(),
@@ -359,7 +310,7 @@ pub fn token_key(dir: &Path) -> PathBuf {
 }
 
 pub fn refrain(address: &str, args: &[&str]) -> Output {
-    Command::new(REFRAIN)
+    Command::new(binary())
         .args(args)
         .env("REFRAIN_ENDPOINT", format!("http://{address}"))
         .stdin(Stdio::null())
@@ -393,7 +344,7 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster of `size` voters, passing `extra` to `refrain serve`.
     pub async fn start(size: usize, extra: &[&str]) -> Self {
-        Self::start_as(Path::new(REFRAIN), size, extra).await
+        Self::start_as(binary(), size, extra).await
     }
 
     /// Like `start`, but runs the given binary.

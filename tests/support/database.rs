@@ -10,10 +10,10 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::{
-    skip::skip,
-    support::{expect, free_port, write_secret},
-};
+use crate::expect;
+use crate::free_port;
+use crate::skip;
+use crate::write_secret;
 
 /// The user and group ID of `nobody`. The server cannot run as root.
 const NOBODY: u32 = 65_534;

@@ -8,7 +8,9 @@ use std::{
 
 use tempfile::TempDir;
 
-use crate::support::{Node, REFRAIN, eventually};
+use crate::Node;
+use crate::binary;
+use crate::eventually;
 
 /// A configuration file, and the `refrain sync` process that runs it. Killed on drop.
 pub struct Connector {
@@ -42,7 +44,7 @@ impl Connector {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(REFRAIN);
+        let mut command = Command::new(binary());
         command
             .arg("sync")
             .current_dir(&self.dir)

@@ -1,16 +1,16 @@
-//! Watch stream client, shared by the simulation and the fault tests.
+//! A watch stream client.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use refrain::proto::v1::{
+use refrain_proto::v1::{
     WatchRequest, WatchResponse, watch_response::Item, watch_service_client::WatchServiceClient,
 };
 use tokio::time::timeout;
 use tonic::{Status, Streaming, transport::Channel};
 use tonic_types::StatusExt as _;
 
-use crate::calls;
+use super::calls;
 use crate::invariants::history::{Entry, Filter, Journal, Node, Revision, WatchItem};
 
 /// Returns the watchers' filters: one for all events and one for a single purpose.

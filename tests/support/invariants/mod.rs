@@ -2,10 +2,7 @@
 //!
 //! Each checker is a pure function of a [`history::History`]. The checkers use no network, no clock
 //! and none of Refrain's own code, so they cannot share a bug with the system under test. Simulated
-//! runs and runs with real processes record the same kind of history. The checkers' own tests, in
-//! `tests`, are compiled only into the simulation binary.
-
-#![allow(dead_code, reason = "each test binary uses a different subset")]
+//! runs and runs with real processes record the same kind of history.
 
 pub mod coverage;
 pub mod fails_closed;
@@ -23,6 +20,8 @@ mod revisions;
 mod same_state;
 mod stale_opt_in;
 pub mod tally;
+#[cfg(test)]
+mod tests;
 pub mod verdict;
 
 use history::History;

@@ -3,11 +3,17 @@
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use refrain::client::{Client, ClientBuilder};
+use refrain_client::{Client, ClientBuilder};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, REFRAIN, TEST_TIMEOUT, expect, get_page, refrain, write_key};
+use crate::Cluster;
+use crate::TEST_TIMEOUT;
+use crate::binary;
+use crate::expect;
+use crate::get_page;
+use crate::refrain;
+use crate::write_key;
 
 pub struct Gated {
     /// The cluster, whose nodes accept both TLS and plaintext connections.
@@ -77,7 +83,7 @@ impl Gated {
     }
 
     pub fn sidecar(&self, more: &[&str]) -> Sidecar {
-        let mut command = Command::new(REFRAIN);
+        let mut command = Command::new(binary());
         command
             .args(["gate", "--listen=127.0.0.1:0", "--timeout=30s"])
             .args(self.flags())

@@ -1,5 +1,4 @@
-//! Random checks and writes, and their representation in the history. Shared by the simulation and
-//! the fault tests.
+//! Random checks and writes, and their representation in the history.
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use rand::{Rng as _, rngs::StdRng};
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::calls::NAMESPACE;
+use super::calls::NAMESPACE;
 use crate::invariants::history::{Call, Change, Key, Outcome};
 
 /// Number of subjects that all clients share at any one time.
