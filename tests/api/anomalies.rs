@@ -6,12 +6,10 @@ use refrain::proto::v1::{
     watch_response::Item, watch_service_client::WatchServiceClient,
 };
 use serde_json::json;
+use test_support::http::{get, json as send_json};
 use tonic::{Code, transport::Channel};
 
-use super::{
-    rest::wire::{get, json as send_json},
-    support::{Node, assert_rejected, assert_status, thresholds},
-};
+use super::support::{Node, assert_rejected, assert_status, thresholds};
 
 fn monitor(node: &Node) -> MonitorServiceClient<Channel> {
     MonitorServiceClient::new(node.channel.clone())
@@ -99,7 +97,7 @@ async fn frequent_changes_raise_anomaly_in_watch_and_list() {
         .await
         .ok();
     assert_eq!(page["events"][0]["anomaly"]["token"], found.token, "{page}");
-    let page = get(&node, "/metrics").await.text;
+    let page = get(&node, "/metrics").await.body;
     let line = r#"refrain_anomalies{kind="many_changes"} 1"#;
     assert!(page.contains(line), "{page}");
 }

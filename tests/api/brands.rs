@@ -9,6 +9,7 @@ use refrain::{
     },
 };
 use serde_json::{Value, json};
+use test_support::http::{Response, send};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -19,7 +20,7 @@ use super::{
     console::Browser,
     principals::{ADA, entry, grant, with_token},
     reload::reload,
-    rest::wire::{RestResponse, email, send},
+    rest::lookups::email,
     support::{Node, assert_rejected},
 };
 
@@ -56,7 +57,7 @@ async fn start(change: impl FnOnce(&mut refrain::node::config::Config)) -> Node 
     node
 }
 
-async fn call(node: &Node, caller: &str, route: &str, body: Value) -> RestResponse {
+async fn call(node: &Node, caller: &str, route: &str, body: Value) -> Response {
     let (method, path) = route.split_once(' ').unwrap();
     let bearer = format!("Bearer {caller}");
     let headers = [
@@ -66,7 +67,7 @@ async fn call(node: &Node, caller: &str, route: &str, body: Value) -> RestRespon
     send(node, method, path, &headers, body.to_string()).await
 }
 
-async fn configure(node: &Node, caller: &str, namespace: &str, settings: Value) -> RestResponse {
+async fn configure(node: &Node, caller: &str, namespace: &str, settings: Value) -> Response {
     let route = format!("PUT /admin/v1/namespaces/{namespace}");
     call(node, caller, &route, settings).await
 }
@@ -222,7 +223,7 @@ async fn errors_do_not_reveal_the_settings_of_another_namespace() {
             "audit/export",
         ] {
             let page = browser.post(&format!("/console/{path}"), &form).await;
-            assert_eq!(page.code, 403, "{namespace} {path}");
+            assert_eq!(page.status, 403, "{namespace} {path}");
         }
     }
 }
@@ -242,7 +243,7 @@ async fn console_uses_the_permissions_of_the_selected_namespace() {
             assert_eq!(page.contains(&target), is_permitted, "{namespace} {action}");
         }
         let signed = browser.post("/console/person/confirmation", &form).await;
-        assert_eq!(signed.code, if is_permitted { 200 } else { 403 });
+        assert_eq!(signed.status, if is_permitted { 200 } else { 403 });
     }
 }
 
@@ -298,10 +299,7 @@ async fn linked_types_of_one_principal_leave_room_for_others() {
     };
     configure(&node, "shop", "shop", types("a", 48)).await.ok();
     let more = configure(&node, "shop", "outlet", types("b", 1)).await;
-    assert!(
-        more.text.contains("identifier types of this principal"),
-        "{more:?}"
-    );
+    more.assert_contains("identifier types of this principal");
     configure(&node, "bank", "bank", types("c", 12)).await.ok();
 }
 

@@ -153,7 +153,7 @@ async fn scrub_detects_numbers_with_namespace_country() {
 
     let (path, fields) = (("/console/lists/scrub", ""), [("purpose", "sale")]);
     let page = post_file(&fixture.node, path, &fields, CONTACTS.as_bytes()).await;
-    assert!(page.text.contains("0 of 1 row"), "{}", page.text);
+    assert!(page.body.contains("0 of 1 row"), "{}", page.body);
 }
 
 #[tokio::test]

@@ -4,9 +4,9 @@ use refrain::proto::v1::{
     CheckRequest, Decision, Evidence, Purpose, PutPurposeRequest, Reason, RegionalDefault,
     SetOptInRequest,
 };
+use test_support::http::send_raw;
 use tonic::Code;
 
-use super::http::send_raw;
 use super::stamp::stamped;
 use super::support::{Node, assert_rejected, check_request, email};
 
@@ -40,10 +40,10 @@ async fn double_opt_in_applies_after_confirmation() {
     assert_eq!(pending.reason(), Reason::Unconfirmed);
 
     let page = send_raw(&node, "GET", &path, PAGE, b"").await;
-    assert!(page.body.contains("Confirm your consent"), "{}", page.body);
+    page.assert_contains("Confirm your consent");
     // A one-click unsubscribe request must not confirm the opt-in.
     let other = send_raw(&node, "POST", &path, FORM, b"List-Unsubscribe=One-Click").await;
-    assert_eq!(other.code, 400, "{}", other.body);
+    other.assert_status(400);
     assert_eq!(
         node.check(ADA, "marketing.email").await.decision(),
         Decision::Deny
@@ -51,8 +51,8 @@ async fn double_opt_in_applies_after_confirmation() {
 
     let headers = format!("{FORM}{PAGE}");
     let done = send_raw(&node, "POST", &path, &headers, b"Confirm=Yes").await;
-    assert_eq!(done.code, 200, "{}", done.body);
-    assert!(done.body.contains("Thank you"), "{}", done.body);
+    done.assert_status(200);
+    done.assert_contains("Thank you");
     assert_eq!(
         node.check(ADA, "marketing.email").await.reason(),
         Reason::OptedIn
@@ -60,11 +60,7 @@ async fn double_opt_in_applies_after_confirmation() {
 
     node.opt_out(ADA, "marketing").await;
     let late = send_raw(&node, "POST", &path, &headers, b"Confirm=Yes").await;
-    assert!(
-        late.body.contains("You unsubscribed after signing up"),
-        "{}",
-        late.body
-    );
+    late.assert_contains("You unsubscribed after signing up");
     assert_eq!(
         node.check(ADA, "marketing.email").await.decision(),
         Decision::Deny

@@ -11,13 +11,15 @@ use refrain::{
     proto::v1::{Decision, Purpose, PutPurposeRequest},
 };
 use serde_json::json;
-use test_support::binary;
+use test_support::{
+    binary,
+    http::{Response, json as call, send, send_raw},
+};
 
 use super::{
-    http::{RawResponse, send_raw},
     preference_center::OffsetClock,
     principals::{ADA, entry, grant, with_principals},
-    rest::wire::{email, json as call, send},
+    rest::lookups::email,
     support::Node,
 };
 
@@ -53,17 +55,9 @@ impl<'a> Browser<'a> {
         let mut browser = Self::new(node);
         let form = format!("token={token}&next=/console/person");
         let response = browser.post("/console/sign-in", &form).await;
-        assert_eq!(response.code, 303, "{}", response.body);
-        assert!(
-            response.has_header("location: /console/person"),
-            "{}",
-            response.head
-        );
-        let cookie = response
-            .head
-            .lines()
-            .find_map(|line| line.strip_prefix("set-cookie: "));
-        let cookie = cookie.expect("a cookie");
+        response.assert_status(303);
+        response.assert_header("location", "/console/person");
+        let cookie = response.header("set-cookie");
         assert!(cookie.contains("; HttpOnly") && cookie.contains("; SameSite=Lax"));
         cookie
             .split(';')
@@ -73,12 +67,12 @@ impl<'a> Browser<'a> {
         browser
     }
 
-    pub async fn get(&self, path: &str) -> RawResponse {
+    pub async fn get(&self, path: &str) -> Response {
         send_raw(self.node, "GET", path, &self.headers(), &[]).await
     }
 
     /// Submits a same-origin form.
-    pub async fn post(&self, path: &str, form: &str) -> RawResponse {
+    pub async fn post(&self, path: &str, form: &str) -> Response {
         let origin = format!("Origin: http://{}\r\n", self.node.running.client_address);
         let headers = self.headers() + &origin;
         send_raw(self.node, "POST", path, &headers, form.as_bytes()).await
@@ -110,7 +104,7 @@ async fn pages_require_session() {
     let anonymous = Browser::new(&node);
     for page in PAGES {
         let response = anonymous.get(page).await;
-        assert_eq!(response.code, 401, "{page}");
+        assert_eq!(response.status, 401, "{page}");
         assert!(response.body.contains("name=\"token\"") && !response.body.contains("<nav"));
         assert!(
             response.body.contains(&format!("value=\"{page}\"")),
@@ -119,7 +113,7 @@ async fn pages_require_session() {
     }
     let response = anonymous.post("/console/sign-in", "token=guessed").await;
     assert!(
-        response.code == 401
+        response.status == 401
             && response
                 .body
                 .contains("Sign-in failed: unknown access token")
@@ -132,10 +126,13 @@ async fn pages_require_session() {
         cookie: "refrain_session=AAAA".to_owned(),
     };
     let response = forged.get("/console/person").await;
-    assert!(response.code == 401 && response.body.contains("session has expired"));
+    assert!(response.status == 401 && response.body.contains("session has expired"));
     let form = format!("who={ADA}&what=all");
     assert_eq!(
-        anonymous.post("/console/person/opt-out", &form).await.code,
+        anonymous
+            .post("/console/person/opt-out", &form)
+            .await
+            .status,
         401
     );
 }
@@ -163,8 +160,8 @@ async fn menu_shows_only_permitted_pages() {
     let ida = Browser::signed_in(&node, "ida").await;
     for page in PAGES {
         let response = ida.get(page).await;
-        assert_eq!(response.code, 200, "{page}: {}", response.body);
-        assert!(response.has_header("cache-control: no-store"), "{page}");
+        assert_eq!(response.status, 200, "{page}: {}", response.body);
+        assert_eq!(response.header("cache-control"), "no-store", "{page}");
         for other in PAGES {
             assert!(
                 response.body.contains(&format!("href=\"{other}\"")),
@@ -175,7 +172,7 @@ async fn menu_shows_only_permitted_pages() {
     }
     let mailer = Browser::signed_in(&node, "mailer").await;
     let home = mailer.get("/console").await;
-    assert!(home.code == 200 && !home.body.contains("/console/cluster"));
+    assert!(home.status == 200 && !home.body.contains("/console/cluster"));
     for page in [
         "/console/cluster",
         "/console/audit",
@@ -184,7 +181,7 @@ async fn menu_shows_only_permitted_pages() {
     ] {
         let response = mailer.get(page).await;
         assert!(
-            response.code == 403 || response.body.contains("No pending approvals"),
+            response.status == 403 || response.body.contains("No pending approvals"),
             "{page}"
         );
     }
@@ -201,7 +198,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
     let ida = Browser::signed_in(&node, "ida").await;
     let person_form = "who=+Ada%40Example.com&namespace=&type=";
     let before = ida.post("/console/person", person_form).await;
-    assert_eq!(before.code, 200, "{}", before.body);
+    before.assert_status(200);
     assert!(before.body.contains("No preference is recorded"));
     let out = ida
         .post(
@@ -209,11 +206,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
             &format!("{person_form}&what=all"),
         )
         .await;
-    assert!(
-        out.body.contains("Opted out of all non-essential purposes"),
-        "{}",
-        out.body
-    );
+    out.assert_contains("Opted out of all non-essential purposes");
     assert!(out.body.contains("The person opted out"));
     let addresses = out.body.split("href=\"").chain(out.body.split("action=\""));
     for address in addresses.skip(1) {
@@ -228,7 +221,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
         .expect("a receipt");
     let receipt = receipt.split('"').next().expect("receipt path");
     let receipt = ida.get(&format!("/console/receipts/{receipt}")).await;
-    assert_eq!(receipt.code, 200);
+    assert_eq!(receipt.status, 200);
     let receipt: serde_json::Value = serde_json::from_str(&receipt.body).expect("a receipt");
     assert!(receipt.get("refrain:event").is_some(), "{receipt:#}");
     let mut request =
@@ -258,18 +251,21 @@ async fn resubmitted_opt_in_keeps_newer_opt_out() {
         "{person_form}&purpose=marketing.email&statement=by+telephone&last_revision={last}"
     );
     let undated = ida.post("/console/person/opt-in", &agree).await;
-    assert_eq!(undated.code, 409, "the time of consent should be required");
+    assert_eq!(
+        undated.status, 409,
+        "the time of consent should be required"
+    );
     let now = page.split("name=\"shown_at\" value=\"").nth(1).unwrap();
     let agree = format!("{agree}&shown_at={}", now.split('"').next().unwrap());
     let agreed = ida.post("/console/person/opt-in", &agree).await;
-    assert!(agreed.body.contains("Opted in to"), "{}", agreed.body);
+    agreed.assert_contains("Opted in to");
     ida.post(
         "/console/person/opt-out",
         &format!("{person_form}&purpose=marketing.email"),
     )
     .await;
     let again = ida.post("/console/person/opt-in", &agree).await;
-    assert_eq!(again.code, 412, "{}", again.body);
+    again.assert_status(412);
     assert!(!again.body.contains("notice good"), "{}", again.body);
 }
 
@@ -293,14 +289,14 @@ async fn cross_origin_form_is_rejected() {
             form.as_bytes(),
         )
         .await;
-        assert_eq!(response.code, 403, "{origin}");
+        assert_eq!(response.status, 403, "{origin}");
     }
     let current = node.check(ADA, "marketing.email").await;
     assert_eq!(current.event_id, "");
     // If no principals are configured, local requests need no access token.
     let done = browser.post("/console/person/opt-out", &form).await;
     assert!(
-        done.code == 200
+        done.status == 200
             && done
                 .body
                 .contains("Opted out of all non-essential purposes"),
@@ -319,11 +315,7 @@ async fn override_requires_second_approver() {
     let form =
         "purposes=marketing&services=newsletter&reason=<b>The+flood</b>&hours=2&what=propose";
     let proposed = ida.post("/console/overrides", form).await;
-    assert!(
-        proposed.body.contains("Approval requested."),
-        "{}",
-        proposed.body
-    );
+    proposed.assert_contains("Approval requested.");
     let waiting = ida.get("/console/approvals").await.body;
     assert!(
         waiting.contains("someone else must approve it") && !waiting.contains("value=\"approve")
@@ -338,18 +330,14 @@ async fn override_requires_second_approver() {
             &format!("id={id}&what=approve-override"),
         )
         .await;
-    assert_eq!(own.code, 409, "{}", own.body);
+    own.assert_status(409);
     let approved = ole
         .post(
             "/console/approvals",
             &format!("id={id}&what=approve-override"),
         )
         .await;
-    assert!(
-        approved.body.contains("Override approved and active"),
-        "{}",
-        approved.body
-    );
+    approved.assert_contains("Override approved and active");
     let current = ida.get("/console/overrides").await.body;
     assert!(current.contains("Checks allowed"), "{current}");
     let person_form = format!("who={ADA}&what=all");
@@ -358,11 +346,7 @@ async fn override_requires_second_approver() {
     let ended = ida
         .post("/console/overrides", &format!("id={id}&what=end"))
         .await;
-    assert!(
-        ended.body.contains("Opt-outs apply again"),
-        "{}",
-        ended.body
-    );
+    ended.assert_contains("Opt-outs apply again");
     let person = ida.post("/console/person", &person_form).await.body;
     assert!(!person.contains("An override allows"), "{person}");
     for kind in ["OVERRIDE_BEGAN", "OVERRIDE_REVOKED"] {
@@ -387,11 +371,11 @@ async fn purpose_is_previewed_and_html_escaped() {
     let preview = browser
         .post("/console/purposes", &format!("{form}&what=preview"))
         .await;
-    assert!(preview.body.contains("Preview only"), "{}", preview.body);
+    preview.assert_contains("Preview only");
     let saved = browser
         .post("/console/purposes", &format!("{form}&what=save"))
         .await;
-    assert!(saved.body.contains("was saved"), "{}", saved.body);
+    saved.assert_contains("was saved");
     for page in ["/console/purposes", "/console/audit"] {
         let page = browser.get(page).await.body;
         assert!(!page.contains("<script>alert"), "{page}");
@@ -446,7 +430,7 @@ async fn session_expires() {
     let ida = Browser::signed_in(&node, "ida").await;
     clock.0.store(limits::SESSION_TTL_MS, Relaxed);
     let response = ida.get("/console").await;
-    assert!(response.code == 401 && response.body.contains("session has expired"));
+    assert!(response.status == 401 && response.body.contains("session has expired"));
 }
 
 #[tokio::test]
@@ -456,7 +440,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
     assert_eq!(
         ida.post("/console/purposes", "version=one&what=save")
             .await
-            .code,
+            .status,
         400
     );
     assert!(
@@ -467,7 +451,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
     );
     let page = ida.post("/console/person", &format!("who={ADA}")).await;
     assert!(
-        page.code == 200 && page.body.contains(">Timeline<"),
+        page.status == 200 && page.body.contains(">Timeline<"),
         "{}",
         page.body
     );
@@ -484,7 +468,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
             &format!("{lower}{}", "x".repeat(1_025))
         )
         .await
-        .code,
+        .status,
         400
     );
     ida.post("/console/purposes", &format!("{lower}Set+too+early"))
@@ -595,7 +579,7 @@ async fn namespace_auditor_sees_no_violation_summary() {
     )])
     .await;
     let home = Browser::signed_in(&node, "ida").await.get("/console").await;
-    assert!(home.code == 200 && !home.body.contains("Recent violations"));
+    assert!(home.status == 200 && !home.body.contains("Recent violations"));
 }
 
 #[tokio::test]
@@ -603,14 +587,10 @@ async fn sign_in_does_not_redirect_to_unfiltered_export() {
     let node = with_two_admins().await;
     let (anonymous, export) = (Browser::new(&node), "/console/audit/export");
     let response = anonymous.post(export, &format!("who={ADA}")).await;
-    assert_eq!(response.code, 401);
+    assert_eq!(response.status, 401);
     let form = format!("token=ida&next={export}");
     let signed_in = anonymous.post("/console/sign-in", &form).await;
-    assert!(
-        signed_in.has_header("location: /console/audit"),
-        "{}",
-        signed_in.head
-    );
+    signed_in.assert_header("location", "/console/audit");
     assert!(!signed_in.head.contains(export), "{}", signed_in.head);
 }
 
@@ -643,7 +623,7 @@ async fn approvals_page_describes_affected_import_and_namespace() {
         ("namespaces", "name=default&what=propose&reason=sold"),
     ] {
         let done = ida.post(&format!("/console/{page}"), form).await;
-        assert_eq!(done.code, 200, "{form}: {}", done.body);
+        assert_eq!(done.status, 200, "{form}: {}", done.body);
     }
     let page = ida.get("/console/approvals").await.body;
     for expected in [
@@ -665,7 +645,7 @@ async fn auditor_sees_overrides_but_cannot_act_on_them() {
     let node = with_principals(principals.map(|(name, grants)| (name.to_owned(), grants))).await;
     let form = "purposes=sale&services=shop&reason=Recall&hours=1&what=propose";
     let ida = Browser::signed_in(&node, "ida").await;
-    assert_eq!(ida.post("/console/overrides", form).await.code, 200);
+    assert_eq!(ida.post("/console/overrides", form).await.status, 200);
     let auditor = Browser::signed_in(&node, "auditor").await;
     let page = auditor.get("/console/approvals").await.body;
     assert!(
@@ -673,8 +653,8 @@ async fn auditor_sees_overrides_but_cannot_act_on_them() {
         "{page}"
     );
     let page = auditor.get("/console/overrides").await;
-    assert!(page.code == 200 && !page.body.contains("Request an override"));
-    assert_eq!(auditor.post("/console/overrides", form).await.code, 403);
+    assert!(page.status == 200 && !page.body.contains("Request an override"));
+    assert_eq!(auditor.post("/console/overrides", form).await.status, 403);
 }
 
 #[tokio::test]
@@ -689,7 +669,7 @@ async fn namespace_grant_proposes_overrides_but_cannot_list_them() {
     let form = "purposes=marketing&services=newsletter&reason=flood&hours=2&what=propose";
     let proposed = ida.post("/console/overrides", form).await;
     assert!(
-        proposed.code == 200 && proposed.body.contains("Request an override"),
+        proposed.status == 200 && proposed.body.contains("Request an override"),
         "{}",
         proposed.body
     );

@@ -9,6 +9,7 @@ use std::{
 use http_body_util::BodyExt as _;
 use refrain::proto::v1::{Decision, ListPurposesRequest, Purpose, PutPurposeRequest};
 use serde_json::json;
+use test_support::http::{get, json as call};
 
 use super::{
     cli::{refrain_command, run},
@@ -16,7 +17,7 @@ use super::{
     console_lists::post_file,
     parent_namespace::add_company_and_brand,
     principals::ADA,
-    rest::wire::{email, get, json as call, raw, request},
+    rest::lookups::email,
     support::Node,
 };
 
@@ -37,7 +38,7 @@ async fn confirmation(node: &Node) -> String {
     let response = Browser::new(node)
         .post("/console/person/confirmation", &form)
         .await;
-    assert_eq!(response.code, 200, "{}", response.body);
+    response.assert_status(200);
     response.body
 }
 
@@ -99,7 +100,7 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
     let unnamed = Browser::new(&node)
         .post("/console/person/confirmation", ADA_FORM)
         .await;
-    assert_eq!(unnamed.code, 400);
+    assert_eq!(unnamed.status, 400);
 }
 
 #[tokio::test]
@@ -111,14 +112,14 @@ async fn resubmitted_form_counts_once_unless_the_person_opted_in_again() {
         async || get(&node, "/admin/v1/statistics").await.ok()["total"]["opt_outs"].clone();
     for _ in 0..3 {
         assert_eq!(
-            browser.post("/console/person/opt-out", &form).await.code,
+            browser.post("/console/person/opt-out", &form).await.status,
             200
         );
     }
     assert_eq!(requests().await, 1);
     set(&node, "sale", "in").await;
     assert_eq!(
-        browser.post("/console/person/opt-out", &form).await.code,
+        browser.post("/console/person/opt-out", &form).await.status,
         200
     );
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
@@ -145,11 +146,7 @@ async fn control_and_bidirectional_characters_do_not_reach_pages_or_documents() 
         (browser.post("/console/person", &format!("who=a{encoded}z"))).await,
         (browser.post("/console/person/confirmation", &document)).await,
     ] {
-        assert!(
-            page.body.contains("a\\u001b\\u009b\\u202e\\u2066"),
-            "{}",
-            page.body
-        );
+        page.assert_contains("a\\u001b\\u009b\\u202e\\u2066");
         assert!(!page.body.contains(HOSTILE), "{}", page.body);
     }
     // Saving the form does not replace the description with its displayed form.
@@ -251,7 +248,7 @@ async fn verifiers_distinguish_genuine_modified_and_unsupported_files() {
             unsigned,
         ),
     ] {
-        let page = post_file(&node, ("/u/verify", ""), &[], &file).await.text;
+        let page = post_file(&node, ("/u/verify", ""), &[], &file).await.body;
         assert!(page.contains(on_page), "{on_page}, {in_cli}: {page}");
         fs::write(dir.path().join("file"), file).unwrap();
         let (code, out, err) =

@@ -10,6 +10,7 @@ use refrain::{
     },
     proto::v1::{AddNamespaceRequest, Decision},
 };
+use test_support::http::{Response, get, send};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -19,7 +20,7 @@ use super::{
     console::Browser,
     principals::{entry, grant, with_principals, with_token},
     reload::reload,
-    rest::wire::{RestResponse, get, revision, send},
+    rest::lookups::revision,
     support::{Node, check_request},
 };
 
@@ -29,7 +30,7 @@ pub async fn post_file(
     (path, cookie): (&str, &str),
     fields: &[(&str, &str)],
     file: &[u8],
-) -> RestResponse {
+) -> Response {
     let part = "--cut\r\nContent-Disposition: form-data; name=";
     let fields: Vec<_> = fields
         .iter()
@@ -50,7 +51,7 @@ pub async fn post_file(
 
 async fn upload(node: &Node, action: &str, fields: &[(&str, &str)], file: &[u8]) -> String {
     let path = format!("/console/lists/{action}");
-    post_file(node, (&path, ""), fields, file).await.text
+    post_file(node, (&path, ""), fields, file).await.body
 }
 
 fn downloaded(page: &str, name: &str) -> Option<Vec<u8>> {
@@ -230,7 +231,7 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
     let other_purpose = b"email,purposes\nada@example.com,sale\n";
     let preview = post_file(&node, target, &fields[..2], other_purpose)
         .await
-        .text;
+        .body;
     assert!(preview.contains("role=\"alert\"") && !preview.contains("will be opted out"));
     post_file(&node, target, &fields, LIST).await;
     let page = staff.get("/console/lists?namespace=shop").await.body;
@@ -243,7 +244,7 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
     for namespace in ["shop", "missing"] {
         let id = super::support::request_id();
         let form = format!("namespace={namespace}&id={id}&reason=test");
-        assert_eq!(staff.post("/console/lists", &form).await.code, 403);
+        assert_eq!(staff.post("/console/lists", &form).await.status, 403);
     }
 }
 
@@ -282,9 +283,9 @@ async fn stalled_uploads_leave_a_slot_for_others_and_end_on_revocation() {
     }
     let fields = [("namespace", "shop"), ("purpose", "marketing")];
     let own = post_file(&node, (IMPORT_PATH, &staff), &fields, LIST).await;
-    assert!(!own.status.is_success());
+    assert!(!(200..300).contains(&own.status));
     let other = post_file(&node, (IMPORT_PATH, &root), &fields, LIST).await;
-    assert!(other.text.contains("will be opted out"), "{}", other.text);
+    other.assert_contains("will be opted out");
     revoke_staff(&node);
     for mut stream in stalled {
         let mut page = String::new();
@@ -312,10 +313,6 @@ async fn running_import_ends_on_revocation() {
     let file = rows.concat();
     let import = post_file(&node, (IMPORT_PATH, &staff), &fields, file.as_bytes());
     let (response, ()) = tokio::join!(import, revoke);
-    assert!(
-        response.text.contains("The import did not finish"),
-        "{}",
-        response.text
-    );
+    response.assert_contains("The import did not finish");
     assert!(!is_denied("p9999@example.com").await);
 }

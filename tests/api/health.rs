@@ -1,10 +1,7 @@
 //! Health checks over gRPC and HTTP, and gRPC reflection.
 
 use refrain::proto::v1::InitRequest;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
+use test_support::http::get;
 use tonic::Code;
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
@@ -37,20 +34,8 @@ async fn health(node: &Node, service: &str) -> Result<ServingStatus, Code> {
 }
 
 async fn http(node: &Node, path: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(node.running.client_address)
-        .await
-        .expect("connect");
-    let request = format!("GET {path} HTTP/1.1\r\nHost: refrain\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("write");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("read");
-    let status = response
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .expect("status");
-    let (_, body) = response.split_once("\r\n\r\n").expect("body");
-    (status, body.to_owned())
+    let response = get(node, path).await;
+    (response.status, response.body)
 }
 
 /// Waits until the node's overall health has the expected status.

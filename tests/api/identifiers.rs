@@ -10,11 +10,12 @@ use refrain::{
     },
 };
 use serde_json::json;
+use test_support::http;
 use tonic::{Code, Status};
 
 use super::{
     principals::{ADA, grant, with_principals, with_token},
-    rest::wire::{self, email as in_json},
+    rest::lookups::email as in_json,
     support::{Node, assert_rejected, check_request, email, opt_out, value},
 };
 
@@ -205,9 +206,9 @@ async fn unlinking_over_rest_requires_second_approver() {
     ];
     let two = ["ann", "bob"].map(|name| (name.to_owned(), vec![grant(&permissions, None, None)]));
     let node = with_principals(two).await;
-    let ann = [wire::JSON, ("authorization", "Bearer ann")];
+    let ann = [http::JSON, ("authorization", "Bearer ann")];
     let send = async |method: &str, path: &str, body: serde_json::Value| {
-        wire::send(&node, method, path, &ann, body.to_string()).await
+        http::send(&node, method, path, &ann, body.to_string()).await
     };
     let account = json!({ "type": "account", "value": "4711" });
     let both = json!({ "identifiers": [in_json(ADA), account] });
@@ -239,7 +240,7 @@ async fn unlinking_over_rest_requires_second_approver() {
         rejected.assert_rejected(400, reason);
     }
     let proposed = send("POST", changes, unlink(json!([account]))).await.ok();
-    let waiting = wire::send(&node, "GET", changes, &ann, "").await.ok();
+    let waiting = http::send(&node, "GET", changes, &ann, "").await.ok();
     let actual = &waiting["changes"][0]["change"]["unlink"]["identifiers"][0];
     assert_eq!(actual["type"], "account", "{waiting}");
     assert_eq!(check().await["decision"], "deny", "nothing changed yet");

@@ -14,11 +14,14 @@ use refrain::{
         journal_service_client::JournalServiceClient,
     },
 };
+use test_support::{
+    builders::{email, opt_out, request_id, with_token},
+    http::{Response, get, json, open, send},
+};
 use tonic::{Code, transport::Channel};
 
 use super::{
     principals::{grant, with_principals, with_token},
-    rest::wire::{RestResponse, get, json, send},
     support::{Node, assert_rejected, email, opt_out, request_id},
 };
 
@@ -30,23 +33,23 @@ fn journal(node: &Node) -> JournalServiceClient<Channel> {
 async fn keys(node: &Node) -> VerifierKeys {
     let text = get(node, "/journal/keys").await;
     assert_eq!(text.header("content-type"), "text/plain; charset=utf-8");
-    VerifierKeys::read(&text.text).expect("keys")
+    VerifierKeys::read(&text.body).expect("keys")
 }
 
 /// Returns a verified checkpoint. Retries until REST and gRPC return the same one.
 async fn checkpoint(node: &Node) -> Checkpoint {
     loop {
         let over_http = get(node, "/checkpoint").await;
-        assert_eq!(over_http.status, 200, "{over_http:?}");
+        over_http.assert_status(200);
         assert_eq!(over_http.header("cache-control"), "no-store");
         let over_grpc = journal(node)
             .get_checkpoint(GetCheckpointRequest {})
             .await
             .expect("a checkpoint")
             .into_inner();
-        if over_grpc.checkpoint == over_http.text {
+        if over_grpc.checkpoint == over_http.body {
             let keys = keys(node).await;
-            return Checkpoint::verify(&over_http.text, &keys)
+            return Checkpoint::verify(&over_http.body, &keys)
                 .expect("signed")
                 .0;
         }
@@ -63,8 +66,7 @@ fn with_receipt(address: &str) -> SetOptOutRequest {
 async fn bytes(node: &Node, resource: Resource) -> Vec<u8> {
     use http_body_util::BodyExt as _;
     let path = format!("/{}", resource.path());
-    let request = super::rest::wire::request("GET", &path, &[], "");
-    let response = super::rest::wire::raw(node, request).await;
+    let response = open(node, "GET", &path, &[], "").await;
     assert_eq!(response.status(), 200, "{path}");
     assert_eq!(
         response.headers()["content-type"],
@@ -91,7 +93,7 @@ async fn checkpoint_is_read_before_key_is_checked() {
     // The test observes the order by letting the node create its key on first use. If the journal
     // is read first, the first checkpoint does not include the event that added the key.
     let node = Node::start().await;
-    let first = get(&node, "/checkpoint").await.text;
+    let first = get(&node, "/checkpoint").await.body;
     let listed = journal(&node)
         .list_journal_keys(ListJournalKeysRequest {})
         .await
@@ -350,7 +352,7 @@ async fn get_receipt_requires_audit_permission() {
             send(node, "GET", &path, &[("authorization", &bearer)], "").await
         }
     };
-    let document: RestResponse = get_as(format!("/v1/default/receipts/{revision}"), "tenant").await;
+    let document: Response = get_as(format!("/v1/default/receipts/{revision}"), "tenant").await;
     let document = document.ok().to_string();
     receipt::verify_json(document.as_bytes(), &keys(&node).await).expect("whole");
     get_as("/admin/v1/receipts/1".to_owned(), "auditor")

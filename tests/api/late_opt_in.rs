@@ -4,12 +4,13 @@ use std::time::SystemTime;
 
 use refrain::proto::v1::{Decision, SetOptInRequest, SetOptOutRequest, SetPreferencesRequest};
 use serde_json::json;
+use test_support::http;
 use tonic::Code;
 
 use super::{
     preference::opt_in,
     principals::ADA,
-    rest::wire,
+    rest::lookups,
     support::{Node, assert_opted_out, assert_rejected, opt_out, request_id},
 };
 
@@ -79,7 +80,7 @@ async fn stale_idempotency_key_does_not_revoke_opt_out() {
     let key = request_id();
     node.opt_out(ADA, "sale").await;
     let body = json!({
-        "identifiers": [wire::email(ADA)],
+        "identifiers": [lookups::email(ADA)],
         "preferences": { "sale": "in" },
         "evidence": { "statement": "ticked the box" },
     });
@@ -90,8 +91,8 @@ async fn stale_idempotency_key_does_not_revoke_opt_out() {
                 .iter()
                 .map(|(name, value)| (*name, value.as_str()))
                 .collect();
-            let headers = [&[wire::JSON], &headers[..]].concat();
-            wire::send(node, "PATCH", "/v1/default/preferences", &headers, body).await
+            let headers = [&[http::JSON], &headers[..]].concat();
+            http::send(node, "PATCH", "/v1/default/preferences", &headers, body).await
         }
     };
     let keyed = || ("idempotency-key", key.clone());
@@ -113,13 +114,13 @@ async fn backdated_opt_in_revokes_only_older_opt_outs() {
     node.opt_out(ADA, "sale").await;
     let set = async |expressed_at: Option<String>| {
         let body = json!({
-            "identifiers": [wire::email(ADA)],
+            "identifiers": [lookups::email(ADA)],
             "preferences": { "sale": "in" },
             "signal": "operator",
             "evidence": { "statement": "a signed form" },
             "expressed_at": expressed_at,
         });
-        wire::json(&node, "PATCH", "/v1/default/preferences", &body).await
+        http::json(&node, "PATCH", "/v1/default/preferences", &body).await
     };
     for (at, status, reason) in [
         (None, 409, "EXPRESSED_AT_REQUIRED"),
@@ -146,9 +147,9 @@ async fn backdated_opt_in_revokes_only_older_opt_outs() {
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Deny);
     let history = format!(
         "/v1/default/subjects/{}/events",
-        wire::token(&node, ADA).await
+        lookups::token(&node, ADA).await
     );
-    let events = wire::get(&node, &history).await.ok()["events"].clone();
+    let events = http::get(&node, &history).await.ok()["events"].clone();
     assert_eq!(events[0]["expressed_at"], "2020-01-31T12:00:00Z");
     assert_eq!(events[1]["id"], done["event_id"]);
     assert!(events[1]["expressed_at"].is_string(), "{events}");

@@ -19,7 +19,6 @@ mod evidence;
 mod grants;
 mod health;
 mod history;
-mod http;
 mod identifiers;
 mod import;
 mod journal;

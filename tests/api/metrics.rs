@@ -2,10 +2,10 @@
 
 use refrain::node::auth::Permission;
 use serde_json::json;
+use test_support::http::{get, json, send};
 
 use super::{
     principals::{grant, with_principals, with_token},
-    rest::wire::{get, json, send},
     support::{Node, check_request, opt_out},
 };
 
@@ -13,10 +13,10 @@ use super::{
 /// configured.
 async fn page(node: &Node) -> String {
     let response = get(node, "/metrics").await;
-    assert_eq!(response.status, 200, "{response:?}");
+    response.assert_status(200);
     let kind = response.header("content-type");
     assert!(kind.starts_with("application/openmetrics-text"), "{kind}");
-    response.text
+    response.body
 }
 
 /// Returns the value of a series, or `None` if it is missing.
@@ -143,7 +143,7 @@ async fn metrics_require_permission_and_count_rejected_calls() {
             check_request("ada@example.com", "sale"),
         ))
         .await;
-    let page = read("scraper").await.text;
+    let page = read("scraper").await.body;
     for series in [
         r#"refrain_calls_total{transport="grpc",call="PreferenceService/SetOptOut",code="PERMISSION_DENIED"}"#,
         r#"refrain_calls_total{transport="grpc",call="DecisionService/Check",code="UNAUTHENTICATED"}"#,

@@ -11,11 +11,11 @@ use refrain::{
     },
 };
 use serde_json::json;
+use test_support::http::{get, json as send_json, send};
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
     principals::{grant, with_principals, with_token},
-    rest::wire::{get, json as send_json, send},
     support::{Node, assert_status, check_request, email},
 };
 

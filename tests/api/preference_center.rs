@@ -14,10 +14,11 @@ use refrain::{
     proto::v1::{CreatePageLinkRequest, ListEventsRequest, Reason},
 };
 use serde_json::{Value, json};
+use test_support::http::{Response, json as call, send};
 
 use super::{
     principals::{ADA, grant, with_principals, with_token},
-    rest::wire::{RestResponse, email, json as call, revision, send},
+    rest::lookups::{email, revision},
     support::{self, Node},
 };
 
@@ -31,7 +32,7 @@ const BROWSER: [(&str, &str); 3] = [
 struct Page<'a> {
     node: &'a Node,
     path: String,
-    response: RestResponse,
+    response: Response,
 }
 
 impl<'a> Page<'a> {
@@ -44,7 +45,7 @@ impl<'a> Page<'a> {
             .ok();
         let path = created["path"].as_str().expect("a path").to_owned();
         let response = send(node, "GET", &path, &BROWSER, "").await;
-        assert_eq!(response.status, 200, "{response:?}");
+        response.assert_status(200);
         Self {
             node,
             path,
@@ -57,7 +58,7 @@ impl<'a> Page<'a> {
         let field = |name| {
             let value = self
                 .response
-                .text
+                .body
                 .split(&format!("name=\"{name}\" value=\""))
                 .nth(1);
             value
@@ -74,7 +75,7 @@ impl<'a> Page<'a> {
 
     async fn send(&mut self, form: String) -> u16 {
         self.response = send(self.node, "POST", &self.path, &BROWSER, form).await;
-        self.response.status.as_u16()
+        self.response.status
     }
 
     async fn press(&mut self, button: &str) -> u16 {
@@ -82,7 +83,7 @@ impl<'a> Page<'a> {
     }
 
     fn is_on(&self, purpose: &str) -> bool {
-        self.response.text.contains(&format!(
+        self.response.body.contains(&format!(
             "aria-checked=\"true\" name=\"off\" value=\"{purpose}\""
         ))
     }
@@ -160,7 +161,7 @@ async fn outdated_consent_text_is_rejected_but_floor_is_ignored() {
         .ok();
     assert_eq!(page.press("on=ai_training").await, 409);
     assert_eq!(page.reason("ai_training").await, Reason::DefaultDeny);
-    assert!(page.response.text.contains("&lt;b&gt;Partners"));
+    assert!(page.response.body.contains("&lt;b&gt;Partners"));
     call(
         &node,
         "PUT",
@@ -207,9 +208,9 @@ async fn expired_link_hides_preferences_and_only_opts_out() {
         410
     );
     let followed = send(&node, "GET", &format!("{}?follow=1", site.path), &[], "").await;
-    assert!(followed.text.contains("\"allowed\":[]"), "{followed:?}");
+    followed.assert_contains("\"allowed\":[]");
     assert_eq!(page.press("off=sale").await, 200);
-    assert!(!page.is_on("analytics") && !page.response.text.contains("receipt"));
+    assert!(!page.is_on("analytics") && !page.response.body.contains("receipt"));
     assert_eq!(page.reason("sale").await, Reason::OptedOut);
 }
 
@@ -309,10 +310,10 @@ async fn partially_allowed_purpose_can_be_turned_off() {
     let both = json!({ "identifiers": [email(ADA), { "type": "phone", "value": "+14155550123" }] });
     let mut page = Page::open(&node, both).await;
     assert!(
-        page.is_on("ai_training") && page.response.text.contains("name=\"off\" value=\"sale\"")
+        page.is_on("ai_training") && page.response.body.contains("name=\"off\" value=\"sale\"")
     );
     page.press("off=sale").await;
-    assert!(!page.response.text.contains("where you live"));
+    assert!(!page.response.body.contains("where you live"));
     assert_eq!(page.press("on=sale").await, 200);
 }
 
@@ -332,7 +333,7 @@ async fn parent_namespace_form_records_event_in_child() {
         format!("email={ADA}"),
     )
     .await;
-    assert_eq!(sent.status, 200, "{sent:?}");
+    sent.assert_status(200);
     let request = ListEventsRequest {
         namespace: "brand".to_owned(),
         identifiers: vec![support::email(ADA)],

@@ -4,12 +4,9 @@ use std::time::SystemTime;
 
 use refrain::node::storage::{log::MemoryLog, memory::MemoryFiles};
 use serde_json::{Value, json};
+use test_support::http::{get, json as call};
 
-use super::{
-    principals::ADA,
-    rest::wire::{email, get, json as call},
-    support::Node,
-};
+use super::{principals::ADA, rest::lookups::email, support::Node};
 
 async fn post(node: &Node, route: &str, body: Value) -> Value {
     call(node, "POST", &format!("/v1/default/{route}"), &body)

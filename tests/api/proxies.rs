@@ -5,9 +5,9 @@ use refrain::{
     node::auth::Permission::{Check, Watch},
     proto::v1::{Evidence, SetOptInRequest, SetOptOutRequest},
 };
+use test_support::http::send_raw;
 
 use super::{
-    http::send_raw,
     principals::{entry, grant},
     support::{Node, value},
 };
@@ -49,7 +49,7 @@ async fn only_rule_principal_is_allowed_despite_visitor_headers() {
         let headers = format!("Refrain-Authorization: Bearer {token}\r\n{visitor}{extra}");
         let response = send_raw(&node, "GET", &format!("/authorize/{rule}"), &headers, b"").await;
         assert_eq!(
-            response.code, code,
+            response.status, code,
             "{rule} {token} {extra}: {}",
             response.body
         );
@@ -130,14 +130,11 @@ async fn assert_outcomes(node: &Node, rule: &str, cases: &[(&str, &[&str])]) {
             let response =
                 send_raw(node, "GET", &format!("/authorize/{rule}"), &headers, b"").await;
             let correct = match *expected {
-                "ALLOW" => response.code == 200,
-                reason => {
-                    response.code == 403
-                        && response.has_header(&format!("refrain-reason: {reason}"))
-                }
+                "ALLOW" => response.status == 200,
+                reason => response.status == 403 && response.header("refrain-reason") == reason,
             };
             if !correct {
-                wrong.push(format!("{request}: {} {}", response.code, response.body));
+                wrong.push(format!("{request}: {} {}", response.status, response.body));
             }
         }
     }
@@ -344,6 +341,10 @@ async fn unready_node_returns_503_only_on_request() {
         let headers = format!("X-Forwarded-Uri: /users/{account}\r\n");
         let path = format!("/authorize/path{query}");
         let response = send_raw(node, "GET", &path, &headers, b"").await;
-        assert_eq!(response.code, code, "{query} {account}: {}", response.body);
+        assert_eq!(
+            response.status, code,
+            "{query} {account}: {}",
+            response.body
+        );
     }
 }

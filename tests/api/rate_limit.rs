@@ -7,11 +7,11 @@ use refrain::{
     node::auth::{Allowance, Permission, PrincipalEntry},
     proto::v1::{BatchCheckRequest, WatchRequest},
 };
+use test_support::http;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::{
-    http,
     principals::{entry, grant, with_token},
     support::{Node, assert_status, check_request, opt_out},
 };
@@ -64,15 +64,15 @@ async fn rate_limit_rejects_checks_and_delays_opt_outs() {
     let rejected = loop {
         let response =
             http::send_raw(&node, "POST", "/v1/default/check", by_mailer, check_body).await;
-        if response.code != 200 {
+        if response.status != 200 {
             break response;
         }
     };
-    assert_eq!(rejected.code, 429, "{}", rejected.body);
-    assert!(rejected.has_header("retry-after: 1"), "{}", rejected.head);
+    rejected.assert_status(429);
+    rejected.assert_header("retry-after", "1");
     let stop = br#"{"identifiers":[{"type":"email","value":"ada@example.com"}],"preferences":{"sale":"out"}}"#;
     let slowed = http::send_raw(&node, "PATCH", "/v1/default/preferences", by_mailer, stop).await;
-    assert_eq!(slowed.code, 200, "{}", slowed.body);
+    slowed.assert_status(200);
 }
 
 #[tokio::test]

@@ -7,10 +7,10 @@ use refrain::{
         PutPurposeRequest, RenamePurposeRequest, WatchRequest, watch_response::Item,
     },
 };
+use test_support::http::send_raw;
 use tonic::{Code, Status};
 
 use super::{
-    http::send_raw,
     principals::{grant, with_principals, with_token},
     stamp::{stamped, verify},
     support::{Node, assert_rejected, check_request, email, opt_out},
@@ -117,7 +117,7 @@ async fn links_stamps_and_watches_survive_rename() {
 
     let form = "Content-Type: application/x-www-form-urlencoded\r\n";
     let response = send_raw(&node, "POST", &link, form, b"List-Unsubscribe=One-Click").await;
-    assert_eq!(response.code, 200, "{}", response.body);
+    response.assert_status(200);
     for purpose in [OLD, NEW] {
         assert_eq!(node.check(ADA, purpose).await.decision(), Decision::Deny);
     }

@@ -10,11 +10,13 @@ use refrain::node::{
     auth::{Claim, Issuer, OidcIdentity, Permission, PrincipalEntry},
     domain::Principal,
 };
-use test_support::issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT};
+use test_support::{
+    http::send_raw,
+    issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT},
+};
 use tonic::Code;
 
 use super::{
-    http::send_raw,
     principals::{grant, with_token},
     support::{Node, assert_rejected, check_request},
 };
@@ -105,11 +107,7 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
             .to_owned()
     };
     let page = get("/console/person", "").await;
-    assert!(
-        page.body.contains("Sign in with 127.0.0.1"),
-        "{}",
-        page.body
-    );
+    page.assert_contains("Sign in with 127.0.0.1");
     let login_path = format!(
         "/console/sign-on?issuer={}&next=/console/person",
         provider.url
@@ -148,7 +146,7 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
         ),
     ] {
         let rejected = get(path, cookies).await;
-        assert_eq!(rejected.code, 401, "{path}");
+        assert_eq!(rejected.status, 401, "{path}");
         assert!(!rejected.head.contains("refrain_session"), "{path}");
     }
 
@@ -160,19 +158,15 @@ async fn console_sso_login_succeeds_and_rejects_forged_callbacks() {
     );
     node.decisions().check(check).await.expect("known");
     let welcome = get(&callback, &login_cookie).await;
-    assert!(
-        welcome.has_header("location: /console/person"),
-        "{}",
-        welcome.head
-    );
+    welcome.assert_header("location", "/console/person");
     let session = format!(
         "refrain_session={}",
         after(&welcome.head, "refrain_session=")
     );
     let page = get("/console/person", &session).await;
-    assert_eq!(page.code, 200);
+    assert_eq!(page.status, 200);
     assert!(page.body.contains("mailer") && page.body.contains("Sign out"));
     // The login cookie is not accepted as a session cookie.
     let forged = login_cookie.replace("refrain_signing_on", "refrain_session");
-    assert_eq!(get("/console/person", &forged).await.code, 401);
+    assert_eq!(get("/console/person", &forged).await.status, 401);
 }

@@ -12,12 +12,10 @@ use refrain::{
     },
     stamp::{Claims, KeySet, PublicKey, SigningKey, Stamped},
 };
+use test_support::http::send_raw;
 use tonic::{Code, Status, transport::Channel};
 
-use super::{
-    http::send_raw,
-    support::{Node, assert_rejected, check_request, email},
-};
+use super::support::{Node, assert_rejected, check_request, email};
 
 pub const ADA: &str = "ada@example.com";
 pub const NEWS: &str = "marketing.email";
@@ -147,17 +145,9 @@ async fn stamp_contains_decision_and_is_issued_on_request() {
 
     // The same keys are served as a JWK set, for callers that do not use a Refrain client.
     let response = send_raw(&node, "GET", "/.well-known/jwks.json", "", b"").await;
-    assert_eq!(response.code, 200);
-    assert!(
-        response.has_header("content-type: application/jwk-set+json"),
-        "{}",
-        response.head
-    );
-    assert!(
-        response.has_header("cache-control: public, max-age=60"),
-        "{}",
-        response.head
-    );
+    assert_eq!(response.status, 200);
+    response.assert_header("content-type", "application/jwk-set+json");
+    response.assert_header("cache-control", "public, max-age=60");
     assert_eq!(
         KeySet::from_json(response.body.as_bytes()),
         Ok(key_set(&keys))

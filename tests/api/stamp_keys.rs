@@ -7,10 +7,10 @@ use refrain::{
     node::storage::{files::Files as _, log::MemoryLog, memory::MemoryFiles, secrets::STAMPS},
     proto::v1::ListStampKeysRequest,
 };
+use test_support::http::send_raw;
 use tonic::Code;
 
 use super::{
-    http::send_raw,
     stamp::{ADA, NEWS, list, stamped, stamps, verify},
     support::{Node, assert_rejected},
 };
@@ -85,7 +85,7 @@ async fn stamps_stay_valid_after_key_rotation() {
 async fn listing_keys_fails_without_cluster() {
     let waiting = Node::start_with(|config| config.join = true).await;
     let response = send_raw(&waiting, "GET", "/.well-known/jwks.json", "", b"").await;
-    assert_eq!(response.code, 503, "{}", response.body);
+    response.assert_status(503);
     let listed = stamps(&waiting.channel)
         .list_keys(ListStampKeysRequest {})
         .await;

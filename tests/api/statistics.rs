@@ -15,13 +15,13 @@ use refrain::{
         audit_service_client::AuditServiceClient,
     },
 };
+use test_support::http::get;
 use tonic::Code;
 
 use super::{
     parent_namespace::add_company_and_brand,
     preference_center::OffsetClock,
     principals::{ADA, grant, with_principals, with_token},
-    rest::wire::get,
     support::{Node, assert_opted_out, assert_rejected, email, opt_out, value},
 };
 

@@ -21,6 +21,7 @@ use refrain::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::http::Server;
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -170,6 +171,12 @@ impl Node {
             .import_opt_outs(tokio_stream::iter(messages))
             .await;
         assert_eq!(report.expect("import").into_inner().changed, count);
+    }
+}
+
+impl Server for &Node {
+    fn address(&self) -> String {
+        self.running.client_address.to_string()
     }
 }
 

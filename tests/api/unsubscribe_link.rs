@@ -5,9 +5,9 @@ use refrain::proto::v1::{
     CheckRequest, CreateLinkRequest, Decision, EventKind, Identifier, ListEventsRequest, Purpose,
     PutPurposeRequest, Signal, StatusRequest, identifier::Form,
 };
+use test_support::http::{Response, send_raw};
 use tonic::Code;
 
-use super::http::{RawResponse, send_raw};
 use super::support::{Node, assert_rejected, email, value};
 
 const ADA: &str = "ada@example.com";
@@ -16,28 +16,23 @@ const ONE_CLICK: &[u8] = b"List-Unsubscribe=One-Click";
 const PAGE: &str = "Accept: text/html,application/xhtml+xml;q=0.9,*/*;q=0.8\r\n";
 
 #[track_caller]
-fn assert_problem(response: &RawResponse, code: u16, reason: &str) {
-    assert_eq!(response.code, code, "{}\n{}", response.head, response.body);
-    assert!(
-        response.has_header("content-type: application/problem+json"),
-        "{}",
-        response.head
-    );
-    assert!(response.body.contains(reason), "{}", response.body);
+fn assert_problem(response: &Response, code: u16, reason: &str) {
+    response.assert_status(code);
+    response.assert_header("content-type", "application/problem+json");
+    response.assert_contains(reason);
     assert_security_headers(response);
 }
 
 /// Asserts that each security header required for link responses appears exactly once.
 #[track_caller]
-fn assert_security_headers(response: &RawResponse) {
-    for header in [
-        "cache-control: no-store",
-        "referrer-policy: no-referrer",
-        "x-robots-tag: noindex",
-        "x-content-type-options: nosniff",
+fn assert_security_headers(response: &Response) {
+    for (name, value) in [
+        ("cache-control", "no-store"),
+        ("referrer-policy", "no-referrer"),
+        ("x-robots-tag", "noindex"),
+        ("x-content-type-options", "nosniff"),
     ] {
-        assert!(response.has_header(header), "{header}: {}", response.head);
-        let name = header.split(':').next().expect("a name");
+        response.assert_header(name, value);
         let times = response.head.matches(name).count();
         assert_eq!(times, 1, "{name}: {}", response.head);
     }
@@ -46,13 +41,9 @@ fn assert_security_headers(response: &RawResponse) {
 /// Asserts that the response is an HTML page with the expected text and no scripts, external
 /// resources or identifiers.
 #[track_caller]
-fn assert_page(response: &RawResponse, code: u16, expected: &str) {
-    assert_eq!(response.code, code, "{}\n{}", response.head, response.body);
-    assert!(
-        response.has_header("content-type: text/html; charset=utf-8"),
-        "{}",
-        response.head
-    );
+fn assert_page(response: &Response, code: u16, expected: &str) {
+    response.assert_status(code);
+    response.assert_header("content-type", "text/html; charset=utf-8");
     assert!(
         response
             .head
@@ -61,7 +52,7 @@ fn assert_page(response: &RawResponse, code: u16, expected: &str) {
         response.head
     );
     assert_security_headers(response);
-    assert!(response.body.contains(expected), "{}", response.body);
+    response.assert_contains(expected);
     for forbidden in [
         "<script", "http:", "https:", "src=", "@", "example", "token",
     ] {
@@ -100,12 +91,8 @@ async fn one_click_opt_out_is_idempotent() {
     let before = revision(&node).await;
 
     let response = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;
-    assert_eq!((response.code, response.body.as_str()), (200, ""));
-    assert!(
-        response.has_header("content-type: text/plain; charset=utf-8"),
-        "{}",
-        response.head
-    );
+    assert_eq!((response.status, response.body.as_str()), (200, ""));
+    response.assert_header("content-type", "text/plain; charset=utf-8");
     assert_security_headers(&response);
     for purpose in ["marketing.email", "sale"] {
         assert_eq!(node.check(ADA, purpose).await.decision(), Decision::Deny);
@@ -120,7 +107,7 @@ async fn one_click_opt_out_is_idempotent() {
     );
 
     let again = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;
-    assert_eq!((again.code, again.body.as_str()), (200, ""));
+    assert_eq!((again.status, again.body.as_str()), (200, ""));
     assert_eq!(revision(&node).await, before + 1);
     let request = ListEventsRequest {
         identifiers: vec![email(ADA)],
@@ -146,11 +133,7 @@ async fn get_request_does_not_opt_out() {
     let before = revision(&node).await;
     let page = send_raw(&node, "GET", &path, PAGE, b"").await;
     assert_page(&page, 200, "Newsletters and offers by email.");
-    assert!(
-        page.body.contains(r#"<form method="post">"#),
-        "{}",
-        page.body
-    );
+    page.assert_contains(r#"<form method="post">"#);
     assert!(
         page.body
             .contains(r#"name="List-Unsubscribe" value="One-Click""#),
@@ -164,7 +147,7 @@ async fn get_request_does_not_opt_out() {
         "Unsubscribe",
     );
     let head = send_raw(&node, "HEAD", &path, "", b"").await;
-    assert_eq!((head.code, head.body.as_str()), (200, ""));
+    assert_eq!((head.status, head.body.as_str()), (200, ""));
     assert_eq!(revision(&node).await, before);
     assert_eq!(
         node.check(ADA, "marketing.email").await.decision(),
@@ -191,7 +174,7 @@ async fn multipart_form_is_accepted() {
          --x--\r\n";
     let kind = "Content-Type: multipart/form-data; boundary=x\r\n";
     let response = send_raw(&node, "POST", &path, kind, body.as_bytes()).await;
-    assert_eq!(response.code, 200, "{}", response.body);
+    response.assert_status(200);
     assert_eq!(
         node.check(ADA, "analytics").await.decision(),
         Decision::Deny
@@ -274,7 +257,7 @@ async fn post_opts_out_regardless_of_body() {
         let path = link(&node, link_request(&address, &["marketing.email"])).await;
         for _ in 0..2 {
             let response = send_raw(&node, "POST", &path, headers, body).await;
-            assert_eq!(response.code, 200, "{n}: {}", response.body);
+            assert_eq!(response.status, 200, "{n}: {}", response.body);
         }
         let decision = node.check(&address, "marketing.email").await.decision();
         assert_eq!(decision, Decision::Deny, "{n}");
@@ -297,7 +280,7 @@ async fn trailing_characters_in_link_are_ignored() {
             "Unsubscribe",
         );
         let response = send_raw(&node, "POST", &path, FORM, ONE_CLICK).await;
-        assert_eq!(response.code, 200, "{path}: {}", response.body);
+        assert_eq!(response.status, 200, "{path}: {}", response.body);
         let decision = node.check(&address, "marketing.email").await.decision();
         assert_eq!(decision, Decision::Deny, "{end}");
     }
@@ -310,17 +293,9 @@ async fn other_methods_are_rejected() {
     let before = revision(&node).await;
     for method in ["PUT", "DELETE", "PATCH", "OPTIONS"] {
         let response = send_raw(&node, method, &path, FORM, ONE_CLICK).await;
-        assert_eq!(response.code, 405, "{method}: {}", response.head);
-        assert!(
-            response.has_header("allow: GET, HEAD, POST"),
-            "{}",
-            response.head
-        );
-        assert!(
-            response.body.contains("\"status\":405"),
-            "{}",
-            response.body
-        );
+        assert_eq!(response.status, 405, "{method}: {}", response.head);
+        response.assert_header("allow", "GET, HEAD, POST");
+        response.assert_contains("\"status\":405");
     }
     assert_eq!(revision(&node).await, before);
 }
@@ -438,7 +413,7 @@ async fn link_without_cluster_asks_to_retry() {
     assert_problem(&response, 503, "WAITING_FOR_CLUSTER");
     let page = send_raw(&waiting, "POST", &path, &format!("{FORM}{PAGE}"), ONE_CLICK).await;
     assert_page(&page, 503, "Please try again");
-    assert!(page.body.contains("<form"), "{}", page.body);
+    page.assert_contains("<form");
 }
 
 #[tokio::test]
@@ -462,7 +437,7 @@ async fn identifiers_linked_in_child_namespace_inherit_parent_opt_outs() {
         }
         for path in paths {
             assert_eq!(
-                send_raw(&node, "POST", &path, FORM, ONE_CLICK).await.code,
+                send_raw(&node, "POST", &path, FORM, ONE_CLICK).await.status,
                 200
             );
         }

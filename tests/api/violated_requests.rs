@@ -7,14 +7,11 @@ use refrain::{
     node::storage::{log::MemoryLog, memory::MemoryFiles},
 };
 use serde_json::{Value, json};
+use test_support::http::{get, json as call};
 
 use super::{
-    console::Browser,
-    parent_namespace::add_company_and_brand,
-    preference_center::OffsetClock,
-    principals::ADA,
-    rest::wire::{email, get, json as call},
-    support::Node,
+    console::Browser, parent_namespace::add_company_and_brand, preference_center::OffsetClock,
+    principals::ADA, rest::lookups::email, support::Node,
 };
 
 struct Shop {

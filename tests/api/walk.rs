@@ -8,10 +8,7 @@ use refrain::{
     node::auth::{Permission, Permissions},
     proto::v1::DESCRIPTORS,
 };
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
+use test_support::http::send_raw;
 use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
@@ -269,21 +266,8 @@ async fn every_method_requires_token_and_permission() {
 }
 
 async fn http(node: &Node, method: &str, path: &str, header: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(node.running.client_address)
-        .await
-        .expect("connect");
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\n\
-         Host: refrain\r\n\
-         Content-Length: 0\r\n\
-         {header}Connection: close\r\n\
-         \r\n"
-    );
-    stream.write_all(request.as_bytes()).await.expect("write");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("read");
-    let status = response.split(' ').nth(1).expect("status");
-    (status.parse().expect("status"), response)
+    let response = send_raw(node, method, path, header, b"").await;
+    (response.status, response.text())
 }
 
 #[tokio::test]

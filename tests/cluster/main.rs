@@ -9,9 +9,6 @@
 mod demo;
 mod failover;
 mod golden;
-#[allow(dead_code, reason = "shared with other test binaries")]
-#[path = "../processes/interfaces/http.rs"]
-mod http;
 mod membership;
 mod privacy;
 mod recovery;

@@ -1,8 +1,6 @@
 //! Raw identifiers and plaintext evidence are never written to disk or logged, regardless of the
 //! call or the log level.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
@@ -12,7 +10,11 @@ use refrain::proto::v1::{
 };
 use serde_json::{Value, json};
 use test_support::{
-    Node, TEST_TIMEOUT, channel, collector::Collector, email, eventually, expect, token_key,
+    Node, channel,
+    collector::Collector,
+    email, eventually, expect,
+    http::{blocking, get, send_raw},
+    token_key,
 };
 
 /// The test person's data. Each value is unique, so any match in a search is a leak.
@@ -54,38 +56,18 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
 
 /// Sends a REST request and asserts that the response does not echo personal data.
 fn rest(node: &Node, method: &str, route: &str, header: &str, body: &Value) -> (u16, Value) {
-    let body = body.to_string();
-    let length = body.len();
-    let request = format!(
-        "{method} /v1/default/{route} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{header}\
-         Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-    );
-    let mut stream = TcpStream::connect(&node.client).unwrap();
-    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
+    let (path, body) = (format!("/v1/default/{route}"), body.to_string());
+    let headers = format!("{header}Content-Type: application/json\r\n");
+    let response = blocking(send_raw(node, method, &path, &headers, body.as_bytes()));
+    let text = response.text();
     for needle in sensitive_values() {
         let needle = String::from_utf8_lossy(&needle).into_owned();
         assert!(
-            !response.contains(&needle),
-            "the response from {route} leaks {needle}: {response}"
+            !text.contains(&needle),
+            "the response from {route} leaks {needle}: {text}"
         );
     }
-    let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    (status, serde_json::from_str(body).unwrap())
-}
-
-/// Returns the raw HTTP response, including headers, for a GET of `path`.
-fn page(node: &Node, path: &str) -> String {
-    let mut stream = TcpStream::connect(&node.client).unwrap();
-    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-    let request = format!("GET {path} HTTP/1.0\r\nHost: x\r\n\r\n");
-    stream.write_all(request.as_bytes()).unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response
+    (response.status, response.json())
 }
 
 /// Sends valid and invalid requests to every route that accepts an identifier.
@@ -227,7 +209,7 @@ async fn raw_identifiers_are_never_stored_or_logged() {
 
     assert_rest_does_not_leak(&node);
     assert_stamp_verification_does_not_leak(&node).await;
-    let metrics = page(&node, "/metrics");
+    let metrics = get(&node, "/metrics").await.text();
     assert!(metrics.contains("refrain_violations"), "{metrics}");
     for needle in sensitive_values() {
         let needle = String::from_utf8_lossy(&needle).into_owned();
@@ -309,17 +291,10 @@ async fn access_tokens_are_never_stored_or_logged() {
         );
     }
     for token in [known, unknown] {
-        let mut stream = TcpStream::connect(&node.client).unwrap();
-        let request = format!(
-            "GET /v1/none HTTP/1.1\r\n\
-             Host: x\r\n\
-             Connection: close\r\n\
-             Authorization: Bearer {token}\r\n\
-             \r\n"
-        );
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
+        let header = format!("Authorization: Bearer {token}\r\n");
+        let response = send_raw(&node, "GET", "/v1/none", &header, b"")
+            .await
+            .text();
         assert!(!response.contains(token), "{response}");
     }
     assert!(node.terminate().await.success());

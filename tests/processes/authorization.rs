@@ -12,14 +12,13 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use refrain::node::auth::Permission;
 use tempfile::TempDir;
 use test_support::{
-    Node, eventually, expect, http_client,
+    Node, eventually, expect,
+    http::exchange,
+    http_client,
     issuer::{MockIssuer, Options},
     principal, token_key,
 };
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
-};
+use tokio::net::TcpListener;
 
 use crate::proxy::{Proxy, TOKEN};
 
@@ -28,13 +27,9 @@ async fn get(address: &str, path: &str, headers: &str) -> Option<String> {
 }
 
 async fn send(address: &str, method: &str, path: &str, headers: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(address).await.ok()?;
     let request =
         format!("{method} {path} HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n{headers}\r\n");
-    stream.write_all(request.as_bytes()).await.ok()?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.ok()?;
-    Some(response)
+    exchange(address, request).await.ok()
 }
 
 /// Asserts that the proxy forwards only allowed requests. `outage_status` is the status line that

@@ -1,11 +1,12 @@
 //! `refrain bench` against a single node.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect};
+use test_support::{
+    Node, binary, eventually, expect,
+    http::{blocking, get},
+};
 
 const CHECKS: [&str; 4] = ["bench", "--purpose", "analytics", "--output=json"];
 
@@ -34,13 +35,7 @@ fn parse_report(output: &std::process::Output) -> Value {
 
 /// Returns the number of successful checks from the node's metrics.
 fn checks(node: &Node) -> Option<u64> {
-    let mut stream = TcpStream::connect(&node.client).unwrap();
-    stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-    stream
-        .write_all(b"GET /metrics HTTP/1.0\r\nHost: x\r\n\r\n")
-        .unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).unwrap();
+    let page = blocking(get(node, "/metrics")).body;
     let series = r#"refrain_calls_total{transport="grpc",call="DecisionService/Check",code="OK"} "#;
     let count = page.lines().find_map(|line| line.strip_prefix(series))?;
     count.split('.').next()?.parse().ok()

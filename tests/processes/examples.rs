@@ -1,11 +1,14 @@
 //! Runs the programs in `examples` against real nodes.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use test_support::{Cluster, Node, TEST_TIMEOUT, binary, root};
+use test_support::{
+    Cluster, Node, binary,
+    http::{blocking, send_raw},
+    root,
+};
 
 use crate::interfaces::trio::STEADY;
 use crate::python::python;
@@ -145,15 +148,8 @@ impl Service {
 
     /// Sends a GET request and returns the status code and the raw response.
     fn get(&self, page: &str, header: &str) -> (u16, String) {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-        let request =
-            format!("GET {page} HTTP/1.1\r\nHost: here\r\n{header}Connection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        let status = response.split(' ').nth(1).unwrap().parse().unwrap();
-        (status, response)
+        let response = blocking(send_raw(self.address.as_str(), "GET", page, header, b""));
+        (response.status, response.text())
     }
 }
 

@@ -1,12 +1,13 @@
 //! Tests that opt-outs from unsubscribe links and browser signals are spooled to disk while there
 //! is no quorum, and replayed once the quorum is restored.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::{Value, json};
-use test_support::{Cluster, Node, channel, eventually, expect, opt_out};
+use test_support::{
+    Cluster, Node, channel, eventually, expect,
+    http::{blocking, send_raw},
+    opt_out,
+};
 
 const ONE_CLICK: (&str, &str) = (
     "Content-Type: application/x-www-form-urlencoded\r\n",
@@ -15,23 +16,8 @@ const ONE_CLICK: (&str, &str) = (
 
 /// Sends an HTTP request and returns the status code and the body.
 fn http_request(node: &Node, method: &str, path: &str, headers: &str, body: &str) -> (u16, String) {
-    let mut stream = TcpStream::connect(&node.client).unwrap();
-    let length = body.len();
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\n\
-         Host: refrain\r\n\
-         Connection: close\r\n\
-         {headers}Content-Length: {length}\r\n\
-         \r\n\
-         {body}"
-    )
-    .unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    let (head, body) = response.split_once("\r\n\r\n").unwrap();
-    let code = head.split(' ').nth(1).unwrap();
-    (code.parse().unwrap(), body.to_owned())
+    let response = blocking(send_raw(node, method, path, headers, body.as_bytes()));
+    (response.status, response.body)
 }
 
 pub fn click(node: &Node, link: &str, accept: &str) -> (u16, String) {

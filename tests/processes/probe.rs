@@ -1,11 +1,10 @@
 //! `refrain probe` against a three-node cluster.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use test_support::{TEST_TIMEOUT, binary, expect};
+use test_support::{binary, expect, http::get};
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
 
@@ -115,11 +114,7 @@ async fn repeated_passes_serve_metrics() {
     let address = line.unwrap();
     let address = address.strip_suffix("/metrics").unwrap();
     let page = test_support::eventually("two passes succeed", || async {
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-        let mut page = String::new();
-        stream.read_to_string(&mut page).unwrap();
+        let page = get(address, "/metrics").await.body;
         let held = page
             .lines()
             .find_map(|line| line.strip_prefix(r#"refrain_probe_passes{outcome="held"} "#));

@@ -1,4 +1,4 @@
-//! Requests through `reqwest`, for tests that need redirects or a blocking call.
+//! Requests through `reqwest`, for tests that need URLs, redirects or pooled connections.
 
 /// Returns an HTTP client that follows redirects.
 pub fn http_client() -> reqwest::Client {
@@ -13,7 +13,7 @@ pub fn fetch(request: reqwest::RequestBuilder) -> reqwest::Result<(u16, String)>
         let response = request.send().await?;
         Ok((response.status().as_u16(), response.text().await?))
     };
-    refrain_net::http::block_on(exchange).unwrap()
+    crate::http::blocking(exchange)
 }
 
 /// Returns the body at `url`. A status of 400 or higher is an error.

@@ -13,6 +13,7 @@ pub mod echo_server;
 mod fetch;
 pub mod gated;
 mod grpc;
+pub mod http;
 pub mod invariants;
 pub mod issuer;
 mod paths;

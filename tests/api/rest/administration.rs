@@ -5,14 +5,13 @@ use refrain::{
     proto::v1::{ListNamespacesRequest, ListPurposesRequest},
 };
 use serde_json::{Value, json};
+use test_support::http::{JSON, get, json, send, send_as};
 
-use super::{
-    super::{
-        principals::{grant, with_principals},
-        support::{Node, request_id},
-    },
-    wire::{JSON, RestResponse, get, json, revision, send},
+use super::super::{
+    principals::{grant, with_principals},
+    support::{Node, request_id},
 };
+use super::lookups::revision;
 
 #[tokio::test]
 async fn put_purpose_is_listed_by_rest_and_grpc() {
@@ -107,7 +106,7 @@ async fn namespace_is_added_and_configured() {
     let defaults = ["sale", "sharing", "advertising.targeted"];
     let less = json!({ "gpc_purposes": ["sale"] });
     let half = json(&node, "PUT", path, &less).await;
-    assert_eq!(half.status.as_u16(), 409, "{half:?}");
+    half.assert_status(409);
     assert_eq!(half.json()["reason"], "WIDENS_ALLOW");
     let more = [&defaults[..], &["analytics"]].concat();
     let settings = json!({ "gpc_purposes": more }).to_string();
@@ -204,7 +203,7 @@ async fn invalid_namespace_requests_report_their_outcome() {
         json!({ "gpc_purposes": ["nothing"] }),
     )
     .await;
-    assert_eq!(half.status.as_u16(), 404, "{half:?}");
+    half.assert_status(404);
     assert_eq!(half.json()["outcome"], "unknown");
     assert_eq!(revision(&node).await, 2);
 }
@@ -235,7 +234,7 @@ async fn schema_floor_is_previewed_raised_and_enforced() {
     assert_eq!(get(&node, path).await.ok()["floors"], json!([floor]));
 
     let check = json!({
-        "identifiers": [super::wire::email("ada@example.com")],
+        "identifiers": [super::lookups::email("ada@example.com")],
         "purpose": "marketing.email"
     });
     let old = json(&node, "POST", "/v1/default/check", &check).await;
@@ -293,18 +292,6 @@ async fn schema_floor_is_previewed_raised_and_enforced() {
     }
     assert_eq!(revision(&node).await, 3, "exactly two writes were applied");
     assert!(get(&node, "/admin/v1/services").await.ok()["services"].is_array());
-}
-
-async fn send_as(
-    node: &Node,
-    principal: &str,
-    method: &str,
-    path: &str,
-    body: &Value,
-) -> RestResponse {
-    let token = format!("Bearer {principal}");
-    let headers = [JSON, ("authorization", token.as_str())];
-    send(node, method, path, &headers, body.to_string()).await
 }
 
 #[tokio::test]

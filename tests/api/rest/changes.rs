@@ -1,11 +1,10 @@
 //! The change feed over server-sent events.
 
 use serde_json::json;
+use test_support::http::{EventStream, get, json, send};
 
-use super::{
-    super::support::Node,
-    wire::{EventStream, email, get, json, send, token},
-};
+use super::super::support::Node;
+use super::lookups::{email, token};
 
 #[tokio::test]
 async fn feed_filters_by_subject_token_and_purpose() {

@@ -2,11 +2,10 @@
 
 use refrain::proto::v1::{CheckRequest, Reason};
 use serde_json::json;
+use test_support::http::json;
 
-use super::{
-    super::support::{Node, check_request},
-    wire::{email, json},
-};
+use super::super::support::{Node, check_request};
+use super::lookups::email;
 
 #[tokio::test]
 async fn grpc_opt_out_is_immediately_visible_over_rest() {
@@ -58,7 +57,7 @@ async fn value_hash_and_token_identify_same_person() {
     let node = Node::start().await;
     node.opt_out("ada@example.com", "sale").await;
     let sha256 = hex::encode(refrain::node::domain::value_sha256("ada@example.com"));
-    let token = super::wire::token(&node, "ada@example.com").await;
+    let token = super::lookups::token(&node, "ada@example.com").await;
     for identifier in [
         json!({ "type": "email", "sha256": sha256 }),
         json!({ "type": "email", "token": token }),

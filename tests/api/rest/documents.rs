@@ -4,11 +4,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use test_support::http::get;
 
-use super::{
-    super::{principals::with_principals, support::Node},
-    wire::get,
-};
+use super::super::{principals::with_principals, support::Node};
 
 /// Returns the method and path of every documented operation, and whether the operation is public.
 pub fn operations(document: &Value) -> Vec<(String, String, bool)> {
@@ -89,7 +87,7 @@ async fn openapi_references_resolve() {
     let response = get(&node, "/openapi.json").await;
     let document = response.json();
     let mut references = 0;
-    for reference in response.text.split("\"$ref\":\"").skip(1) {
+    for reference in response.body.split("\"$ref\":\"").skip(1) {
         let reference = reference.split('"').next().expect("end");
         let pointer = reference.strip_prefix('#').expect("local");
         assert!(document.pointer(pointer).is_some(), "{reference}");
@@ -135,44 +133,37 @@ async fn openapi_describes_every_parameter_and_property() {
 async fn docs_page_loads_no_external_resources() {
     let node = with_principals([("nothing".to_owned(), Vec::new())]).await;
     let moved = get(&node, "/docs").await;
-    assert_eq!(
-        (moved.status.as_u16(), moved.header("location")),
-        (308, "/docs/")
-    );
+    assert_eq!((moved.status, moved.header("location")), (308, "/docs/"));
     let page = get(&node, "/docs/").await;
-    assert_eq!(page.status.as_u16(), 200);
+    assert_eq!(page.status, 200);
     assert!(page.header("content-type").starts_with("text/html"));
     assert!(
         page.header("content-security-policy")
             .contains("default-src 'none'")
     );
     assert!(
-        !page.text.contains("https://") && !page.text.contains("http://"),
+        !page.body.contains("https://") && !page.body.contains("http://"),
         "{}",
-        page.text
+        page.body
     );
     let scripts = page
-        .text
+        .body
         .split("src=\"")
         .skip(1)
         .map(|rest| rest.split('"').next().expect("end"));
     let scripts: Vec<&str> = scripts.collect();
-    assert!(!scripts.is_empty(), "{}", page.text);
+    assert!(!scripts.is_empty(), "{}", page.body);
     for script in scripts {
         let path = format!("/docs/{}", script.trim_start_matches("./"));
         let script = get(&node, &path).await;
-        assert_eq!(script.status.as_u16(), 200, "{path}");
+        assert_eq!(script.status, 200, "{path}");
         assert!(
             script.header("content-type").contains("javascript"),
             "{path}"
         );
     }
     let initializer = get(&node, "/docs/swagger-initializer.js").await;
-    assert!(
-        initializer.text.contains("/openapi.json"),
-        "{}",
-        initializer.text
-    );
+    initializer.assert_contains("/openapi.json");
 }
 
 #[tokio::test]

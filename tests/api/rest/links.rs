@@ -2,11 +2,10 @@
 
 use refrain::proto::v1::Decision;
 use serde_json::json;
+use test_support::http::{get, json, send};
 
-use super::{
-    super::support::Node,
-    wire::{email, get, json, revision, send},
-};
+use super::super::support::Node;
+use super::lookups::{email, revision};
 
 const LINKS: &str = "/v1/default/links";
 
@@ -18,7 +17,7 @@ async fn link_hides_identifier_and_opts_out_only_on_post() {
     let path = created["path"].as_str().expect("path");
     assert!(path.starts_with("/u/") && !path.contains("ada"), "{path}");
 
-    assert_eq!(get(&node, path).await.status.as_u16(), 200);
+    assert_eq!(get(&node, path).await.status, 200);
     assert_eq!(
         revision(&node).await,
         1,
@@ -27,7 +26,7 @@ async fn link_hides_identifier_and_opts_out_only_on_post() {
     for _ in 0..2 {
         let form = [("content-type", "application/x-www-form-urlencoded")];
         let done = send(&node, "POST", path, &form, "List-Unsubscribe=One-Click").await;
-        assert_eq!(done.status.as_u16(), 200, "{done:?}");
+        done.assert_status(200);
     }
     let response = node.check("ada@example.com", "marketing.email").await;
     assert_eq!(response.decision(), Decision::Deny);

@@ -2,15 +2,13 @@
 
 use refrain::node::auth::Permission;
 use serde_json::json;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use test_support::http::{JSON, exchange, get, send};
 
-use super::{
-    super::{
-        principals::{grant, with_principals},
-        support::Node,
-    },
-    wire::{JSON, email, get, revision, send},
+use super::super::{
+    principals::{grant, with_principals},
+    support::Node,
 };
+use super::lookups::{email, revision};
 
 const PREFERENCES: &str = "/v1/default/preferences";
 
@@ -112,7 +110,7 @@ async fn parse_errors_do_not_echo_input() {
         let problem = response.assert_rejected(400, "MESSAGE_INVALID");
         let detail = problem["detail"].as_str().expect("detail");
         assert!(detail.contains("line 1 column"), "{detail}");
-        assert!(!response.text.contains("ada@"), "{}", response.text);
+        assert!(!response.body.contains("ada@"), "{}", response.body);
     }
 }
 
@@ -171,8 +169,7 @@ async fn overloaded_node_returns_retry_after() {
     assert_eq!(response.header("retry-after"), "1");
     let probe = get(&node, "/livez").await;
     assert_eq!(
-        probe.status.as_u16(),
-        200,
+        probe.status, 200,
         "health probes bypass the concurrency limit"
     );
 }
@@ -191,9 +188,6 @@ async fn incomplete_body_times_out() {
         config.deadlines.default = std::time::Duration::from_millis(200);
     })
     .await;
-    let mut stream = tokio::net::TcpStream::connect(node.running.client_address)
-        .await
-        .expect("connect");
     let partial_request = "PATCH /v1/default/preferences HTTP/1.1\r\n\
          host: node\r\n\
          content-type: application/json\r\n\
@@ -201,12 +195,7 @@ async fn incomplete_body_times_out() {
          connection: close\r\n\
          \r\n\
          {\"identifiers\":";
-    stream
-        .write_all(partial_request.as_bytes())
-        .await
-        .expect("write");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("read");
+    let response = exchange(&node, partial_request).await.expect("response");
     assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
     assert!(
         response.contains("\"reason\":\"MESSAGE_SLOW\""),

@@ -5,14 +5,13 @@ use std::time::{Duration, SystemTime};
 
 use refrain::node::auth::Permission;
 use serde_json::{Value, json};
+use test_support::http::{JSON, send, send_as};
 
-use super::{
-    super::{
-        principals::{grant, with_principals},
-        support::Node,
-    },
-    wire::{JSON, RestResponse, email, send},
+use super::super::{
+    principals::{grant, with_principals},
+    support::Node,
 };
+use super::lookups::email;
 
 const OVERRIDES: &str = "/admin/v1/overrides";
 
@@ -22,18 +21,6 @@ async fn node_with_two_principals() -> Node {
         ["ada", "bob"].map(|name| (name.to_owned(), vec![grant(&permissions, None, None)])),
     )
     .await
-}
-
-async fn send_as(
-    node: &Node,
-    principal: &str,
-    method: &str,
-    path: &str,
-    body: &Value,
-) -> RestResponse {
-    let token = format!("Bearer {principal}");
-    let headers = [JSON, ("authorization", token.as_str())];
-    send(node, method, path, &headers, body.to_string()).await
 }
 
 /// Returns the RFC 3339 timestamp for `seconds` from now.
@@ -178,10 +165,7 @@ async fn invalid_overrides_are_rejected() {
     for id in ["x", "01890000-0000-7000-8000-000000000000"] {
         let path = format!("{OVERRIDES}/{id}/approve");
         let response = send_as(&node, "bob", "POST", &path, &json!(null)).await;
-        assert!(
-            [400, 404].contains(&response.status.as_u16()),
-            "{response:?}"
-        );
+        assert!([400, 404].contains(&response.status), "{response:?}");
     }
     let listed = send_as(&node, "ada", "GET", OVERRIDES, &json!(null))
         .await

@@ -2,11 +2,10 @@
 
 use refrain::proto::v1::{Decision, EventKind, ListEventsRequest, Signal};
 use serde_json::{Value, json};
+use test_support::http::{JSON, Response, get, json, send};
 
-use super::{
-    super::support::{Node, email as identifier, request_id},
-    wire::{JSON, RestResponse, email, get, json, revision, send, token},
-};
+use super::super::support::{Node, email as identifier, request_id};
+use super::lookups::{email, revision, token};
 
 const PREFERENCES: &str = "/v1/default/preferences";
 
@@ -14,7 +13,7 @@ fn patch(preferences: &Value) -> Value {
     json!({ "identifiers": [email("ada@example.com")], "preferences": preferences })
 }
 
-async fn set(node: &Node, body: &Value, headers: &[(&str, &str)]) -> RestResponse {
+async fn set(node: &Node, body: &Value, headers: &[(&str, &str)]) -> Response {
     let headers = [&[JSON], headers].concat();
     send(node, "PATCH", PREFERENCES, &headers, body.to_string()).await
 }
@@ -82,10 +81,10 @@ async fn opt_in_without_evidence_does_not_block_opt_out() {
         .assert_opted_out(422, "EVIDENCE_REQUIRED", "sale");
     let empty = with(patch(&preferences), "evidence", json!({ "statement": "" }));
     let response = set(&node, &empty, &[]).await;
-    assert_eq!(response.status.as_u16(), 422, "{response:?}");
+    response.assert_status(422);
     let needless = with(patch(&json!({ "sale": "out" })), "evidence", evidence());
     let response = set(&node, &needless, &[]).await;
-    assert_eq!(response.status.as_u16(), 422, "{response:?}");
+    response.assert_status(422);
     assert_eq!(revision(&node).await, 2, "only the opt-out was applied");
 }
 

@@ -8,14 +8,12 @@ use refrain::{
     stamp::{Claims, SigningKey, Stamped},
 };
 use serde_json::{Value, json};
+use test_support::http::{JSON, Response, json, send};
 
-use super::{
-    super::{
-        principals::{grant, with_principals},
-        stamp::{ADA, NEWS, stamped, verify},
-        support::Node,
-    },
-    wire::{JSON, RestResponse, json, send},
+use super::super::{
+    principals::{grant, with_principals},
+    stamp::{ADA, NEWS, stamped, verify},
+    support::Node,
 };
 
 const VERIFY: &str = "/v1/default/stamps/verify";
@@ -24,7 +22,7 @@ fn verify_body(stamp: &str) -> Value {
     json!({ "stamp": stamp, "purpose": NEWS, "service": "reader" })
 }
 
-async fn post_verify(node: &Node, stamp: &str) -> RestResponse {
+async fn post_verify(node: &Node, stamp: &str) -> Response {
     json(node, "POST", VERIFY, &verify_body(stamp)).await
 }
 

@@ -5,10 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use refrain::node::auth::{Permission, Permissions};
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-};
+use test_support::http::{JSON, exchange, get, open, send};
 
 use super::{
     super::{
@@ -18,7 +15,6 @@ use super::{
     documents::operations,
     routes::ROUTES,
     stamp::forged,
-    wire::{JSON, get, raw, request, send},
 };
 
 /// Test values for each path parameter. The first value is valid; the others are unknown or
@@ -256,16 +252,16 @@ async fn response_text(
     let mut headers = case.headers.clone();
     headers.extend(token.as_deref().map(|token| ("authorization", token)));
     let response = send(node, method, &case.path, &headers, case.body.clone()).await;
-    let headers = response.headers.iter().filter(|(name, _)| *name != "date");
+    let headers = response
+        .head
+        .lines()
+        .filter(|line| !line.starts_with("date:"));
     let headers: Vec<_> = headers.collect();
-    format!("{} {headers:?} {}", response.status.as_u16(), response.text)
+    format!("{} {headers:?} {}", response.status, response.body)
 }
 
 /// Sends the request headers but never the body, and returns the raw response.
 async fn send_without_body(node: &Node, method: &str, path: &str, token: Option<&str>) -> String {
-    let mut stream = TcpStream::connect(node.running.client_address)
-        .await
-        .expect("connect");
     let token = token.map(|token| format!("authorization: Bearer {token}\r\n"));
     let token = token.unwrap_or_default();
     let head = format!(
@@ -276,10 +272,7 @@ async fn send_without_body(node: &Node, method: &str, path: &str, token: Option<
          {token}connection: close\r\n\
          \r\n"
     );
-    stream.write_all(head.as_bytes()).await.expect("write");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("read");
-    response
+    exchange(node, head).await.expect("response")
 }
 
 async fn revision(node: &Node) -> u64 {
@@ -338,8 +331,8 @@ async fn each_route_requires_its_permission() {
             let mut headers = case.headers.clone();
             headers.push(("authorization", &token));
             // Read only the status, because the body of the change feed never ends.
-            let sent = request(&method, &case.path, &headers, case.body);
-            let status = raw(&node, sent).await.status().as_u16();
+            let response = open(&node, &method, &case.path, &headers, case.body).await;
+            let status = response.status().as_u16();
             assert_ne!(status, 401, "{method} {template} with {permission}");
             // `page-links` requires several permissions at once, so no single permission authorizes
             // it.
@@ -361,7 +354,7 @@ async fn public_routes_need_no_token() {
     let mut walked = 0;
     for (method, path, _) in open {
         let response = send(&node, &method, &fill_path(&path), &[], "").await;
-        let rejected = [401, 403].contains(&response.status.as_u16());
+        let rejected = [401, 403].contains(&response.status);
         assert!(!rejected, "{method} {path}: {response:?}");
         walked += 1;
     }

@@ -9,11 +9,13 @@ use refrain::proto::v1::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
-use test_support::{Node, TEST_TIMEOUT, binary, channel, expect};
+use test_support::{
+    Node, TEST_TIMEOUT, binary, channel, expect,
+    http::{Response, send},
+};
 use tokio::time::timeout;
 
 use super::generator::ADA;
-use crate::http::{Calls, HttpResponse};
 
 /// Response fields that vary with the time or the node, and are therefore not compared.
 const VOLATILE_FIELDS: [&str; 3] = ["decision_id", "evaluated_at", "ask_again_at"];
@@ -84,7 +86,7 @@ impl Exchange {
         let route = (self.method.as_str(), self.path.as_str());
         let response = call(node, ADA, route, &headers, &body).await;
         // HTML pages may change between versions, so a body that is not JSON is ignored.
-        let mut actual = serde_json::from_str(&response.text).unwrap_or_default();
+        let mut actual = serde_json::from_str(&response.body).unwrap_or_default();
         if response.status == 200 {
             strip_volatile_fields(&mut actual);
         } else {
@@ -194,17 +196,14 @@ pub async fn call(
     (method, path): (&str, &str),
     headers: &[(&str, &str)],
     body: &str,
-) -> HttpResponse {
+) -> Response {
     let token = format!("Bearer {principal}");
     let mut all_headers = vec![("authorization", token.as_str())];
     if !body.is_empty() {
         all_headers.push(("content-type", "application/json"));
     }
     all_headers.extend(headers);
-    let calls = Calls::default();
-    calls
-        .call(&node.client, method, path, &all_headers, body)
-        .await
+    send(node, method, path, &all_headers, body.to_owned()).await
 }
 
 /// Returns whether `actual` contains every field of `expected`, recursively.

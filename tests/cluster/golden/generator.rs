@@ -9,7 +9,9 @@ use std::time::{Duration, Instant, SystemTime};
 use futures::future::join_all;
 use refrain::node::auth::Permission;
 use serde_json::{Value, json};
-use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, principal, token_key};
+use test_support::{
+    Node, TEST_TIMEOUT, binary, eventually, expect, http::send, principal, token_key,
+};
 
 use super::expected::{Exchange, Expected, call, cluster};
 use super::until_ready;
@@ -340,10 +342,8 @@ impl Generator<'_> {
             .await;
         let link = made["path"].as_str().unwrap().to_owned();
         let form = [("content-type", "application/x-www-form-urlencoded")];
-        let node = &self.node.client;
         let body = "List-Unsubscribe=One-Click";
-        let calls = crate::http::Calls::default();
-        let response = calls.call(node, "POST", &link, &form, body).await;
+        let response = send(self.node, "POST", &link, &form, body).await;
         assert_eq!(response.status, 200, "{response:?}");
         self.set(
             "default",

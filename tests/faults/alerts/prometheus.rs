@@ -7,10 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_support::{TEST_TIMEOUT, eventually, root};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use test_support::{eventually, http::get, root};
 
 /// Factor by which alert delays are shortened. `MAX_DELAY_SECS` caps the result.
 const SPEEDUP: u64 = 10;
@@ -84,8 +81,8 @@ impl Prometheus {
         })
         .await;
         eventually("Prometheus is ready", || async {
-            let ready = prometheus.get("/-/ready").await;
-            ready.starts_with("HTTP/1.0 200").then_some(())
+            let ready = get(prometheus.address.as_str(), "/-/ready").await;
+            (ready.status == 200).then_some(())
         })
         .await;
         prometheus
@@ -125,25 +122,7 @@ impl Prometheus {
     }
 
     async fn json(&self, path: &str) -> Value {
-        let response = self.get(path).await;
-        let (_, body) = response.split_once("\r\n\r\n").unwrap();
-        serde_json::from_str(body).unwrap_or_else(|error| panic!("{path}: {error}: {response}"))
-    }
-
-    /// Returns the raw response to a GET request, including headers. Uses HTTP/1.0 to avoid chunked
-    /// encoding.
-    async fn get(&self, path: &str) -> String {
-        let exchange = async {
-            let mut stream = TcpStream::connect(&self.address).await.unwrap();
-            let request = format!("GET {path} HTTP/1.0\r\nHost: prometheus\r\n\r\n");
-            stream.write_all(request.as_bytes()).await.unwrap();
-            let mut response = String::new();
-            stream.read_to_string(&mut response).await.unwrap();
-            response
-        };
-        timeout(TEST_TIMEOUT, exchange)
-            .await
-            .expect("Prometheus should respond in time")
+        get(self.address.as_str(), path).await.json()
     }
 }
 

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use rcgen::{CertificateParams, Issuer, KeyPair, date_time_ymd};
 use refrain::net::tls::Trust;
-use test_support::{Node, binary, eventually, expect, token_key};
+use test_support::{Node, binary, eventually, expect, http::get, token_key};
 
 use super::{certificate, cluster_status};
 
@@ -226,22 +226,14 @@ async fn public_listener_serves_only_public_pages() {
     .await;
     node.until_ready().await;
     for (path, expected) in [
-        ("/.well-known/gpc.json", "200"),
-        ("/u/nonsense", "404"),
-        ("/readyz", "404"),
-        ("/metrics", "404"),
-        ("/v1/purposes", "404"),
+        ("/.well-known/gpc.json", 200),
+        ("/u/nonsense", 404),
+        ("/readyz", 404),
+        ("/metrics", 404),
+        ("/v1/purposes", 404),
     ] {
-        let mut stream = TcpStream::connect(&public).unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        assert_eq!(
-            response.split(' ').nth(1),
-            Some(expected),
-            "{path}: {response}"
-        );
+        let response = get(&*public, path).await;
+        assert_eq!(response.status, expected, "{path}: {response:?}");
     }
     let output = expect(&cluster_status(&format!("http://{public}"), &[]), 65);
     assert!(output.contains("ROUTE_UNKNOWN"), "{output}");

@@ -12,10 +12,9 @@ use refrain::proto::v1::{
     VerifyStampResponse, stamp_service_client::StampServiceClient,
 };
 use refrain::stamp::{KeySet, Offline, Wanted};
-use test_support::{TEST_TIMEOUT, eventually};
+use test_support::{TEST_TIMEOUT, eventually, http::get};
 use tokio::time::timeout;
 
-use super::http::Calls;
 use super::trio::{ADA, Trio, check_request, unless_unavailable};
 
 const GRACE: &str = "grace@example.com";
@@ -53,11 +52,9 @@ async fn verified(trio: &Trio, index: usize, stamp: &str) -> VerifyStampResponse
 
 /// Fetches a node's public JWKS.
 async fn jwks(trio: &Trio, index: usize) -> KeySet {
-    let node = &trio.nodes[index].client;
-    let route = "/.well-known/jwks.json";
     let set = eventually("the keys are served", || async {
-        let response = Calls::default().call(node, "GET", route, &[], "").await;
-        (response.status == 200).then_some(response.text)
+        let response = get(&trio.nodes[index], "/.well-known/jwks.json").await;
+        (response.status == 200).then_some(response.body)
     })
     .await;
     KeySet::from_json(set.as_bytes()).unwrap()

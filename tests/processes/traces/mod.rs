@@ -3,9 +3,6 @@
 mod safety;
 mod speed;
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
-
 use opentelemetry_proto::tonic::trace::v1::{span::SpanKind, status::StatusCode};
 use refrain::proto::v1::{
     CheckRequest, CheckResponse, CheckStreamRequest, SetOptOutResponse,
@@ -15,7 +12,9 @@ use refrain::proto::v1::{
 use test_support::{
     Cluster, Node, channel,
     collector::{Collector, ReceivedSpan},
-    email, opt_out, token_key,
+    email,
+    http::{blocking, exchange},
+    opt_out, token_key,
 };
 use tonic::{Request, Status};
 
@@ -59,7 +58,6 @@ async fn traced_opt_out(node: &Node, parent: &str) -> SetOptOutResponse {
 
 /// Sends a raw HTTP request and returns the response. Each line of `headers` must end with CRLF.
 fn http(node: &Node, line: &str, headers: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(&node.client).unwrap();
     let length = body.len();
     let raw = format!(
         "{line} HTTP/1.1\r\n\
@@ -73,10 +71,7 @@ fn http(node: &Node, line: &str, headers: &str, body: &str) -> String {
     // A content type in `headers` overrides the default.
     let own = headers.contains("Content-Type");
     let raw = raw.replacen("Content-Type: application/json\r\n", "", usize::from(own));
-    stream.write_all(raw.as_bytes()).unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
-    response
+    blocking(exchange(node, raw)).unwrap()
 }
 
 async fn start_traced_node(collector: &str, dir: &tempfile::TempDir, extra: &[&str]) -> Node {

@@ -2,14 +2,16 @@
 //! effect is verified on another node.
 
 mod administration;
+mod coverage;
 mod monitor;
 mod preferences;
 mod proof;
 mod public;
 
 use serde_json::{Value, json};
+use test_support::http::{EventStream, Response, send};
 
-use super::http::{Calls, HttpResponse};
+use self::coverage::Calls;
 use super::trio::{ADA, STEADY, Trio};
 
 /// A cluster and a record of the routes called so far.
@@ -46,9 +48,17 @@ impl Fixture {
         (method, path): (&str, &str),
         headers: &[(&str, &str)],
         body: &str,
-    ) -> HttpResponse {
-        let node = self.address(index);
-        self.calls.call(node, method, path, headers, body).await
+    ) -> Response {
+        let response = send(self.address(index), method, path, headers, body.to_owned()).await;
+        self.calls.record(method, path, response.status);
+        response
+    }
+
+    /// Opens a stream of server-sent events.
+    async fn follow(&self, index: usize, path: &str, headers: &[(&str, &str)]) -> EventStream {
+        let events = EventStream::follow(self.address(index), path, headers).await;
+        self.calls.record("GET", path, 200);
+        events
     }
 
     /// Sends a JSON request as the given principal.
@@ -58,7 +68,7 @@ impl Fixture {
         principal: &str,
         route: (&str, &str),
         body: &Value,
-    ) -> HttpResponse {
+    ) -> Response {
         self.request_with(index, principal, route, &[], body).await
     }
 
@@ -70,7 +80,7 @@ impl Fixture {
         route: (&str, &str),
         headers: &[(&str, &str)],
         body: &Value,
-    ) -> HttpResponse {
+    ) -> Response {
         let token = format!("Bearer {principal}");
         let mut with = vec![("authorization", token.as_str())];
         with.extend(headers);

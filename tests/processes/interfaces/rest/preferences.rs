@@ -1,6 +1,7 @@
 //! Checks, preference changes, signals, unsubscribe links and watches over REST.
 
 use serde_json::{Value, json};
+use test_support::http::SseEvent;
 
 use super::{Fixture, email};
 use crate::interfaces::trio::{ADA, MAILER, STRANGER, request_id};
@@ -320,15 +321,14 @@ pub async fn watch(fixture: &Fixture) {
         .assert_forbidden(near, MAILER, ("GET", &path), &json!(null))
         .await;
     let bearer = ("authorization", "Bearer ada");
-    let node = fixture.address(far);
-    let mut events = fixture.calls.follow(node, &path, &[bearer]).await;
+    let mut events = fixture.follow(far, &path, &[bearer]).await;
     let change = async |index: usize, address: &str, purpose: &str| {
         let out = patch(address, &json!({ purpose: "out" }));
         let done = fixture.request(index, ADA, PREFERENCES, &out).await.ok();
         (done["event_id"].clone(), done["revision"].to_string())
     };
     let (first, revision) = change(near, mary, "sale").await;
-    let (kind, id, data) = events.change().await;
+    let SseEvent { kind, id, data, .. } = events.change().await;
     assert_eq!((kind.as_str(), &id), ("change", &revision));
     assert_eq!(data["id"], first);
     // Resume the watch on another node with `Last-Event-ID`. Events about other people must be
@@ -336,8 +336,7 @@ pub async fn watch(fixture: &Fixture) {
     drop(events);
     change(far, "other@example.com", "sale").await;
     let (second, _) = change(far, mary, "sharing").await;
-    let node = fixture.address(near);
     let resumed = [bearer, ("last-event-id", id.as_str())];
-    let mut events = fixture.calls.follow(node, &path, &resumed).await;
-    assert_eq!(events.change().await.2["id"], second);
+    let mut events = fixture.follow(near, &path, &resumed).await;
+    assert_eq!(events.change().await.data["id"], second);
 }

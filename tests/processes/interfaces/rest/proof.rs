@@ -20,7 +20,7 @@ pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let given = changed["receipt"].to_string();
     let read = async |index, path: &str| fixture.call(index, ("GET", path), &[], "").await;
     let keys = read(far, "/journal/keys").await;
-    let keys = VerifierKeys::read(&keys.text).unwrap();
+    let keys = VerifierKeys::read(&keys.body).unwrap();
     let verified = receipt::verify_json(given.as_bytes(), &keys).unwrap();
     assert_eq!(verified.event.id.to_string(), changed["event_id"]);
 
@@ -28,13 +28,13 @@ pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let path = format!("/v1/default/receipts/{}", changed["revision"]);
     let again = fixture.read(far, &path).await.to_string();
     let keys = read(near, "/journal/keys").await;
-    let keys = VerifierKeys::read(&keys.text).unwrap();
+    let keys = VerifierKeys::read(&keys.body).unwrap();
     let again = receipt::verify_json(again.as_bytes(), &keys).unwrap();
     assert_eq!(again.event, verified.event);
     assert_ne!(again.key, verified.key);
     fixture.read(far, "/admin/v1/receipts/1").await;
     let checkpoint = read(far, "/checkpoint").await;
-    let (checkpoint, _) = Checkpoint::verify(&checkpoint.text, &keys).unwrap();
+    let (checkpoint, _) = Checkpoint::verify(&checkpoint.body, &keys).unwrap();
     assert!(checkpoint.size >= verified.event.revision);
 
     let tile = Resource {

@@ -12,14 +12,14 @@ pub async fn documents(fixture: &Fixture) -> Value {
     let mut documents = Vec::new();
     for index in 0..3 {
         let get = async |path: &str| fixture.call(index, ("GET", path), &[], "").await;
-        assert_eq!(get("/.well-known/gpc.json").await.ok()["gpc"], true);
+        assert_eq!(get("/.well-known/gpc.json").await.document()["gpc"], true);
         let moved = get("/docs").await;
         assert_eq!((moved.status, moved.header("location")), (308, "/docs/"));
         let page = get("/docs/").await;
         assert_eq!(page.status, 200, "{page:?}");
         assert!(page.header("content-type").starts_with("text/html"));
         stamp(fixture, index).await;
-        let document = get("/openapi.json").await.ok();
+        let document = get("/openapi.json").await.document();
         assert_eq!(document["openapi"], "3.1.0");
         documents.push(document);
     }
@@ -29,7 +29,7 @@ pub async fn documents(fixture: &Fixture) -> Value {
         let set = ("GET", "/.well-known/jwks.json");
         let set = fixture.call(index, set, &[], "").await;
         assert_eq!(set.header("content-type"), "application/jwk-set+json");
-        sets.push(KeySet::from_json(set.text.as_bytes()).unwrap());
+        sets.push(KeySet::from_json(set.body.as_bytes()).unwrap());
     }
     assert_eq!(sets[0].keys().len(), 3);
     assert!(sets.iter().all(|set| *set == sets[0]), "{sets:?}");
