@@ -15,8 +15,8 @@ use std::{
 };
 
 use refrain::client::{Client, gate::Answer, identifier::email};
-use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
-use test_support::{echo_server, gated::Gated};
+use refrain::proto::v1::SetOptOutRequest;
+use test_support::{builders::check_request, echo_server, gated::Gated};
 
 /// Use the same allocator as the `refrain` binary, so that the comparison with the echo server is
 /// fair.
@@ -180,13 +180,7 @@ fn nanos_per_check(threads: usize, check: impl Fn(usize) -> Answer + Sync) -> f6
 async fn check_rate(endpoint: &str, callers: usize) -> f64 {
     let client = Client::builder().endpoint(endpoint).build().unwrap();
     rate(callers, async |person| {
-        let result = client
-            .check(CheckRequest {
-                identifiers: vec![email(address(person))],
-                purpose: PURPOSE.to_owned(),
-                ..Default::default()
-            })
-            .await;
+        let result = client.check(check_request(&address(person), PURPOSE)).await;
         assert!(result.is_ok() || expected(person) == Answer::Deny);
     })
     .await

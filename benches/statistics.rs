@@ -11,11 +11,15 @@ use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::{
-    client::{Client, identifier},
+    client::Client,
     clock::{Clock as _, DAY_MS, Millis, SystemClock},
     proto::v1::{self, Signal},
 };
-use test_support::{Node, http_client};
+use test_support::{
+    Node,
+    builders::{check_request, opt_out},
+    http_client,
+};
 use tokio::time::sleep;
 
 const PURPOSES: [&str; 6] = [
@@ -114,11 +118,12 @@ fn request(person: u64, year_ago: Millis) -> v1::SetOptOutRequest {
     let mut random = StdRng::seed_from_u64(person);
     let at = Millis(year_ago.0 + random.random_range(0..365 * DAY_MS));
     v1::SetOptOutRequest {
-        identifiers: vec![identifier::email(format!("{person}@example.com"))],
-        purposes: vec![(*PURPOSES.choose(&mut random).unwrap()).to_owned()],
         signal: (*SIGNALS.choose(&mut random).unwrap()).into(),
         expressed_at: Some(at.timestamp()),
-        ..Default::default()
+        ..opt_out(
+            &format!("{person}@example.com"),
+            PURPOSES.choose(&mut random).unwrap(),
+        )
     }
 }
 
@@ -141,11 +146,7 @@ async fn check_rate(client: &Client) -> anyhow::Result<f64> {
     let callers = (0..32).map(async |caller| {
         let mut count = 0_u32;
         while Instant::now() < end {
-            let check = v1::CheckRequest {
-                identifiers: vec![identifier::email(format!("{caller}-{count}@example.com"))],
-                purpose: "analytics".to_owned(),
-                ..Default::default()
-            };
+            let check = check_request(&format!("{caller}-{count}@example.com"), "analytics");
             let denied = client.check(check).await.err();
             ensure!(denied.is_none(), "{denied:?}");
             count += 1;

@@ -3,10 +3,13 @@
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, stream};
 use refrain::proto::v1::{
-    BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, CheckStreamRequest,
-    CheckStreamResponse, Decision, SetOptOutResponse, batch_check_item, check_stream_response,
+    BatchCheckRequest, BatchCheckResponse, CheckResponse, CheckStreamResponse, Decision,
+    SetOptOutResponse, batch_check_item, check_stream_response,
 };
-use test_support::{email, opt_out};
+use test_support::{
+    builders::{check_request, stream_request},
+    retryable_opt_out,
+};
 
 use super::caller::NodePool;
 use super::load::{BATCH, Load};
@@ -22,14 +25,6 @@ const CHECKS_PER_STREAM: usize = 20_000;
 
 pub fn address(person: u64) -> String {
     format!("person{person}@example.com")
-}
-
-fn check_request(person: u64) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(&address(person))],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
-    }
 }
 
 /// Builds the load for `workload`. Pass `false` for `verify_results` when the target is the echo
@@ -50,13 +45,19 @@ pub fn load(nodes: &NodePool, verify_results: bool, workload: Workload, callers:
             match workload {
                 Workload::OptOut => {
                     let response: SetOptOutResponse = connection
-                        .call(SET_OPT_OUT, opt_out(&format!("new{number}@example.com")))
+                        .call(
+                            SET_OPT_OUT,
+                            retryable_opt_out(&format!("new{number}@example.com")),
+                        )
                         .await?;
                     ensure!(!verify_results || !response.event_id.is_empty());
                 }
                 Workload::Batch => {
                     let people: Vec<u64> = people(number, BATCH).collect();
-                    let items = people.iter().map(|person| check_request(*person)).collect();
+                    let items = people
+                        .iter()
+                        .map(|person| check_request(&address(*person), "analytics"))
+                        .collect();
                     let batch: BatchCheckResponse = connection
                         .call(BATCH_CHECK, BatchCheckRequest { items })
                         .await?;
@@ -69,11 +70,12 @@ pub fn load(nodes: &NodePool, verify_results: bool, workload: Workload, callers:
                     }
                 }
                 Workload::Stream => {
-                    let requests =
-                        people(number, CHECKS_PER_STREAM).map(|person| CheckStreamRequest {
-                            correlation_id: person.to_string(),
-                            check: Some(check_request(person)),
-                        });
+                    let requests = people(number, CHECKS_PER_STREAM).map(|person| {
+                        stream_request(
+                            person.to_string(),
+                            check_request(&address(person), "analytics"),
+                        )
+                    });
                     let results = connection
                         .stream(CHECK_STREAM, stream::iter(requests))
                         .await?;
@@ -95,8 +97,9 @@ pub fn load(nodes: &NodePool, verify_results: bool, workload: Workload, callers:
                 }
                 Workload::Check | Workload::CheckAllNodes | Workload::Sync => {
                     let person = number % PEOPLE;
-                    let response: CheckResponse =
-                        connection.call(CHECK, check_request(person)).await?;
+                    let response: CheckResponse = connection
+                        .call(CHECK, check_request(&address(person), "analytics"))
+                        .await?;
                     verify(person, &response).context(address(person))?;
                 }
             }

@@ -8,6 +8,7 @@ use refrain::{
     node::limits::{MAX_IDENTIFIERS, MAX_IMPORT_CHUNK_ROWS, MAX_PURPOSES_PER_REQUEST},
     proto::v1::{self, import_opt_outs_request::Part},
 };
+use test_support::builders::{new_purpose, purpose_request, request_id};
 
 use crate::driver::{Driver, OPERATOR, call};
 
@@ -35,14 +36,7 @@ pub fn max_purposes() -> Vec<String> {
 }
 
 pub fn put_purpose(name: &str, default_deny: bool) -> v1::PutPurposeRequest {
-    v1::PutPurposeRequest {
-        purpose: Some(v1::Purpose {
-            name: name.to_owned(),
-            default_deny: Some(default_deny),
-            ..Default::default()
-        }),
-        ..Default::default()
-    }
+    purpose_request(new_purpose(name, default_deny))
 }
 
 pub fn row(identifiers: Vec<v1::Identifier>, purposes: Vec<String>) -> v1::ImportRow {
@@ -55,7 +49,7 @@ pub fn row(identifiers: Vec<v1::Identifier>, purposes: Vec<String>) -> v1::Impor
 
 /// Returns the ID and the messages of an import into the list with the given number.
 pub fn import(list: usize, rows: &[v1::ImportRow]) -> (String, Vec<v1::ImportOptOutsRequest>) {
-    let import_id = uuid::Uuid::now_v7().to_string();
+    let import_id = request_id();
     let header = Part::Header(v1::ImportHeader {
         import_id: import_id.clone(),
         list: format!("list{list}"),

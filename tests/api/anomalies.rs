@@ -2,11 +2,14 @@
 
 use refrain::proto::v1::{
     AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Event, GetAnomalySettingsRequest,
-    ListAnomaliesRequest, WatchRequest, monitor_service_client::MonitorServiceClient,
-    watch_response::Item, watch_service_client::WatchServiceClient,
+    ListAnomaliesRequest, monitor_service_client::MonitorServiceClient, watch_response::Item,
+    watch_service_client::WatchServiceClient,
 };
 use serde_json::json;
-use test_support::http::{get, json as send_json};
+use test_support::{
+    builders::watch_from,
+    http::{get, json as send_json},
+};
 use tonic::{Code, transport::Channel};
 
 use super::support::{Node, assert_rejected, assert_status, thresholds};
@@ -65,10 +68,7 @@ async fn frequent_changes_raise_anomaly_in_watch_and_list() {
     assert_eq!((&*event.namespace, &*found.r#type), ("default", "email"));
 
     // The anomaly is also delivered to watchers.
-    let follow = WatchRequest {
-        from_revision: event.revision,
-        ..WatchRequest::default()
-    };
+    let follow = watch_from(event.revision);
     let mut feed = WatchServiceClient::new(node.channel.clone());
     let mut feed = feed.watch(follow).await.unwrap().into_inner();
     let first = feed.message().await.unwrap().unwrap().item;

@@ -5,15 +5,15 @@ use std::time::{Duration, SystemTime};
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        AddNamespaceRequest, Event, EventKind, ExportRequest, ExportResponse,
-        audit_service_client::AuditServiceClient,
+        Event, EventKind, ExportRequest, ExportResponse, audit_service_client::AuditServiceClient,
     },
 };
+use test_support::builders::{email, opt_out, with_token};
 use tonic::{Code, Status};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, assert_rejected, email, opt_out},
+    principals::{grant, with_principals},
+    support::{Node, assert_rejected},
 };
 
 async fn chunks(node: &Node, request: ExportRequest) -> Result<Vec<ExportResponse>, Status> {
@@ -42,11 +42,7 @@ fn revisions(events: &[Event]) -> Vec<u64> {
 #[tokio::test]
 async fn export_returns_each_matching_event_once() {
     let node = Node::start().await;
-    let other = AddNamespaceRequest {
-        namespace: "other".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
-    node.registry().add_namespace(other).await.unwrap();
+    node.add_namespace("other").await;
     let mut ours = opt_out("chosen@example.com", "sale");
     ours.service = "shop".to_owned();
     let ours = node.preferences().set_opt_out(ours).await.unwrap();

@@ -3,13 +3,16 @@
 use refrain::{
     node::auth::{Permission, Principals},
     proto::v1::{
-        ApproveChangeRequest, Event, ExportRequest, ListPendingChangesRequest, NamespaceChange,
-        NamespaceSettings, PendingChange, ProposeChangeRequest, WithdrawChangeRequest,
-        audit_service_client::AuditServiceClient, pending_change::Change,
+        Event, ExportRequest, ListPendingChangesRequest, NamespaceChange, NamespaceSettings,
+        ProposeChangeRequest, WithdrawChangeRequest, audit_service_client::AuditServiceClient,
+        pending_change::Change,
     },
 };
 use serde_json::{Value, json};
-use test_support::http::{Response, send};
+use test_support::{
+    builders::{change_approval, change_proposal, with_token},
+    http::{Response, send},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -18,7 +21,7 @@ use tonic::{Code, Status};
 
 use super::{
     console::Browser,
-    principals::{ADA, entry, grant, with_token},
+    principals::{ADA, entry, grant},
     reload::reload,
     rest::lookups::email,
     support::{Node, assert_rejected},
@@ -92,12 +95,7 @@ fn proposal(namespace: &str, parent: &str) -> ProposeChangeRequest {
             ..Default::default()
         }),
     });
-    ProposeChangeRequest {
-        change: Some(PendingChange {
-            change: Some(change),
-        }),
-        ..Default::default()
-    }
+    change_proposal(change)
 }
 
 #[tokio::test]
@@ -157,10 +155,7 @@ async fn leaving_a_parent_needs_its_permission_and_both_logs_show_each_step() {
         .withdraw_change(with_token("shop", withdraw)))
     .await;
     assert_rejected(withdrawn, Code::NotFound, "CHANGE_UNKNOWN");
-    let approve = ApproveChangeRequest {
-        change_id,
-        ..Default::default()
-    };
+    let approve = change_approval(&change_id);
     let approved = (node.registry().approve_change(with_token("root", approve))).await;
     approved.unwrap();
 

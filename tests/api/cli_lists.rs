@@ -6,12 +6,13 @@ use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
+use test_support::builders::request_id;
 
 use super::{
     cli::{command_for, run},
     console_lists::post_file,
     principals::{grant, with_principals},
-    support::{Node, request_id},
+    support::Node,
 };
 
 /// National numbers that are not valid in the US.

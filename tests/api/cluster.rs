@@ -3,9 +3,10 @@
 use refrain::proto::v1::{
     AddRequest, InitRequest, RemoveRequest, StatusRequest, TransferLeaderRequest,
 };
+use test_support::builders::{check_request, opt_out};
 use tonic::Code;
 
-use super::support::{Node, assert_rejected, assert_status, check_request, opt_out};
+use super::support::{Node, assert_rejected, assert_status};
 
 #[tokio::test]
 async fn single_node_cluster_reports_status() {

@@ -1,14 +1,16 @@
 //! Consent: double opt-in, regional defaults and expiry.
 
 use refrain::proto::v1::{
-    CheckRequest, Decision, Evidence, Purpose, PutPurposeRequest, Reason, RegionalDefault,
-    SetOptInRequest,
+    CheckRequest, Decision, Purpose, Reason, RegionalDefault, SetOptInRequest,
 };
-use test_support::http::send_raw;
+use test_support::{
+    builders::{check_request, email, evidence, new_purpose, purpose_request},
+    http::send_raw,
+};
 use tonic::Code;
 
 use super::stamp::stamped;
-use super::support::{Node, assert_rejected, check_request, email};
+use super::support::{Node, assert_rejected};
 
 const ADA: &str = "ada@example.com";
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded\r\n";
@@ -18,10 +20,7 @@ fn sign_up(purpose: &str) -> SetOptInRequest {
     SetOptInRequest {
         identifiers: vec![email(ADA)],
         purposes: vec![purpose.to_owned()],
-        evidence: Some(Evidence {
-            statement: "typed an address into the form".to_owned(),
-            ..Evidence::default()
-        }),
+        evidence: Some(evidence("typed an address into the form")),
         ..SetOptInRequest::default()
     }
 }
@@ -70,18 +69,13 @@ async fn double_opt_in_applies_after_confirmation() {
 #[tokio::test]
 async fn default_decision_depends_on_region() {
     let node = Node::start().await;
-    let put = PutPurposeRequest {
-        purpose: Some(Purpose {
-            name: "marketing.email".to_owned(),
-            default_deny: Some(false),
-            regions: vec![RegionalDefault {
-                region: "eu".to_owned(),
-                deny: true,
-            }],
-            ..Purpose::default()
-        }),
-        ..PutPurposeRequest::default()
-    };
+    let put = purpose_request(Purpose {
+        regions: vec![RegionalDefault {
+            region: "eu".to_owned(),
+            deny: true,
+        }],
+        ..new_purpose("marketing.email", false)
+    });
     let put = node.registry().put_purpose(put).await.expect("put");
     assert_eq!(put.into_inner().purpose.unwrap().regions[0].region, "EU");
     let check_in = async |region: &str| {

@@ -8,11 +8,12 @@ use refrain::{
         limits,
         storage::{log::MemoryLog, memory::MemoryFiles},
     },
-    proto::v1::{Decision, Purpose, PutPurposeRequest},
+    proto::v1::Decision,
 };
 use serde_json::json;
 use test_support::{
-    binary,
+    assert_contains, binary,
+    builders::{check_request, new_purpose, purpose_request, with_token},
     http::{Response, json as call, send, send_raw},
 };
 
@@ -224,8 +225,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
     assert_eq!(receipt.status, 200);
     let receipt: serde_json::Value = serde_json::from_str(&receipt.body).expect("a receipt");
     assert!(receipt.get("refrain:event").is_some(), "{receipt:#}");
-    let mut request =
-        super::principals::with_token("ida", super::support::check_request(ADA, "marketing"));
+    let mut request = with_token("ida", check_request(ADA, "marketing"));
     request.set_timeout(std::time::Duration::from_secs(5));
     let response = node.decisions().check(request).await.expect("check");
     assert_eq!(response.into_inner().decision(), Decision::Deny);
@@ -397,15 +397,8 @@ async fn purpose_is_previewed_and_html_escaped() {
         "{}",
         rejected.body
     );
-    let purpose = Purpose {
-        name: "marketing.fax".to_owned(),
-        default_deny: Some(true),
-        ..Purpose::default()
-    };
-    let request = PutPurposeRequest {
-        purpose: Some(purpose),
-        ..PutPurposeRequest::default()
-    };
+    let purpose = new_purpose("marketing.fax", true);
+    let request = purpose_request(purpose);
     let put = node.registry().put_purpose(request).await.expect("put");
     assert_eq!(
         put.into_inner()

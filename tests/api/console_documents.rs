@@ -7,9 +7,12 @@ use std::{
 };
 
 use http_body_util::BodyExt as _;
-use refrain::proto::v1::{Decision, ListPurposesRequest, Purpose, PutPurposeRequest};
+use refrain::proto::v1::{Decision, ListPurposesRequest};
 use serde_json::json;
-use test_support::http::{get, json as call};
+use test_support::{
+    builders::{new_purpose, purpose_request},
+    http::{get, json as call, open},
+};
 
 use super::{
     cli::{refrain_command, run},
@@ -55,14 +58,7 @@ async fn choices(node: &Node) -> Vec<(String, bool)> {
 #[tokio::test]
 async fn confirmation_lists_only_the_choices_that_the_person_made() {
     let node = Node::start().await;
-    let put = PutPurposeRequest {
-        purpose: Some(Purpose {
-            name: "analytics.heatmaps".to_owned(),
-            default_deny: Some(true),
-            ..Purpose::default()
-        }),
-        ..PutPurposeRequest::default()
-    };
+    let put = purpose_request(new_purpose("analytics.heatmaps", true));
     node.registry().put_purpose(put).await.unwrap();
     let row = |title: &str, opted_out| (title.to_owned(), opted_out);
     set(&node, "analytics.heatmaps", "out").await;
@@ -168,11 +164,7 @@ async fn dossier(node: &Node, who: &str) -> (Vec<u8>, Files) {
         format!("{who}&company=Shop"),
         [("sec-fetch-site", "same-origin")],
     );
-    let response = raw(
-        node,
-        request("POST", "/console/person/dossier", &headers, form),
-    )
-    .await;
+    let response = open(node, "POST", "/console/person/dossier", &headers, form).await;
     let bytes = response.into_body().collect().await.unwrap().to_bytes();
     let mut archive = zip::ZipArchive::new(Cursor::new(&bytes)).unwrap();
     let files = (0..archive.len()).map(|index| {

@@ -8,9 +8,12 @@ use refrain::{
         auth::{Permission, Principals},
         limits,
     },
-    proto::v1::{AddNamespaceRequest, Decision},
+    proto::v1::Decision,
 };
-use test_support::http::{Response, get, send};
+use test_support::{
+    builders::{check_request, new_namespace, request_id, with_token},
+    http::{Response, get, send},
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -18,10 +21,10 @@ use tokio::{
 
 use super::{
     console::Browser,
-    principals::{entry, grant, with_principals, with_token},
+    principals::{entry, grant, with_principals},
     reload::reload,
     rest::lookups::revision,
-    support::{Node, check_request},
+    support::Node,
 };
 
 /// Posts a multipart form with a file.
@@ -198,13 +201,9 @@ async fn with_staff() -> Node {
     ];
     let root = vec![grant(&Permission::ALL, None, None)];
     let node = with_principals([("staff".to_owned(), staff), ("root".to_owned(), root)]).await;
-    let request = AddNamespaceRequest {
-        namespace: "shop".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
     let added = node
         .registry()
-        .add_namespace(with_token("root", request))
+        .add_namespace(with_token("root", new_namespace("shop")))
         .await;
     added.unwrap();
     node
@@ -242,7 +241,7 @@ async fn list_actions_require_the_permission_for_their_namespace_and_purpose() {
     let page = staff.get("/console/lists").await.body;
     assert!(page.contains("permission to view imports"), "{page}");
     for namespace in ["shop", "missing"] {
-        let id = super::support::request_id();
+        let id = request_id();
         let form = format!("namespace={namespace}&id={id}&reason=test");
         assert_eq!(staff.post("/console/lists", &form).await.status, 403);
     }

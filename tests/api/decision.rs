@@ -13,11 +13,10 @@ use refrain::{
         batch_check_item::Result as Item, identifier::Form,
     },
 };
+use test_support::builders::{check_request, email, value};
 use tonic::Code;
 
-use super::support::{
-    Node, TOKEN_KEY, assert_rejected, assert_status, check_request, email, value,
-};
+use super::support::{Node, TOKEN_KEY, assert_rejected, assert_status};
 
 #[tokio::test]
 async fn opt_out_is_visible_to_next_check() {

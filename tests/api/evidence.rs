@@ -8,32 +8,21 @@ use refrain::{
     },
     proto::v1::{
         AddNamespaceRequest, Decision, EraseEvidenceRequest, EraseEvidenceResponse, EventKind,
-        Evidence, ExportEvidenceKeysRequest, ExportRequest, ListEventsRequest, ReadEvidenceRequest,
+        ExportEvidenceKeysRequest, ExportRequest, ListEventsRequest, ReadEvidenceRequest,
         SetOptInRequest, audit_service_client::AuditServiceClient,
         backup_service_client::BackupServiceClient,
     },
 };
+use test_support::builders::{email, opt_in, request_id, with_token};
 use tonic::{Code, Status};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, assert_rejected, email, request_id},
+    principals::{grant, with_principals},
+    support::{Node, assert_rejected},
 };
 
-fn consent(address: &str) -> SetOptInRequest {
-    SetOptInRequest {
-        identifiers: vec![email(address)],
-        purposes: vec!["sale".to_owned()],
-        evidence: Some(Evidence {
-            statement: "ticked the box".to_owned(),
-            ..Evidence::default()
-        }),
-        ..SetOptInRequest::default()
-    }
-}
-
-async fn opt_in(node: &Node, address: &str) {
-    let request = consent(address);
+async fn record_opt_in(node: &Node, address: &str) {
+    let request = opt_in(address, "sale");
     node.preferences().set_opt_in(request).await.unwrap();
 }
 
@@ -56,8 +45,8 @@ async fn erase(
 #[tokio::test]
 async fn erasure_is_idempotent_and_keeps_events() {
     let node = Node::start().await;
-    opt_in(&node, "ada@example.com").await;
-    opt_in(&node, "ben@example.com").await;
+    record_opt_in(&node, "ada@example.com").await;
+    record_opt_in(&node, "ben@example.com").await;
     let request = erase_request("ada@example.com");
     let done = erase(&node, request.clone()).await.unwrap();
     assert_eq!((done.revision, done.erased, done.remaining), (4, 1, 0));
@@ -139,7 +128,7 @@ async fn reading_evidence_requires_permission_and_reason() {
     .await;
     let mut preferences = node.preferences();
     let ada = || vec![email("ada@example.com")];
-    let opt_in = consent("ada@example.com");
+    let opt_in = opt_in("ada@example.com", "sale");
     let done = preferences
         .set_opt_in(with_token("shop", opt_in))
         .await
@@ -205,7 +194,7 @@ async fn exporting_keys_needs_both_permissions_and_is_recorded() {
         ("partial".to_owned(), partial.to_vec()),
     ])
     .await;
-    let opt_in = with_token("shop", consent("ada@example.com"));
+    let opt_in = with_token("shop", opt_in("ada@example.com", "sale"));
     let done = node.preferences().set_opt_in(opt_in).await.unwrap();
     let revision = done.get_ref().revision;
     let export = |name, recorded_at| {
@@ -254,7 +243,7 @@ async fn opaque_keys_of_different_principals_do_not_collide() {
     let send = |name, address| {
         let request = SetOptInRequest {
             request_id: "1".to_owned(),
-            ..consent(address)
+            ..opt_in(address, "sale")
         };
         let mut preferences = node.preferences();
         async move { preferences.set_opt_in(with_token(name, request)).await }
@@ -279,7 +268,7 @@ async fn evidence_digest_depends_on_the_peer_key() {
     let (log, files) = (MemoryLog::new(), MemoryFiles::new());
     let request = SetOptInRequest {
         request_id: request_id(),
-        ..consent("ada@example.com")
+        ..opt_in("ada@example.com", "sale")
     };
     let send_with_peer_key = async |byte: &str| {
         let path = key_file.path().to_owned();

@@ -5,29 +5,24 @@ use std::time::Duration;
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        AddNamespaceRequest, Event, EventKind, Evidence, GetScoresRequest,
-        ListPendingChangesRequest, ListServicesRequest, OverrideScope, Pending, PendingChange,
-        ProposeChangeRequest, ProposeOverrideRequest, Purpose, PutPurposeRequest,
-        RevokeOverrideRequest, SetOptInRequest, SetOptOutRequest, SetPreferencesRequest,
-        UnlinkIdentifiers, WatchRequest, WithdrawChangeRequest,
+        Event, EventKind, GetScoresRequest, ListPendingChangesRequest, ListServicesRequest,
+        Pending, PutPurposeRequest, RevokeOverrideRequest, SetOptInRequest, SetOptOutRequest,
+        SetPreferencesRequest, UnlinkIdentifiers, WatchRequest, WithdrawChangeRequest,
         monitor_service_client::MonitorServiceClient,
         override_service_client::OverrideServiceClient, pending_change::Change,
         watch_response::Item,
     },
 };
+use test_support::builders::{
+    change_proposal, email, evidence, new_namespace, new_purpose, opt_out, override_proposal,
+    request_id, value, with_token,
+};
 use tonic::Code;
 
 use super::{
-    principals::{ADA, grant, mailer_and_root, with_principals, with_token},
-    support::{Node, assert_opted_out, assert_rejected, email, opt_out, request_id, value},
+    principals::{ADA, grant, mailer_and_root, with_principals},
+    support::{Node, assert_opted_out, assert_rejected},
 };
-
-fn evidence() -> Evidence {
-    Evidence {
-        statement: "ticked the box".to_owned(),
-        ..Evidence::default()
-    }
-}
 
 /// Sets Ada's preferences in the `shop` namespace as `root` and returns the revision.
 async fn set(node: &Node, opt_out: &[&str], opt_in: &[&str]) -> u64 {
@@ -37,7 +32,7 @@ async fn set(node: &Node, opt_out: &[&str], opt_in: &[&str]) -> u64 {
         identifiers: vec![email(ADA)],
         opt_out: owned(opt_out),
         opt_in: owned(opt_in),
-        evidence: (!opt_in.is_empty()).then(evidence),
+        evidence: (!opt_in.is_empty()).then(|| evidence("ticked the box")),
         ..SetPreferencesRequest::default()
     };
     let done = node
@@ -133,18 +128,17 @@ async fn revision_condition_ignores_changes_outside_grant() {
         ),
     ])
     .await;
-    let add = AddNamespaceRequest {
-        namespace: "shop".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
-    let added = node.registry().add_namespace(with_token("root", add)).await;
+    let added = node
+        .registry()
+        .add_namespace(with_token("root", new_namespace("shop")))
+        .await;
     added.expect("namespace");
     let opt_in = |if_last: u64| SetOptInRequest {
         request_id: request_id(),
         namespace: "shop".to_owned(),
         identifiers: vec![email(ADA)],
         purposes: vec!["marketing.email".to_owned()],
-        evidence: Some(evidence()),
+        evidence: Some(evidence("ticked the box")),
         if_last_revision: Some(if_last),
         ..SetOptInRequest::default()
     };
@@ -301,11 +295,10 @@ async fn pending_changes_are_scoped_to_grant() {
     .await;
     let mut proposed = Vec::new();
     for namespace in ["shop", "bank"] {
-        let add = AddNamespaceRequest {
-            namespace: namespace.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
-        let added = node.registry().add_namespace(with_token("root", add)).await;
+        let added = node
+            .registry()
+            .add_namespace(with_token("root", new_namespace(namespace)))
+            .await;
         added.expect("namespace");
         // Using both identifiers in a single opt-out creates a link between them.
         let mut out = opt_out(ADA, "sale");
@@ -320,12 +313,7 @@ async fn pending_changes_are_scoped_to_grant() {
             namespace: namespace.to_owned(),
             identifiers: vec![value("account", "4711")],
         };
-        let propose = ProposeChangeRequest {
-            change: Some(PendingChange {
-                change: Some(Change::Unlink(unlink)),
-            }),
-            ..ProposeChangeRequest::default()
-        };
+        let propose = change_proposal(Change::Unlink(unlink));
         let change = node
             .registry()
             .propose_change(with_token("root", propose))
@@ -369,19 +357,8 @@ async fn withdrawing_override_requires_permission_to_propose_it() {
     ])
     .await;
     let mut overrides = OverrideServiceClient::new(node.channel.clone());
-    let expires_at = std::time::SystemTime::now() + Duration::from_secs(600);
-    let propose = ProposeOverrideRequest {
-        scope: Some(OverrideScope {
-            purposes: vec!["sale".to_owned()],
-            services: vec!["recall".to_owned()],
-            ..OverrideScope::default()
-        }),
-        reason: "a product recall".to_owned(),
-        expires_at: Some(expires_at.into()),
-        ..ProposeOverrideRequest::default()
-    };
     let proposed = overrides
-        .propose_override(with_token("root", propose))
+        .propose_override(with_token("root", override_proposal("sale")))
         .await;
     let id = proposed.expect("proposed").into_inner().override_id;
     let revoke = || RevokeOverrideRequest {
@@ -410,11 +387,7 @@ async fn sibling_opt_outs_are_reported_only_within_grant() {
     let mut registry = node.registry();
     for (token, visible) in [("root", true), ("push", false)] {
         let put = PutPurposeRequest {
-            purpose: Some(Purpose {
-                name: "marketing.push".to_owned(),
-                default_deny: Some(true),
-                ..Purpose::default()
-            }),
+            purpose: Some(new_purpose("marketing.push", true)),
             dry_run: true,
             ..PutPurposeRequest::default()
         };

@@ -1,12 +1,13 @@
 //! `ListEvents`.
 
 use refrain::proto::v1::{
-    Event, EventKind, Evidence, ListEventsRequest, ListEventsResponse, SetOptInRequest,
-    SetOptOutRequest, Signal,
+    Event, EventKind, ListEventsRequest, ListEventsResponse, SetOptInRequest, SetOptOutRequest,
+    Signal,
 };
+use test_support::builders::{email, evidence};
 use tonic::{Code, Status};
 
-use super::support::{Node, assert_rejected, email};
+use super::support::{Node, assert_rejected};
 
 async fn list(
     node: &Node,
@@ -107,10 +108,7 @@ async fn opt_in_event_exposes_only_evidence_hash() {
     let request = SetOptInRequest {
         identifiers: vec![email("ada@example.com")],
         purposes: vec!["ai_training".to_owned()],
-        evidence: Some(Evidence {
-            statement: "said yes aloud".to_owned(),
-            ..Evidence::default()
-        }),
+        evidence: Some(evidence("said yes aloud")),
         ..SetOptInRequest::default()
     };
     node.preferences()

@@ -4,19 +4,21 @@
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        ApproveChangeRequest, CheckRequest, Decision, GetPreferencesRequest, Identifier,
-        LinkIdentifiersRequest, LinkIdentifiersResponse, LinkedIdentifiers, ListEventsRequest,
-        WatchRequest, watch_response::Item,
+        CheckRequest, Decision, GetPreferencesRequest, Identifier, LinkIdentifiersRequest,
+        LinkIdentifiersResponse, LinkedIdentifiers, ListEventsRequest, watch_response::Item,
     },
 };
 use serde_json::json;
-use test_support::http;
+use test_support::{
+    builders::{change_approval, check_request, email, opt_out, value, watch_from, with_token},
+    http,
+};
 use tonic::{Code, Status};
 
 use super::{
-    principals::{ADA, grant, with_principals, with_token},
+    principals::{ADA, grant, with_principals},
     rest::lookups::email as in_json,
-    support::{Node, assert_rejected, check_request, email, opt_out, value},
+    support::{Node, assert_rejected},
 };
 
 fn account() -> Identifier {
@@ -171,10 +173,7 @@ async fn watch_shows_links_only_to_auditors() {
     let out = client.set_opt_out(with_token("auditor", opt_out(ADA, "sale")));
     let out = out.await.expect("opt out").into_inner();
     for (principal, visible) in [("feed", false), ("auditor", true)] {
-        let all = WatchRequest {
-            from_revision: 1,
-            ..WatchRequest::default()
-        };
+        let all = watch_from(1);
         let items = node.watches().watch(with_token(principal, all)).await;
         let mut items = items.expect("watch").into_inner();
         let (mut links, mut follows) = (0, Vec::new());
@@ -244,10 +243,7 @@ async fn unlinking_over_rest_requires_second_approver() {
     let actual = &waiting["changes"][0]["change"]["unlink"]["identifiers"][0];
     assert_eq!(actual["type"], "account", "{waiting}");
     assert_eq!(check().await["decision"], "deny", "nothing changed yet");
-    let approve = ApproveChangeRequest {
-        change_id: proposed["change_id"].as_str().expect("id").to_owned(),
-        ..ApproveChangeRequest::default()
-    };
+    let approve = change_approval(proposed["change_id"].as_str().expect("id"));
     let approved = node
         .registry()
         .approve_change(with_token("bob", approve))

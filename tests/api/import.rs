@@ -11,13 +11,11 @@ use refrain::{
         import_opt_outs_request::Part,
     },
 };
+use test_support::builders::{import_row, opt_in, request_id};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-use super::{
-    preference::opt_in,
-    support::{Node, assert_rejected, email, request_id},
-};
+use super::support::{Node, assert_rejected};
 
 fn header(import_id: &str) -> ImportOptOutsRequest {
     part(Part::Header(ImportHeader {
@@ -34,17 +32,9 @@ fn rows(first_row: u64, rows: Vec<ImportRow>) -> ImportOptOutsRequest {
     part(Part::Rows(ImportRows { first_row, rows }))
 }
 
-fn row(address: &str, purpose: &str) -> ImportRow {
-    ImportRow {
-        identifiers: vec![email(address)],
-        purposes: vec![purpose.to_owned()],
-        ..ImportRow::default()
-    }
-}
-
 fn numbered(numbers: std::ops::Range<u64>) -> Vec<ImportRow> {
     numbers
-        .map(|n| row(&format!("{n}@example.com"), "marketing"))
+        .map(|n| import_row(&format!("{n}@example.com"), "marketing"))
         .collect()
 }
 
@@ -73,13 +63,13 @@ async fn invalid_rows_are_reported_and_valid_rows_imported() {
     let node = Node::start().await;
     let id = request_id();
     let mixed = vec![
-        row("0@example.com", "sale"),
-        row("not an address", "sale"),
-        row("2@example.com", "nothing"),
+        import_row("0@example.com", "sale"),
+        import_row("not an address", "sale"),
+        import_row("2@example.com", "nothing"),
         ImportRow::default(),
-        row("4@example.com", "service.legal"),
-        row("0@example.com", "sale"),
-        row("6@example.com", "sale"),
+        import_row("4@example.com", "service.legal"),
+        import_row("0@example.com", "sale"),
+        import_row("6@example.com", "sale"),
     ];
     let report = import(&node, vec![header(&id), rows(0, mixed)])
         .await
@@ -150,7 +140,7 @@ async fn row_timestamp_preserves_only_later_opt_in() {
             .expect("opt in");
         list.push(ImportRow {
             expressed_at,
-            ..row(&address, "marketing.email")
+            ..import_row(&address, "marketing.email")
         });
     }
     let report = import(&node, vec![header(&request_id()), rows(0, list)]).await;
@@ -191,7 +181,7 @@ async fn interrupted_import_resumes() {
 async fn resent_chunk_reports_invalid_rows_again() {
     let node = Node::start().await;
     let id = request_id();
-    let bad = || vec![row("", "sale"), row("1@example.com", "sale")];
+    let bad = || vec![import_row("", "sale"), import_row("1@example.com", "sale")];
     let first = import(&node, vec![header(&id), rows(0, bad())])
         .await
         .expect("first");

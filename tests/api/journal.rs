@@ -16,13 +16,13 @@ use refrain::{
 };
 use test_support::{
     builders::{email, opt_out, request_id, with_token},
-    http::{Response, get, json, open, send},
+    http::{Response, get, json, send},
 };
 use tonic::{Code, transport::Channel};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, assert_rejected, email, opt_out, request_id},
+    principals::{grant, with_principals},
+    support::{Node, assert_rejected},
 };
 
 fn journal(node: &Node) -> JournalServiceClient<Channel> {

@@ -4,14 +4,16 @@ use std::time::SystemTime;
 
 use refrain::proto::v1::{Decision, SetOptInRequest, SetOptOutRequest, SetPreferencesRequest};
 use serde_json::json;
-use test_support::http;
+use test_support::{
+    builders::{opt_in, opt_out, request_id},
+    http,
+};
 use tonic::Code;
 
 use super::{
-    preference::opt_in,
     principals::ADA,
     rest::lookups,
-    support::{Node, assert_opted_out, assert_rejected, opt_out, request_id},
+    support::{Node, assert_opted_out, assert_rejected},
 };
 
 /// Covers `SetOptIn` and `SetPreferences`, each with a request ID generated before the opt-out.

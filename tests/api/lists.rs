@@ -6,18 +6,21 @@ use std::time::Duration;
 use refrain::{
     node::auth::{Permission, PrincipalEntry},
     proto::v1::{
-        ApproveChangeRequest, ConfigureNamespaceRequest, Decision, Evidence, GetPreferencesRequest,
-        Identifier, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows, NamespaceSettings,
-        PendingChange, ProposeChangeRequest, SetOptInRequest, SetOptOutRequest, UndoImport,
-        import_opt_outs_request::Part, pending_change::Change,
+        ConfigureNamespaceRequest, Decision, GetPreferencesRequest, Identifier, ImportHeader,
+        ImportOptOutsRequest, ImportRow, ImportRows, NamespaceSettings, SetOptInRequest,
+        UndoImport, import_opt_outs_request::Part, pending_change::Change,
     },
+};
+use test_support::builders::{
+    change_approval, change_proposal, check_request, email, evidence, opt_out, request_id, value,
+    with_token,
 };
 use tonic::Code;
 
 use super::{
     parent_namespace::add_company_and_brand,
-    principals::{entry, grant, with_token},
-    support::{Node, assert_rejected, check_request, email, request_id, value},
+    principals::{entry, grant},
+    support::{Node, assert_rejected},
 };
 
 const ADA: &str = "ada@example.com";
@@ -94,11 +97,7 @@ async fn wait_for_decision(
 #[tokio::test]
 async fn undoing_import_removes_only_its_opt_outs() {
     let node = node().await;
-    let out = SetOptOutRequest {
-        identifiers: vec![email(ADA)],
-        purposes: vec!["sale".to_owned()],
-        ..SetOptOutRequest::default()
-    };
+    let out = opt_out(ADA, "sale");
     let response = node.preferences().set_opt_out(with_token("ann", out)).await;
     response.expect("opted out");
     let rows = vec![
@@ -119,14 +118,11 @@ async fn undoing_import_removes_only_its_opt_outs() {
     let lists: Vec<&str> = records.iter().map(|record| record.list.as_str()).collect();
     assert_eq!(lists, ["", "crm"], "{records:?}");
 
-    let undo = |import_id: &str| ProposeChangeRequest {
-        change: Some(PendingChange {
-            change: Some(Change::UndoImport(UndoImport {
-                import_id: import_id.to_owned(),
-                ..UndoImport::default()
-            })),
-        }),
-        ..ProposeChangeRequest::default()
+    let undo = |import_id: &str| {
+        change_proposal(Change::UndoImport(UndoImport {
+            import_id: import_id.to_owned(),
+            ..UndoImport::default()
+        }))
     };
     let unknown = node
         .registry()
@@ -137,15 +133,7 @@ async fn undoing_import_removes_only_its_opt_outs() {
         .registry()
         .propose_change(with_token("ann", undo(&import_id)))
         .await;
-    let approve = || ApproveChangeRequest {
-        change_id: proposed
-            .as_ref()
-            .expect("proposed")
-            .get_ref()
-            .change_id
-            .clone(),
-        ..ApproveChangeRequest::default()
-    };
+    let approve = || change_approval(&proposed.as_ref().expect("proposed").get_ref().change_id);
     let alone = node
         .registry()
         .approve_change(with_token("ann", approve()))
@@ -162,22 +150,15 @@ async fn undoing_import_removes_only_its_opt_outs() {
 }
 
 async fn undo(node: &Node, import_id: String) {
-    let change = Some(Change::UndoImport(UndoImport {
+    let propose = change_proposal(Change::UndoImport(UndoImport {
         import_id,
         ..UndoImport::default()
     }));
-    let propose = ProposeChangeRequest {
-        change: Some(PendingChange { change }),
-        ..ProposeChangeRequest::default()
-    };
     let proposed = node
         .registry()
         .propose_change(with_token("ann", propose))
         .await;
-    let approve = ApproveChangeRequest {
-        change_id: proposed.expect("proposed").into_inner().change_id,
-        ..ApproveChangeRequest::default()
-    };
+    let approve = change_approval(&proposed.expect("proposed").into_inner().change_id);
     let approved = node
         .registry()
         .approve_change(with_token("bob", approve))
@@ -212,10 +193,7 @@ async fn parent_list_applies_in_child_until_person_is_removed() {
         namespace: "company".to_owned(),
         identifiers: vec![email(EVE)],
         purposes: vec!["sale".to_owned()],
-        evidence: Some(Evidence {
-            statement: "cancelled".to_owned(),
-            ..Evidence::default()
-        }),
+        evidence: Some(evidence("cancelled")),
         list: "suppressed".to_owned(),
         ..SetOptInRequest::default()
     };

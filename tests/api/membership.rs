@@ -8,10 +8,11 @@ use refrain::{
         audit_service_client::AuditServiceClient, watch_response::Item,
     },
 };
+use test_support::builders::with_token;
 use tonic::Code;
 
 use super::{
-    principals::{entry, grant, with_token},
+    principals::{entry, grant},
     support::{Node, assert_rejected},
 };
 

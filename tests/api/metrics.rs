@@ -2,11 +2,14 @@
 
 use refrain::node::auth::Permission;
 use serde_json::json;
-use test_support::http::{get, json, send};
+use test_support::{
+    builders::{check_request, opt_out, with_token},
+    http::{get, json, send},
+};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, check_request, opt_out},
+    principals::{grant, with_principals},
+    support::Node,
 };
 
 /// Fetches `/metrics` without credentials, which works over loopback if no principals are

@@ -5,18 +5,21 @@ use std::time::{Duration, SystemTime};
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        AddNamespaceRequest, CheckRequest, Event, GetScoresRequest, ListViolationsRequest,
-        Processing, ReportProcessingRequest, ReportProcessingResponse, ServiceScore, ViolationKind,
+        CheckRequest, Event, GetScoresRequest, ListViolationsRequest, Processing,
+        ReportProcessingRequest, ReportProcessingResponse, ServiceScore, ViolationKind,
         monitor_service_client::MonitorServiceClient,
     },
 };
 use serde_json::json;
-use test_support::http::{get, json as send_json, send};
+use test_support::{
+    builders::{check_request, email, report_request, with_token},
+    http::{get, json as send_json, send},
+};
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, assert_status, check_request, email},
+    principals::{grant, with_principals},
+    support::{Node, assert_status},
 };
 
 fn monitor(node: &Node) -> MonitorServiceClient<Channel> {
@@ -40,11 +43,7 @@ fn processed(address: &str, at: SystemTime) -> Processing {
 }
 
 fn batch(service: &str, reports: Vec<Processing>) -> ReportProcessingRequest {
-    ReportProcessingRequest {
-        service: service.to_owned(),
-        reports,
-        ..ReportProcessingRequest::default()
-    }
+    report_request(service, reports)
 }
 
 async fn report(
@@ -242,14 +241,7 @@ async fn invalid_reports_are_skipped_and_invalid_batches_end_stream() {
 #[tokio::test]
 async fn probe_reports_are_evaluated_but_not_recorded() {
     let node = Node::start().await;
-    let probe_namespace = AddNamespaceRequest {
-        namespace: "refrain-probe".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
-    node.registry()
-        .add_namespace(probe_namespace)
-        .await
-        .expect("added");
+    node.add_namespace("refrain-probe").await;
     let mut probe_batch = batch(
         "probe",
         vec![processed("ada@example.com", SystemTime::now())],

@@ -1,14 +1,17 @@
 //! Parent and child namespaces: an opt-out in the parent applies to every child.
 
 use refrain::proto::v1::{
-    AddNamespaceRequest, CheckRequest, ConfigureNamespaceRequest, Decision, GetTokensRequest,
-    Identifier, LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, Purpose,
-    PutPurposeRequest, SetOptOutRequest, identifier::Form,
+    CheckRequest, ConfigureNamespaceRequest, Decision, GetTokensRequest, Identifier,
+    LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, SetOptOutRequest,
+    identifier::Form,
+};
+use test_support::builders::{
+    check_request, email, new_purpose, opt_out, purpose_request, request_id, value,
 };
 use tonic::Code;
 
 use super::cli::{command_for, run};
-use super::support::{Node, assert_rejected, check_request, email, opt_out, request_id, value};
+use super::support::{Node, assert_rejected};
 
 const ADA: &str = "ada@example.com";
 
@@ -18,11 +21,7 @@ pub async fn add_company_and_brand(node: &Node) {
 
 async fn add_child(node: &Node, parent: &str, child: &str) {
     for namespace in [parent, child] {
-        let add = AddNamespaceRequest {
-            namespace: namespace.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
-        node.registry().add_namespace(add).await.expect("added");
+        node.add_namespace(namespace).await;
     }
     let configure = ConfigureNamespaceRequest {
         namespace: child.to_owned(),
@@ -119,14 +118,7 @@ async fn large_parent_opt_out_reaches_every_child() {
     }
     let purposes: Vec<_> = (0..64).map(|number| format!("p{number}")).collect();
     for name in purposes.iter().cloned() {
-        let put = PutPurposeRequest {
-            purpose: Some(Purpose {
-                name,
-                default_deny: Some(false),
-                ..Purpose::default()
-            }),
-            ..PutPurposeRequest::default()
-        };
+        let put = purpose_request(new_purpose(&name, false));
         node.registry().put_purpose(put).await.expect("put");
     }
     let addresses = (0..16).map(|number| email(&format!("{number}@example.com")));

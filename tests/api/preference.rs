@@ -4,23 +4,10 @@ use refrain::proto::v1::{
     Change, Decision, Evidence, GetPreferencesRequest, Reason, SetOptInRequest, SetOptOutRequest,
     Signal,
 };
+use test_support::builders::{check_request, email, opt_in, opt_out, request_id};
 use tonic::Code;
 
-use super::support::{
-    Node, assert_opted_out, assert_rejected, check_request, email, opt_out, request_id,
-};
-
-pub fn opt_in(address: &str, purpose: &str) -> SetOptInRequest {
-    SetOptInRequest {
-        identifiers: vec![email(address)],
-        purposes: vec![purpose.to_owned()],
-        evidence: Some(Evidence {
-            statement: "ticked the box".to_owned(),
-            ..Evidence::default()
-        }),
-        ..SetOptInRequest::default()
-    }
-}
+use super::support::{Node, assert_opted_out, assert_rejected};
 
 #[tokio::test]
 async fn retry_is_idempotent() {
@@ -326,14 +313,7 @@ async fn get_preferences_returns_decision_for_every_purpose() {
 #[tokio::test]
 async fn preference_is_scoped_to_its_namespace() {
     let node = Node::start().await;
-    let request = refrain::proto::v1::AddNamespaceRequest {
-        namespace: "brand-2".to_owned(),
-        ..Default::default()
-    };
-    node.registry()
-        .add_namespace(request)
-        .await
-        .expect("namespace");
+    node.add_namespace("brand-2").await;
     node.opt_out("ada@example.com", "sale").await;
     let mut check = check_request("ada@example.com", "sale");
     check.namespace = "brand-2".to_owned();

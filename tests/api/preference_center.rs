@@ -14,12 +14,15 @@ use refrain::{
     proto::v1::{CreatePageLinkRequest, ListEventsRequest, Reason},
 };
 use serde_json::{Value, json};
-use test_support::http::{Response, json as call, send};
+use test_support::{
+    builders::{self, with_token},
+    http::{Response, json as call, send},
+};
 
 use super::{
-    principals::{ADA, grant, with_principals, with_token},
+    principals::{ADA, grant, with_principals},
     rest::lookups::{email, revision},
-    support::{self, Node},
+    support::Node,
 };
 
 const BROWSER: [(&str, &str); 3] = [
@@ -244,7 +247,7 @@ async fn creating_link_requires_all_its_permissions() {
     for (name, _, allowed) in grants {
         for (for_site, allowed) in [false, true].into_iter().zip(allowed) {
             let request = CreatePageLinkRequest {
-                identifiers: vec![support::email(ADA)],
+                identifiers: vec![builders::email(ADA)],
                 for_site,
                 ..Default::default()
             };
@@ -336,7 +339,7 @@ async fn parent_namespace_form_records_event_in_child() {
     sent.assert_status(200);
     let request = ListEventsRequest {
         namespace: "brand".to_owned(),
-        identifiers: vec![support::email(ADA)],
+        identifiers: vec![builders::email(ADA)],
         ..Default::default()
     };
     let history = node.preferences().list_events(request).await.unwrap();

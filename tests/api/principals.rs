@@ -6,16 +6,19 @@ use refrain::{
         domain::{Namespace, Principal, PurposeName},
     },
     proto::v1::{
-        AddNamespaceRequest, BatchCheckRequest, CheckRequest, CheckStreamRequest, Decision,
-        Evidence, GetPreferencesRequest, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows,
-        InitRequest, ItemError, ListEventsRequest, ListNamespacesRequest, ListPurposesRequest,
-        Purpose, PutPurposeRequest, SetOptInRequest, SetOptOutRequest, WatchRequest,
-        batch_check_item, check_stream_response, import_opt_outs_request::Part,
+        BatchCheckRequest, CheckRequest, Decision, GetPreferencesRequest, ImportHeader,
+        ImportOptOutsRequest, ImportRows, InitRequest, ItemError, ListEventsRequest,
+        ListNamespacesRequest, ListPurposesRequest, SetOptInRequest, SetOptOutRequest,
+        WatchRequest, batch_check_item, check_stream_response, import_opt_outs_request::Part,
     },
 };
-use tonic::{Code, Request};
+use test_support::builders::{
+    check_request, email, evidence, import_row, new_namespace, new_purpose, opt_out,
+    purpose_request, request_id, stream_request, with_token,
+};
+use tonic::Code;
 
-use super::support::{Node, assert_rejected, check_request, email, opt_out, request_id};
+use super::support::{Node, assert_rejected};
 
 pub fn grant(
     permissions: &[Permission],
@@ -46,14 +49,6 @@ pub async fn with_principals(principals: impl IntoIterator<Item = (String, Vec<G
         }
     })
     .await
-}
-
-/// Wraps a message in a request with the given bearer token.
-pub fn with_token<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let value = format!("Bearer {token}").parse().expect("value");
-    request.metadata_mut().insert("authorization", value);
-    request
 }
 
 fn in_namespace(namespace: &str, request: SetOptOutRequest) -> SetOptOutRequest {
@@ -88,12 +83,8 @@ pub async fn mailer_and_root() -> Node {
     ])
     .await;
     for namespace in ["shop", "bank"] {
-        let add = AddNamespaceRequest {
-            namespace: namespace.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
         node.registry()
-            .add_namespace(with_token("root", add))
+            .add_namespace(with_token("root", new_namespace(namespace)))
             .await
             .expect("namespace");
     }
@@ -156,10 +147,7 @@ async fn grant_is_limited_to_its_namespace_and_purposes() {
         namespace: "shop".to_owned(),
         identifiers: vec![email(ADA)],
         purposes: vec!["marketing.email".to_owned()],
-        evidence: Some(Evidence {
-            statement: "asked".to_owned(),
-            ..Evidence::default()
-        }),
+        evidence: Some(evidence("asked")),
         ..SetOptInRequest::default()
     };
     assert_denied(
@@ -247,10 +235,8 @@ async fn batch_and_stream_authorize_each_check() {
         Some(batch_check_item::Result::Error(_))
     ));
 
-    let requests = ["sale", "marketing.email"].map(|purpose| CheckStreamRequest {
-        correlation_id: purpose.to_owned(),
-        check: Some(check(purpose)),
-    });
+    let requests =
+        ["sale", "marketing.email"].map(|purpose| stream_request(purpose, check(purpose)));
     let stream = node
         .decisions()
         .check_stream(with_token("mailer", tokio_stream::iter(requests)))
@@ -306,11 +292,7 @@ async fn import_requires_grant_for_every_purpose() {
             namespace: "shop".to_owned(),
             ..ImportHeader::default()
         });
-        let row = |purpose: &str| ImportRow {
-            identifiers: vec![email(ADA)],
-            purposes: vec![purpose.to_owned()],
-            ..ImportRow::default()
-        };
+        let row = |purpose: &str| import_row(ADA, purpose);
         let rows = Part::Rows(ImportRows {
             first_row: 0,
             rows: purposes.map(row).to_vec(),
@@ -337,23 +319,13 @@ async fn namespace_grant_cannot_make_cluster_wide_changes() {
     .await;
     let mut registry = node.registry();
     let add = |namespace: &str| {
-        let add = AddNamespaceRequest {
-            namespace: namespace.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
+        let add = new_namespace(namespace);
         let mut registry = node.registry();
         async move { registry.add_namespace(with_token("shop", add)).await }
     };
     add("shop").await.expect("the namespace should be granted");
     assert_denied(add("bank").await);
-    let put = PutPurposeRequest {
-        purpose: Some(Purpose {
-            name: "marketing.push".to_owned(),
-            default_deny: Some(false),
-            ..Purpose::default()
-        }),
-        ..PutPurposeRequest::default()
-    };
+    let put = purpose_request(new_purpose("marketing.push", false));
     assert_denied(registry.put_purpose(with_token("shop", put)).await);
     assert_denied(
         node.cluster()

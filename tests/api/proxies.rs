@@ -3,13 +3,16 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use refrain::{
     node::auth::Permission::{Check, Watch},
-    proto::v1::{Evidence, SetOptInRequest, SetOptOutRequest},
+    proto::v1::{SetOptInRequest, SetOptOutRequest},
 };
-use test_support::http::send_raw;
+use test_support::{
+    builders::{evidence, value},
+    http::send_raw,
+};
 
 use super::{
     principals::{entry, grant},
-    support::{Node, value},
+    support::Node,
 };
 
 #[tokio::test]
@@ -273,10 +276,7 @@ async fn consent_is_required_for_values_but_not_fragments() {
         let request = SetOptInRequest {
             identifiers: vec![value(kind, id)],
             purposes: vec!["profiling".to_owned()],
-            evidence: Some(Evidence {
-                statement: "ticked the box".to_owned(),
-                ..Evidence::default()
-            }),
+            evidence: Some(evidence("ticked the box")),
             ..SetOptInRequest::default()
         };
         node.preferences().set_opt_in(request).await.unwrap();

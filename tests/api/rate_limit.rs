@@ -7,13 +7,16 @@ use refrain::{
     node::auth::{Allowance, Permission, PrincipalEntry},
     proto::v1::{BatchCheckRequest, WatchRequest},
 };
-use test_support::http;
+use test_support::{
+    builders::{check_request, opt_out, with_token},
+    http,
+};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 use super::{
-    principals::{entry, grant, with_token},
-    support::{Node, assert_status, check_request, opt_out},
+    principals::{entry, grant},
+    support::{Node, assert_status},
 };
 
 const ADA: &str = "ada@example.com";

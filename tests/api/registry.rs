@@ -1,23 +1,21 @@
 //! Tests for `RegistryService`.
 
 use refrain::proto::v1::{
-    AddNamespaceRequest, Decision, ListNamespacesRequest, ListPurposesRequest, Purpose,
-    PutPurposeRequest, RemovePurposeRequest,
+    Decision, ListNamespacesRequest, ListPurposesRequest, Purpose, PutPurposeRequest,
+    RemovePurposeRequest,
+};
+use test_support::builders::{
+    check_request, new_namespace, new_purpose, purpose_request, request_id,
 };
 use tonic::Code;
 
-use super::support::{Node, assert_rejected, check_request, request_id};
+use super::support::{Node, assert_rejected};
 
 fn put(name: &str) -> PutPurposeRequest {
-    PutPurposeRequest {
-        purpose: Some(Purpose {
-            name: name.to_owned(),
-            description: "For a test.".to_owned(),
-            default_deny: Some(false),
-            ..Purpose::default()
-        }),
-        ..PutPurposeRequest::default()
-    }
+    purpose_request(Purpose {
+        description: "For a test.".to_owned(),
+        ..new_purpose(name, false)
+    })
 }
 
 /// When the registry is full, `ListPurposes` truncates descriptions. A client may list a purpose,
@@ -164,10 +162,7 @@ async fn invalid_purposes_are_rejected() {
 async fn adding_namespace_is_idempotent() {
     let node = Node::start().await;
     let add = |namespace: &str| {
-        let request = AddNamespaceRequest {
-            namespace: namespace.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
+        let request = new_namespace(namespace);
         async { node.registry().add_namespace(request).await }
     };
     let first = add("brand-2").await.expect("add").into_inner();

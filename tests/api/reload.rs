@@ -7,11 +7,12 @@ use refrain::{
     },
     proto::v1::{WatchRequest, watch_response::Item},
 };
+use test_support::builders::{check_request, opt_out, with_token};
 use tonic::{Code, Streaming};
 
 use super::{
-    principals::{entry, grant, with_token},
-    support::{Node, assert_rejected, assert_status, check_request},
+    principals::{entry, grant},
+    support::{Node, assert_rejected, assert_status},
 };
 
 fn principals(entries: &[(&str, Permission)]) -> Principals {
@@ -64,7 +65,7 @@ async fn reload_ends_only_streams_of_changed_principals() {
         .await
         .expect("the new grant applies");
 
-    let change = with_token("root", super::support::opt_out("ada@example.com", "sale"));
+    let change = with_token("root", opt_out("ada@example.com", "sale"));
     node.preferences()
         .set_opt_out(change)
         .await

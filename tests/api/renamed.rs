@@ -3,17 +3,20 @@
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        CheckResponse, CreateLinkRequest, Decision, ListPurposesRequest, Purpose,
-        PutPurposeRequest, RenamePurposeRequest, WatchRequest, watch_response::Item,
+        CheckResponse, Decision, ListPurposesRequest, RenamePurposeRequest, WatchRequest,
+        watch_response::Item,
     },
 };
-use test_support::http::send_raw;
+use test_support::{
+    builders::{check_request, link_request, new_purpose, opt_out, purpose_request, with_token},
+    http::send_raw,
+};
 use tonic::{Code, Status};
 
 use super::{
-    principals::{grant, with_principals, with_token},
+    principals::{grant, with_principals},
     stamp::{stamped, verify},
-    support::{Node, assert_rejected, check_request, email, opt_out},
+    support::{Node, assert_rejected},
 };
 
 const ADA: &str = "ada@example.com";
@@ -61,14 +64,7 @@ async fn rename_preserves_scope_of_grants() {
         .rename_purpose(with_token("root", rename()))
         .await;
     assert!(renamed.expect("renamed").into_inner().changed);
-    let child = PutPurposeRequest {
-        purpose: Some(Purpose {
-            name: format!("{NEW}.weekly"),
-            default_deny: Some(false),
-            ..Purpose::default()
-        }),
-        ..PutPurposeRequest::default()
-    };
+    let child = purpose_request(new_purpose(&format!("{NEW}.weekly"), false));
     node.registry()
         .put_purpose(with_token("old", child))
         .await
@@ -93,11 +89,7 @@ async fn rename_preserves_scope_of_grants() {
 #[tokio::test]
 async fn links_stamps_and_watches_survive_rename() {
     let node = Node::start().await;
-    let request = CreateLinkRequest {
-        identifiers: vec![email(ADA)],
-        purposes: vec![OLD.to_owned()],
-        ..CreateLinkRequest::default()
-    };
+    let request = link_request(ADA, &[OLD]);
     let link = node.preferences().create_link(request).await;
     let link = link.expect("create link").into_inner().path;
     let before = stamped(&node, "eve@example.com", OLD).await.stamp;

@@ -9,11 +9,12 @@ use refrain::{
         watch_service_client::WatchServiceClient,
     },
 };
+use test_support::builders::{email, with_token};
 use tonic::{Code, Status, Streaming, transport::Endpoint};
 
 use super::{
-    principals::{grant, with_principals, with_token},
-    support::{Node, assert_status, email},
+    principals::{grant, with_principals},
+    support::{Node, assert_status},
 };
 
 /// Starts a node with the principals `greedy` and `other`, and imports thousands of people.

@@ -20,11 +20,14 @@ use refrain::{
     client::Client,
     node::limits::CONNECTION_WINDOW_BYTES,
     proto::v1::{
-        CheckStreamRequest, CheckStreamResponse, Decision, ImportHeader, ImportOptOutsRequest,
-        ImportRow, ImportRows, Processing, ReportProcessingRequest, WatchRequest,
+        CheckStreamRequest, CheckStreamResponse, Decision, Processing,
         check_stream_response::Result as Answer, decision_service_client::DecisionServiceClient,
-        import_opt_outs_request::Part, monitor_service_client::MonitorServiceClient,
+        monitor_service_client::MonitorServiceClient,
     },
+};
+use test_support::builders::{
+    check_request, email, import_messages, import_row, report_request, request_id, stream_request,
+    watch_from,
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -35,7 +38,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{body::Body, transport::Endpoint};
 use tower::ServiceExt as _;
 
-use super::support::{Node, check_request, email, request_id};
+use super::support::Node;
 
 /// The number of messages sent before the first response is read.
 const COUNT: u64 = 20_000;
@@ -60,11 +63,8 @@ fn one_by_one<T: Send + 'static>(
     (messages, all_sent)
 }
 
-fn stream_request(address: &str) -> CheckStreamRequest {
-    CheckStreamRequest {
-        correlation_id: address.to_owned(),
-        check: Some(check_request(address, "sale")),
-    }
+fn check_item(address: &str) -> CheckStreamRequest {
+    stream_request(address, check_request(address, "sale"))
 }
 
 fn decision(response: &CheckStreamResponse) -> Decision {
@@ -77,8 +77,7 @@ fn decision(response: &CheckStreamResponse) -> Decision {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pipelined_checks_see_earlier_opt_out() {
     let node = Node::start().await;
-    let (first, all_sent) =
-        one_by_one((0..COUNT).map(|n| stream_request(&format!("{n}@example.com"))));
+    let (first, all_sent) = one_by_one((0..COUNT).map(|n| check_item(&format!("{n}@example.com"))));
     let (more, rest) = mpsc::channel(1);
     let stream = node
         .decisions()
@@ -92,7 +91,7 @@ async fn pipelined_checks_see_earlier_opt_out() {
 
     // Opt out, then queue one more check behind all the checks already sent on the stream.
     node.opt_out("late@example.com", "sale").await;
-    more.send(stream_request("late@example.com"))
+    more.send(check_item("late@example.com"))
         .await
         .expect("send");
     drop(more);
@@ -132,7 +131,7 @@ async fn unread_stream_does_not_block_other_calls() {
         let sent = Arc::clone(&sent);
         let endless = std::iter::repeat_with(move || {
             sent.fetch_add(1, Ordering::Relaxed);
-            stream_request("ada@example.com")
+            check_item("ada@example.com")
         });
         let (requests, _) = one_by_one(endless);
         let stream = client.check_stream(requests).await;
@@ -174,15 +173,16 @@ async fn reports_are_accepted_before_responses_are_read() {
     let now = std::time::SystemTime::now();
     // Use fewer messages, because reports are slow to evaluate.
     let count = COUNT / 4;
-    let batches = (0..count).map(move |n| ReportProcessingRequest {
-        service: "mailer".to_owned(),
-        reports: vec![Processing {
-            identifiers: vec![email(&format!("{n}@example.com"))],
-            purpose: "sale".to_owned(),
-            processed_at: Some(now.into()),
-            ..Processing::default()
-        }],
-        ..ReportProcessingRequest::default()
+    let batches = (0..count).map(move |n| {
+        report_request(
+            "mailer",
+            vec![Processing {
+                identifiers: vec![email(&format!("{n}@example.com"))],
+                purpose: "sale".to_owned(),
+                processed_at: Some(now.into()),
+                ..Processing::default()
+            }],
+        )
     });
     let (batches, all_sent) = one_by_one(batches);
     let mut monitor = MonitorServiceClient::new(node.channel.clone());
@@ -209,22 +209,8 @@ async fn reports_are_accepted_before_responses_are_read() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn import_accepts_one_row_per_frame() {
     let node = Node::start().await;
-    let header = Part::Header(ImportHeader {
-        import_id: request_id(),
-        ..ImportHeader::default()
-    });
-    let rows = (0..COUNT).map(|n| {
-        Part::Rows(ImportRows {
-            first_row: n,
-            rows: vec![ImportRow {
-                identifiers: vec![email(&format!("{n}@example.com"))],
-                purposes: vec!["sale".to_owned()],
-                ..ImportRow::default()
-            }],
-        })
-    });
-    let parts = std::iter::once(header).chain(rows);
-    let (messages, _) = one_by_one(parts.map(|part| ImportOptOutsRequest { part: Some(part) }));
+    let rows = (0..COUNT).map(|n| import_row(&format!("{n}@example.com"), "sale"));
+    let (messages, _) = one_by_one(import_messages(&request_id(), rows, 1).into_iter());
     let report = node.preferences().import_opt_outs(messages).await;
     let report = report.expect("import").into_inner();
     assert_eq!((report.rows, report.changed), (COUNT, COUNT), "{report:?}");
@@ -272,10 +258,7 @@ async fn unread_watches_do_not_block_checks() {
     let client = client.expect("client");
     let mut feeds = Vec::new();
     for _ in 0..4 {
-        let mut feed = client.watch(WatchRequest {
-            from_revision: 1,
-            ..WatchRequest::default()
-        });
+        let mut feed = client.watch(watch_from(1));
         feed.next().await.expect("an item").expect("an event");
         feeds.push(feed);
     }

@@ -3,16 +3,13 @@
 use refrain::{
     node::domain::value_sha256,
     proto::v1::{
-        CheckRequest, CheckResponse, Decision, Evidence, GetPreferencesRequest, GetTokensRequest,
-        Identifier, SetOptInRequest, SetOptOutRequest, identifier::Form,
+        CheckRequest, CheckResponse, Decision, GetPreferencesRequest, GetTokensRequest, Identifier,
+        SetOptInRequest, SetOptOutRequest, identifier::Form,
     },
 };
+use test_support::builders::{check_request, evidence, value};
 
-use super::{
-    parent_namespace::add_company_and_brand,
-    stamp::verify,
-    support::{Node, check_request, value},
-};
+use super::{parent_namespace::add_company_and_brand, stamp::verify, support::Node};
 
 const NUMBER: &str = "+1 202 555 0101";
 /// A number in another country with the same last ten digits as `NUMBER`.
@@ -51,10 +48,7 @@ async fn consent(node: &Node, identifier: Identifier, purpose: &str) {
     let request = SetOptInRequest {
         identifiers: vec![identifier],
         purposes: vec![purpose.to_owned()],
-        evidence: Some(Evidence {
-            statement: "said so".to_owned(),
-            ..Evidence::default()
-        }),
+        evidence: Some(evidence("said so")),
         ..SetOptInRequest::default()
     };
     let response = node.preferences().set_opt_in(request).await;

@@ -11,14 +11,15 @@ use refrain::node::{
     domain::Principal,
 };
 use test_support::{
+    builders::{check_request, with_token},
     http::send_raw,
     issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT},
 };
 use tonic::Code;
 
 use super::{
-    principals::{grant, with_token},
-    support::{Node, assert_rejected, check_request},
+    principals::grant,
+    support::{Node, assert_rejected},
 };
 
 /// Starts a node that grants `check` to tokens from `provider` with the given subject.

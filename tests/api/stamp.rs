@@ -5,17 +5,19 @@ use std::time::Duration;
 use refrain::{
     node::storage::{log::MemoryLog, memory::MemoryFiles, secrets::STAMPS},
     proto::v1::{
-        BatchCheckRequest, CheckRequest, CheckResponse, CheckStreamRequest, Decision,
-        ListStampKeysRequest, ListStampKeysResponse, StatusRequest, VerifyStampRequest,
-        VerifyStampResponse, batch_check_item, check_stream_response,
-        stamp_service_client::StampServiceClient,
+        BatchCheckRequest, CheckRequest, CheckResponse, Decision, ListStampKeysRequest,
+        ListStampKeysResponse, StatusRequest, VerifyStampRequest, VerifyStampResponse,
+        batch_check_item, check_stream_response, stamp_service_client::StampServiceClient,
     },
     stamp::{Claims, KeySet, PublicKey, SigningKey, Stamped},
 };
-use test_support::http::send_raw;
+use test_support::{
+    builders::{check_request, email, stream_request},
+    http::send_raw,
+};
 use tonic::{Code, Status, transport::Channel};
 
-use super::support::{Node, assert_rejected, check_request, email};
+use super::support::{Node, assert_rejected};
 
 pub const ADA: &str = "ada@example.com";
 pub const NEWS: &str = "marketing.email";
@@ -195,10 +197,7 @@ async fn batches_and_streams_return_requested_stamps() {
         .into_iter()
         .take(3)
         .enumerate()
-        .map(|(number, check)| CheckStreamRequest {
-            correlation_id: number.to_string(),
-            check: Some(check),
-        });
+        .map(|(number, check)| stream_request(number.to_string(), check));
     let requests: Vec<_> = requests.collect();
     let replies = node
         .decisions()

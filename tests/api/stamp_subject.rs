@@ -1,11 +1,12 @@
 //! A stamp is valid only for the person that it was issued for.
 
 use refrain::proto::v1::{Decision, Identifier, VerifyStampRequest, identifier};
+use test_support::builders::email;
 use tonic::Code;
 
 use super::{
     stamp::{ADA, NEWS, stamped, stamps},
-    support::{Node, assert_rejected, email},
+    support::{Node, assert_rejected},
 };
 
 #[tokio::test]

@@ -15,14 +15,17 @@ use refrain::{
         audit_service_client::AuditServiceClient,
     },
 };
-use test_support::http::get;
+use test_support::{
+    builders::{email, opt_out, value, with_token},
+    http::get,
+};
 use tonic::Code;
 
 use super::{
     parent_namespace::add_company_and_brand,
     preference_center::OffsetClock,
-    principals::{ADA, grant, with_principals, with_token},
-    support::{Node, assert_opted_out, assert_rejected, email, opt_out, value},
+    principals::{ADA, grant, with_principals},
+    support::{Node, assert_opted_out, assert_rejected},
 };
 
 const HOUR_MS: u64 = 3_600_000;

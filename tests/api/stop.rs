@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use refrain::proto::v1::{CheckStreamRequest, WatchRequest};
+use refrain::proto::v1::WatchRequest;
+use test_support::builders::{check_request, stream_request};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -10,7 +11,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use super::support::{Node, assert_status, check_request};
+use super::support::{Node, assert_status};
 
 #[tokio::test]
 async fn shutdown_ends_long_lived_calls_with_draining() {
@@ -22,10 +23,7 @@ async fn shutdown_ends_long_lived_calls_with_draining() {
         .expect("watch")
         .into_inner();
     let (sender, receiver) = mpsc::channel(1);
-    let check = CheckStreamRequest {
-        correlation_id: "a".to_owned(),
-        check: Some(check_request("ada@example.com", "sale")),
-    };
+    let check = stream_request("a", check_request("ada@example.com", "sale"));
     sender.send(check).await.expect("send");
     let responses = node
         .decisions()

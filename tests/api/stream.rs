@@ -3,21 +3,19 @@
 use std::{collections::HashSet, time::Duration};
 
 use refrain::proto::v1::{CheckStreamRequest, Decision, check_stream_response::Result as Answer};
+use test_support::builders::{check_request, stream_request};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-use super::support::{Node, assert_status, check_request};
+use super::support::{Node, assert_status};
 
-fn stream_request(
+fn check_item(
     correlation_id: impl Into<String>,
     address: &str,
     purpose: &str,
 ) -> CheckStreamRequest {
-    CheckStreamRequest {
-        correlation_id: correlation_id.into(),
-        check: Some(check_request(address, purpose)),
-    }
+    stream_request(correlation_id, check_request(address, purpose))
 }
 
 #[tokio::test]
@@ -25,7 +23,7 @@ async fn each_pipelined_check_gets_one_response() {
     let node = Node::start().await;
     node.opt_out("7@example.com", "sale").await;
     let requests: Vec<_> = (0..5_000)
-        .map(|n| stream_request(n.to_string(), &format!("{n}@example.com"), "sale"))
+        .map(|n| check_item(n.to_string(), &format!("{n}@example.com"), "sale"))
         .collect();
     let mut stream = node
         .decisions()
@@ -51,7 +49,7 @@ async fn stream_continues_after_invalid_checks() {
     let (requests, receiver) = mpsc::channel(8);
     let mut stream = {
         requests
-            .send(stream_request("a", "ada@example.com", "nothing"))
+            .send(check_item("a", "ada@example.com", "nothing"))
             .await
             .expect("send");
         let stream = node
@@ -82,7 +80,7 @@ async fn stream_continues_after_invalid_checks() {
     // A check sees a write made after the previous check on the same stream.
     for (correlation_id, decision) in [("c", Decision::Allow), ("d", Decision::Deny)] {
         requests
-            .send(stream_request(correlation_id, "ada@example.com", "sale"))
+            .send(check_item(correlation_id, "ada@example.com", "sale"))
             .await
             .expect("send");
         let response = stream.message().await.expect("answer").expect("one");
@@ -97,8 +95,8 @@ async fn stream_continues_after_invalid_checks() {
 async fn invalid_correlation_id_ends_stream_after_pending_responses() {
     let node = Node::start().await;
     let requests = vec![
-        stream_request("fits", "ada@example.com", "sale"),
-        stream_request("x".repeat(65), "ada@example.com", "sale"),
+        check_item("fits", "ada@example.com", "sale"),
+        check_item("x".repeat(65), "ada@example.com", "sale"),
     ];
     let stream = node
         .decisions()
@@ -121,7 +119,7 @@ async fn unread_responses_apply_backpressure() {
         // The responses are never read, so backpressure must eventually block the sender.
         while let Ok(Ok(())) = tokio::time::timeout(
             pause,
-            requests.send(stream_request("x".repeat(64), "ada@example.com", "sale")),
+            requests.send(check_item("x".repeat(64), "ada@example.com", "sale")),
         )
         .await
         {

@@ -11,17 +11,18 @@ use refrain::{
         storage::{log::MemoryLog, memory::MemoryFiles},
     },
     proto::v1::{
-        CheckRequest, CheckResponse, Identifier, ImportHeader, ImportOptOutsRequest, ImportRow,
-        ImportRows, SetOptOutRequest, SetOptOutResponse,
-        cluster_service_client::ClusterServiceClient,
-        decision_service_client::DecisionServiceClient, identifier::Form,
-        import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
+        CheckResponse, SetOptOutResponse, cluster_service_client::ClusterServiceClient,
+        decision_service_client::DecisionServiceClient,
+        preference_service_client::PreferenceServiceClient,
         registry_service_client::RegistryServiceClient, watch_service_client::WatchServiceClient,
     },
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::http::Server;
+use test_support::{
+    builders::{check_request, import_messages, import_row, new_namespace, opt_out, request_id},
+    http::Server,
+};
 use tonic::{
     Code, Status,
     transport::{Channel, Endpoint},
@@ -131,6 +132,11 @@ impl Node {
         ClusterServiceClient::new(self.channel.clone())
     }
 
+    pub async fn add_namespace(&self, name: &str) {
+        let added = self.registry().add_namespace(new_namespace(name)).await;
+        added.expect("add the namespace");
+    }
+
     /// Checks `purpose` for an email address.
     pub async fn check(&self, email: &str, purpose: &str) -> CheckResponse {
         let response = self.decisions().check(check_request(email, purpose)).await;
@@ -149,23 +155,8 @@ impl Node {
     /// Imports opt-outs of `sale` for `0@example.com`, `1@example.com` and so on. Each address
     /// produces one event.
     pub async fn opt_out_many(&self, count: u64) {
-        let row = |n: u64| ImportRow {
-            identifiers: vec![email(&format!("{n}@example.com"))],
-            purposes: vec!["sale".to_owned()],
-            ..ImportRow::default()
-        };
-        let header = Part::Header(ImportHeader {
-            import_id: request_id(),
-            ..ImportHeader::default()
-        });
-        let rows = (0..count).step_by(500).map(|first_row| {
-            let rows = (first_row..count.min(first_row + 500)).map(row).collect();
-            Part::Rows(ImportRows { first_row, rows })
-        });
-        let messages: Vec<_> = std::iter::once(header)
-            .chain(rows)
-            .map(|part| ImportOptOutsRequest { part: Some(part) })
-            .collect();
+        let rows = (0..count).map(|n| import_row(&format!("{n}@example.com"), "sale"));
+        let messages = import_messages(&request_id(), rows, 500);
         let report = self
             .preferences()
             .import_opt_outs(tokio_stream::iter(messages))
@@ -188,37 +179,6 @@ pub async fn connect(running: &RunningNode) -> Channel {
         .connect()
         .await
         .expect("connect")
-}
-
-pub fn email(address: &str) -> Identifier {
-    value("email", address)
-}
-
-pub fn value(kind: &str, value: &str) -> Identifier {
-    Identifier {
-        r#type: kind.to_owned(),
-        form: Some(Form::Value(value.to_owned())),
-    }
-}
-
-pub fn check_request(address: &str, purpose: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(address)],
-        purpose: purpose.to_owned(),
-        ..CheckRequest::default()
-    }
-}
-
-pub fn opt_out(address: &str, purpose: &str) -> SetOptOutRequest {
-    SetOptOutRequest {
-        identifiers: vec![email(address)],
-        purposes: vec![purpose.to_owned()],
-        ..SetOptOutRequest::default()
-    }
-}
-
-pub fn request_id() -> String {
-    uuid::Uuid::now_v7().to_string()
 }
 
 /// Asserts that a call was rejected with this code and reason, and that nothing was applied.

@@ -4,10 +4,11 @@ use refrain::proto::v1::{
     self, CheckAudienceRequest, ConnectorStatus, Decision, GetTokensRequest, Reason,
     identifier::Form, sync_service_client::SyncServiceClient,
 };
+use test_support::builders::email;
 use tonic::Code;
 
 use super::parent_namespace::add_company_and_brand;
-use super::support::{Node, assert_rejected, email};
+use super::support::{Node, assert_rejected};
 
 fn audience(namespace: &str, purpose: &str, addresses: &[&str]) -> CheckAudienceRequest {
     CheckAudienceRequest {

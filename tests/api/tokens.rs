@@ -2,14 +2,15 @@
 
 use futures::StreamExt as _;
 use refrain::{
-    client::{Client, identifier},
-    proto::v1::{CheckRequest, ListEventsRequest, WatchRequest},
+    client::Client,
+    proto::v1::{ListEventsRequest, WatchRequest},
 };
+use test_support::builders::{check_request, email, with_token};
 use tonic::{Code, Request};
 
 use super::{
-    principals::{ADA, mailer_and_root, with_token},
-    support::{Node, assert_rejected, check_request, email},
+    principals::{ADA, mailer_and_root},
+    support::{Node, assert_rejected},
 };
 
 #[tokio::test]
@@ -78,11 +79,7 @@ async fn client_sends_token_with_calls_and_watches() {
         };
         builder.build().expect("client")
     };
-    let request = || CheckRequest {
-        identifiers: vec![identifier::email(ADA)],
-        purpose: "marketing.email".to_owned(),
-        ..CheckRequest::default()
-    };
+    let request = || check_request(ADA, "marketing.email");
     client(Some("mailer"))
         .check(request())
         .await

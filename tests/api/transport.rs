@@ -6,11 +6,12 @@ use refrain::{
     node::domain::value_sha256,
     proto::v1::{BatchCheckRequest, CheckRequest, CheckResponse, Identifier, identifier::Form},
 };
+use test_support::builders::check_request;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use super::support::{Node, assert_rejected, assert_status, check_request};
+use super::support::{Node, assert_rejected, assert_status};
 
 /// A `CheckRequest` with bytes in place of strings, so that it can carry invalid UTF-8.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -8,20 +8,22 @@ use refrain::{
         domain::ServiceName,
     },
     proto::v1::{
-        ApproveChangeRequest, ApproveOverrideRequest, BatchCheckRequest, CheckRequest, Decision,
-        Event, EventKind, ExportRequest, Identifier, ListOverridesRequest, OverrideScope,
-        PendingChange, Processing, ProposeChangeRequest, ProposeOverrideRequest,
-        ProposeOverrideResponse, Purpose, Reason, ReportProcessingRequest, RevokeOverrideRequest,
-        audit_service_client::AuditServiceClient, batch_check_item,
+        ApproveOverrideRequest, BatchCheckRequest, CheckRequest, Decision, Event, EventKind,
+        ExportRequest, Identifier, ListOverridesRequest, Processing, ProposeOverrideResponse,
+        Reason, RevokeOverrideRequest, audit_service_client::AuditServiceClient, batch_check_item,
         monitor_service_client::MonitorServiceClient,
         override_service_client::OverrideServiceClient, pending_change::Change,
     },
 };
+use test_support::builders::{
+    change_approval, change_proposal, check_request, email, new_purpose, opt_out,
+    override_proposal, report_request, request_id, with_token,
+};
 use tonic::{Code, Status, transport::Channel};
 
 use super::{
-    principals::{ADA, entry, grant, with_principals, with_token},
-    support::{Node, assert_rejected, check_request, email, opt_out},
+    principals::{ADA, entry, grant, with_principals},
+    support::{Node, assert_rejected},
 };
 
 fn overrides(node: &Node) -> OverrideServiceClient<Channel> {
@@ -42,18 +44,8 @@ async fn propose_for(
     purpose: &str,
     subject: Option<Identifier>,
 ) -> Result<ProposeOverrideResponse, Status> {
-    let expires_at = SystemTime::now() + Duration::from_secs(600);
-    let request = ProposeOverrideRequest {
-        scope: Some(OverrideScope {
-            purposes: vec![purpose.to_owned()],
-            services: vec!["recall".to_owned()],
-            subject,
-            ..OverrideScope::default()
-        }),
-        reason: "a product recall".to_owned(),
-        expires_at: Some(expires_at.into()),
-        ..ProposeOverrideRequest::default()
-    };
+    let mut request = override_proposal(purpose);
+    request.scope.as_mut().expect("scope").subject = subject;
     let response = overrides(node)
         .propose_override(with_token(token, request))
         .await;
@@ -240,17 +232,16 @@ async fn override_applies_only_to_principals_of_its_service() {
 
     // Use a processing time far enough after the opt-out for it to be a violation.
     let at = SystemTime::now() + Duration::from_secs(10);
-    let report = ReportProcessingRequest {
-        service: "recall".to_owned(),
-        reports: vec![Processing {
+    let report = report_request(
+        "recall",
+        vec![Processing {
             identifiers: vec![email(ADA)],
             purpose: "sale".to_owned(),
             processed_at: Some(at.into()),
             decision_id,
             ..Processing::default()
         }],
-        ..ReportProcessingRequest::default()
-    };
+    );
     for (name, violations) in [("recall", 0), ("newsletter", 1)] {
         let mut client = MonitorServiceClient::new(node.channel.clone());
         let stream = tokio_stream::iter([report.clone()]);
@@ -318,7 +309,7 @@ async fn overrides_are_disabled_with_one_eligible_principal() {
     let off = Code::FailedPrecondition;
     let rejected = propose(&node, "alone", "sale").await;
     assert_rejected(rejected, off, "OVERRIDES_OFF");
-    let unknown_id = uuid::Uuid::now_v7().to_string();
+    let unknown_id = request_id();
     let rejected = approve(&node, "alone", &unknown_id).await;
     assert_rejected(rejected, off, "OVERRIDES_OFF");
     let mut client = overrides(&node);
@@ -331,17 +322,8 @@ async fn proposals_and_approvals_fail_without_principals() {
     let node = Node::start().await;
     let rejected = propose(&node, "nobody's", "sale").await;
     assert_rejected(rejected, Code::PermissionDenied, "PERMISSION_DENIED");
-    let profiling = Purpose {
-        name: "profiling".to_owned(),
-        default_deny: Some(false),
-        ..Purpose::default()
-    };
-    let change = ProposeChangeRequest {
-        change: Some(PendingChange {
-            change: Some(Change::Purpose(profiling)),
-        }),
-        ..ProposeChangeRequest::default()
-    };
+    let profiling = new_purpose("profiling", false);
+    let change = change_proposal(Change::Purpose(profiling));
     // Unauthenticated callers can neither propose nor approve. Otherwise, one user could act as
     // both parties by making one call with an access token and the other without.
     let mut registry = node.registry();
@@ -350,10 +332,7 @@ async fn proposals_and_approvals_fail_without_principals() {
         Code::FailedPrecondition,
         "SECOND_PRINCIPAL_REQUIRED",
     );
-    let approval = ApproveChangeRequest {
-        change_id: uuid::Uuid::now_v7().to_string(),
-        ..ApproveChangeRequest::default()
-    };
+    let approval = change_approval(&request_id());
     assert_rejected(
         registry.approve_change(approval).await,
         Code::FailedPrecondition,

@@ -2,13 +2,16 @@
 //! scanner.
 
 use refrain::proto::v1::{
-    CheckRequest, CreateLinkRequest, Decision, EventKind, Identifier, ListEventsRequest, Purpose,
-    PutPurposeRequest, Signal, StatusRequest, identifier::Form,
+    CheckRequest, CreateLinkRequest, Decision, EventKind, Identifier, ListEventsRequest, Signal,
+    StatusRequest, identifier::Form,
 };
-use test_support::http::{Response, send_raw};
+use test_support::{
+    builders::{email, link_request, new_purpose, purpose_request, value},
+    http::{Response, send_raw},
+};
 use tonic::Code;
 
-use super::support::{Node, assert_rejected, email, value};
+use super::support::{Node, assert_rejected};
 
 const ADA: &str = "ada@example.com";
 const FORM: &str = "Content-Type: application/x-www-form-urlencoded\r\n";
@@ -58,14 +61,6 @@ fn assert_page(response: &Response, code: u16, expected: &str) {
     ] {
         let body = response.body.replace("@media", "");
         assert!(!body.contains(forbidden), "{forbidden}: {}", response.body);
-    }
-}
-
-fn link_request(address: &str, purposes: &[&str]) -> CreateLinkRequest {
-    CreateLinkRequest {
-        identifiers: vec![email(address)],
-        purposes: purposes.iter().map(|&name| name.to_owned()).collect(),
-        ..CreateLinkRequest::default()
     }
 }
 
@@ -362,15 +357,8 @@ async fn unusable_link_is_not_created() {
     let mut names = Vec::new();
     for n in 0..8 {
         let name = format!("{}{n}", "a".repeat(127));
-        let purpose = Purpose {
-            name: name.clone(),
-            default_deny: Some(false),
-            ..Purpose::default()
-        };
-        let put = PutPurposeRequest {
-            purpose: Some(purpose),
-            ..PutPurposeRequest::default()
-        };
+        let purpose = new_purpose(&name, false);
+        let put = purpose_request(purpose);
         node.registry().put_purpose(put).await.expect("put");
         names.push(name);
     }

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use refrain::proto::v1::{
-    AddNamespaceRequest, Change, EventKind, ListEventsRequest, ListServicesRequest, SchemaFloor,
-    SetSchemaFloorRequest, WatchRequest, WatchResponse, watch_response::Item,
-    watch_service_client::WatchServiceClient,
+    Change, EventKind, ListEventsRequest, ListServicesRequest, SchemaFloor, SetSchemaFloorRequest,
+    WatchRequest, WatchResponse, watch_response::Item, watch_service_client::WatchServiceClient,
 };
+use test_support::builders::{email, new_namespace, opt_out, watch_from};
 use tonic::{Code, Streaming, transport::Endpoint};
 
-use super::support::{Node, assert_rejected, assert_status, email, opt_out};
+use super::support::{Node, assert_rejected, assert_status};
 
 async fn watch(node: &Node, request: WatchRequest) -> Streaming<WatchResponse> {
     node.watches()
@@ -36,10 +36,7 @@ async fn next_revision(items: &mut Streaming<WatchResponse>) -> u64 {
 }
 
 fn from(from_revision: u64) -> WatchRequest {
-    WatchRequest {
-        from_revision,
-        ..WatchRequest::default()
-    }
+    watch_from(from_revision)
 }
 
 #[tokio::test]
@@ -106,10 +103,7 @@ async fn snapshot_is_followed_by_live_events() {
 #[tokio::test]
 async fn filters_pass_only_matching_events() {
     let node = Node::start().await;
-    let namespace = AddNamespaceRequest {
-        namespace: "brand-2".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
+    let namespace = new_namespace("brand-2");
     node.registry()
         .add_namespace(namespace)
         .await

@@ -6,21 +6,20 @@ use futures::StreamExt as _;
 use refrain::{
     client::{Client, Outcome, identifier, reason},
     proto::v1::{
-        AddRequest, ApproveChangeRequest, ApproveOverrideRequest, ConfigureNamespaceRequest,
-        CreateLinkRequest, EraseEvidenceRequest, GetTokensRequest, LinkIdentifiersRequest,
-        NamespaceSettings, OverrideScope, OverrideState, PendingChange, ProposeChangeRequest,
-        ProposeOverrideRequest, Purpose, ReportSignalRequest, RevokeOverrideRequest, SchemaFloor,
-        SetPreferencesRequest, SetSchemaFloorRequest, Signal, VerifyStampRequest, WatchRequest,
-        WithdrawChangeRequest, identifier::Form, pending_change,
+        AddRequest, ApproveOverrideRequest, ConfigureNamespaceRequest, CreateLinkRequest,
+        EraseEvidenceRequest, GetTokensRequest, LinkIdentifiersRequest, NamespaceSettings,
+        OverrideScope, OverrideState, PendingChange, ProposeChangeRequest, ProposeOverrideRequest,
+        Purpose, ReportSignalRequest, RevokeOverrideRequest, SchemaFloor, SetPreferencesRequest,
+        SetSchemaFloorRequest, Signal, VerifyStampRequest, WatchRequest, WithdrawChangeRequest,
+        identifier::Form, pending_change,
     },
     stamp::{Claims, Stamped},
 };
+use test_support::builders::{change_approval, check_request, opt_out};
 use tonic::Code;
 
-use super::{
-    calls::{check_request, opt_out_request},
-    fake::{CLUSTER, Fake, Fault, error_status, error_status_with, key, noon},
-};
+use super::calls::{ADDRESS, PURPOSE};
+use super::fake::{CLUSTER, Fake, Fault, error_status, error_status_with, key, noon};
 
 /// Returns a client that authenticates as the principal `name`.
 fn client_for(node: &Fake, name: &str) -> Client {
@@ -39,17 +38,11 @@ fn lost_response() -> Fault {
 async fn every_call_sends_access_token() {
     let node = Fake::start();
     let client = client_for(&node, "s3cret");
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
     client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
-    client
-        .batch_check(vec![check_request("ada@example.com")])
+        .batch_check(vec![check_request(ADDRESS, PURPOSE)])
         .await;
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     client.health("").await.unwrap();
     let mut feed = client.watch(WatchRequest::default());
     feed.next().await.unwrap().unwrap();
@@ -148,10 +141,7 @@ async fn partial_failure_reports_applied_opt_outs() {
     let rejection = error_status_with(Code::NotFound, "PURPOSE_UNKNOWN", &metadata);
     node.fail([Fault::Reject(rejection)]);
     let client = node.client();
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.opted_out(), ["sale", "marketing"]);
     assert_eq!(
         (error.outcome(), error.attempts()),
@@ -160,10 +150,7 @@ async fn partial_failure_reports_applied_opt_outs() {
     );
     let rejection = error_status(Code::NotFound, "PURPOSE_UNKNOWN", "not_applied");
     node.fail([Fault::Reject(rejection)]);
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert!(error.opted_out().is_empty());
 }
 
@@ -198,10 +185,7 @@ async fn widening_change_requires_second_approver() {
     let node = Fake::start();
     let (ada, grace) = (client_for(&node, "ada"), client_for(&node, "grace"));
     let proposed = ada.propose_change(widening_change()).await.unwrap();
-    let approval = ApproveChangeRequest {
-        change_id: proposed.change_id,
-        ..Default::default()
-    };
+    let approval = change_approval(&proposed.change_id);
     let rejection = ada.approve_change(approval.clone()).await.unwrap_err();
     assert_eq!(rejection.reason(), "SECOND_PRINCIPAL_REQUIRED");
     let waiting = ada.pending_changes().await.unwrap().changes;
@@ -356,7 +340,7 @@ async fn verify_stamp_requires_fresh_valid_decision() {
         }
     };
     client
-        .opt_out(opt_out_request("grace@example.com"))
+        .opt_out(opt_out("grace@example.com", PURPOSE))
         .await
         .unwrap();
     let allowed = client.verify_stamp(stamp(1)).await.unwrap();

@@ -3,48 +3,28 @@
 use futures::StreamExt as _;
 use refrain::{
     client::{Cause, Client, Outcome, identifier, reason},
-    proto::v1::{
-        CheckRequest, Evidence, GetPreferencesRequest, ListEventsRequest, SetOptInRequest,
-        SetOptOutRequest, WatchRequest,
-    },
+    proto::v1::{GetPreferencesRequest, ListEventsRequest, SetOptInRequest},
 };
+use test_support::builders::{check_request, evidence, opt_out, watch_from};
 use tonic::Code;
 
 use super::fake::{Fake, Fault, error_status};
 
-pub fn check_request(address: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![identifier::email(address)],
-        purpose: "marketing.email".to_owned(),
-        ..Default::default()
-    }
-}
-
-pub fn opt_out_request(address: &str) -> SetOptOutRequest {
-    SetOptOutRequest {
-        identifiers: vec![identifier::email(address)],
-        purposes: vec!["marketing.email".to_owned()],
-        ..Default::default()
-    }
-}
+/// The person and the purpose of most requests.
+pub const ADDRESS: &str = "ada@example.com";
+pub const PURPOSE: &str = "marketing.email";
 
 #[tokio::test]
 async fn opt_out_denies_until_opt_in() {
     let node = Fake::start();
     let client = node.client();
-    let allowed = client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
+    let allowed = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
     assert_eq!(allowed.answer().decision_id, "made-up");
 
-    let response = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    let response = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     assert!(response.changed && response.revision == 1);
     let denied = client
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert!(matches!(&denied.cause, Cause::Decided(response) if response.revision == 1));
@@ -58,15 +38,9 @@ async fn opt_out_denies_until_opt_in() {
     let rejection = client.opt_in(opt_in.clone()).await.unwrap_err();
     assert_eq!(rejection.reason(), "EVIDENCE_REQUIRED");
     assert_eq!(rejection.outcome(), Outcome::NotApplied);
-    opt_in.evidence = Some(Evidence {
-        statement: "ticked the box".to_owned(),
-        ..Default::default()
-    });
+    opt_in.evidence = Some(evidence("ticked the box"));
     client.opt_in(opt_in).await.unwrap();
-    client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
 
     let identifiers = vec![identifier::email("ada@example.com")];
     let history = client
@@ -97,26 +71,17 @@ async fn client_settings_are_sent_with_each_request() {
         .schema_version(7)
         .build()
         .unwrap();
-    client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
     let expected = ("acme".to_owned(), "newsletter".to_owned(), 7);
     assert_eq!(node.model().last_caller, expected);
     node.model().last_caller = Default::default();
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     assert_eq!(node.model().last_caller, expected);
     node.model().last_caller = Default::default();
     let history = ListEventsRequest::default();
     client.list_events(history).await.unwrap();
     assert_eq!(node.model().last_caller, expected);
-    let mut feed = client.watch(WatchRequest {
-        from_revision: 1,
-        ..WatchRequest::default()
-    });
+    let mut feed = client.watch(watch_from(1));
     feed.next().await.unwrap().unwrap();
     // A watch does not inherit the client's namespace. With no namespace set, it covers all
     // namespaces.
@@ -132,13 +97,13 @@ async fn unknown_decisions_and_errors_deny() {
     for decision in [0, 3, 77, -1] {
         node.model().decision = Some(decision);
         let denied = client
-            .check(check_request("ada@example.com"))
+            .check(check_request(ADDRESS, PURPOSE))
             .await
             .unwrap_err();
         let error = denied.error().unwrap();
         assert_eq!(error.reason(), reason::ANSWER_INVALID);
         let denied = client
-            .batch_check(vec![check_request("ada@example.com")])
+            .batch_check(vec![check_request(ADDRESS, PURPOSE)])
             .await;
         assert!(denied[0].is_err());
     }
@@ -160,7 +125,7 @@ async fn unknown_decisions_and_errors_deny() {
         let before = node.calls();
         node.fail([Fault::Reject(error_status(code, "MADE_UP", "not_applied"))]);
         let denied = client
-            .check(check_request("ada@example.com"))
+            .check(check_request(ADDRESS, PURPOSE))
             .await
             .unwrap_err();
         let error = denied.error().unwrap();
@@ -173,12 +138,9 @@ async fn unknown_decisions_and_errors_deny() {
 async fn response_below_min_revision_denies() {
     let node = Fake::start();
     let client = node.client();
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     node.model().revision_offset = -1;
-    let mut request = check_request("grace@example.com");
+    let mut request = check_request("grace@example.com", PURPOSE);
     request.min_revision = 1;
     let denied = client.check(request).await.unwrap_err();
     assert_eq!(denied.error().unwrap().reason(), reason::ANSWER_INVALID);
@@ -188,16 +150,13 @@ async fn response_below_min_revision_denies() {
 async fn batch_check_returns_one_result_per_item() {
     let node = Fake::start();
     let client = node.client();
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
-    let mut bad = check_request("grace@example.com");
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
+    let mut bad = check_request("grace@example.com", PURPOSE);
     bad.purpose = "unknown.purpose".to_owned();
     let requests = vec![
-        check_request("ada@example.com"),
+        check_request(ADDRESS, PURPOSE),
         bad,
-        check_request("grace@example.com"),
+        check_request("grace@example.com", PURPOSE),
     ];
     let results = client.batch_check(requests.clone()).await;
     assert!(matches!(&results[0], Err(denied) if denied.answer().is_some()));

@@ -23,14 +23,13 @@ use refrain::{
     },
     proto::v1::CheckRequest,
 };
+use test_support::builders::{check_request, opt_out};
 use tokio::sync::oneshot;
 use tonic::Code;
 use tower::{Layer as _, Service, ServiceExt as _, limit::ConcurrencyLimit};
 
-use super::{
-    calls::{check_request, opt_out_request},
-    fake::{Fake, Fault, error_status},
-};
+use super::calls::{ADDRESS, PURPOSE};
+use super::fake::{Fake, Fault, error_status};
 
 /// A service that counts its calls and panics if it is called before `poll_ready`. Clones start out
 /// not ready.
@@ -86,7 +85,7 @@ impl Service<Request<String>> for CountingService {
 /// Builds a check for the email address in the request body, or returns `None` if the body is
 /// empty.
 fn extract_check(request: &Request<String>) -> Option<CheckRequest> {
-    (!request.body().is_empty()).then(|| check_request(request.body()))
+    (!request.body().is_empty()).then(|| check_request(request.body(), PURPOSE))
 }
 
 fn request_for(address: &str) -> Request<String> {
@@ -128,7 +127,7 @@ async fn denial_or_error_skips_inner_service() {
     let guard = layer(client).layer(inner);
 
     node.client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap();
     let denied = guard
@@ -205,7 +204,7 @@ async fn request_without_identifier_passes_only_if_configured() {
     assert_eq!(response.body(), "nothing");
     // Requests that do identify a person are still checked.
     node.client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap();
     let denied = open.oneshot(request_for("ada@example.com")).await.unwrap();
@@ -248,7 +247,7 @@ async fn backpressure_propagates_and_denial_releases_permit() {
     let (inner, calls) = CountingService::new();
     let mut guarded = layer(node.client()).layer(ConcurrencyLimit::new(inner, 1));
     node.client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap();
 
@@ -282,7 +281,7 @@ async fn guard_supports_non_http_requests() {
     let node = Fake::start();
     let guard = GuardLayer::new(
         node.client(),
-        |address: &String| Some(check_request(address)),
+        |address: &String| Some(check_request(address, PURPOSE)),
         |denied: Denied| Err(denied.answer().is_some()),
     )
     .hand_over(|address, allowed| address.push_str(&allowed.answer().decision_id));

@@ -4,6 +4,7 @@ use refrain::{
     client::{ImportStep, TaggedRow, identifier},
     proto::v1::{ImportHeader, ImportRow},
 };
+use test_support::builders::import_row;
 use tonic::Code;
 
 use super::fake::{Fake, Fault, error_status};
@@ -17,11 +18,7 @@ fn rows(count: u64) -> Vec<TaggedRow> {
         };
         TaggedRow {
             tag: number + 10,
-            row: ImportRow {
-                identifiers: vec![identifier::email(format!("p{number}@example.com"))],
-                purposes: vec![purpose.to_owned()],
-                ..ImportRow::default()
-            },
+            row: import_row(&format!("p{number}@example.com"), purpose),
         }
     };
     (0..count).map(row).collect()

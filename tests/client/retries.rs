@@ -9,15 +9,14 @@ use refrain::{
     client::{Outcome, reason},
     clock::Clock,
     node::domain::Millis,
-    proto::v1::{Processing, ReportProcessingRequest},
+    proto::v1::Processing,
 };
+use test_support::builders::{check_request, opt_out, report_request};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-use super::{
-    calls::{check_request, opt_out_request},
-    fake::{Fake, Fault, error_status, error_status_with},
-};
+use super::calls::{ADDRESS, PURPOSE};
+use super::fake::{Fake, Fault, error_status, error_status_with};
 
 /// A clock that is frozen at the Unix epoch.
 struct FrozenClock;
@@ -42,7 +41,7 @@ async fn retries_reuse_request_id() {
     ]);
     let response = node
         .client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap();
     let model = node.model();
@@ -70,10 +69,7 @@ async fn new_request_id_is_later_than_observed_writes() {
         id.get_timestamp().unwrap().to_unix().0
     };
     assert_eq!(made_at(&client.new_request_id()), 0);
-    let response = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    let response = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     assert_eq!(made_at(&response.request_id), 0);
     let received_at = u64::try_from(response.received_at.unwrap().seconds).unwrap();
     // The client's clock is behind, so the next request ID uses the server's timestamp plus one
@@ -89,11 +85,7 @@ async fn report_batch_with_unknown_outcome_is_not_retried() {
     let lost = error_status(Code::Unavailable, "OUTCOME_UNKNOWN", "unknown");
     one.fail([Fault::ApplyThenFail(lost)]);
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
-    let batch = || ReportProcessingRequest {
-        service: "shop".to_owned(),
-        reports: vec![Processing::default()],
-        ..ReportProcessingRequest::default()
-    };
+    let batch = || report_request("shop", vec![Processing::default()]);
     let error = client.report_processing(batch()).await.unwrap_err();
     assert_eq!(error.reason(), "OUTCOME_UNKNOWN");
     assert_eq!((error.outcome(), error.attempts()), (Outcome::Unknown, 1));
@@ -113,16 +105,13 @@ async fn call_fails_over_after_node_crash() {
     let (one, two) = Fake::pair();
     one.fail([Fault::ApplyThenCrash]);
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
-    let response = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    let response = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     assert_eq!(response.revision, 1);
     assert_eq!((one.calls(), two.calls()), (1, 1));
     assert_eq!(two.model().events.len(), 1);
     // Later calls go directly to the surviving node.
     client
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert_eq!(two.calls(), 2);
@@ -137,10 +126,7 @@ async fn hung_node_costs_one_attempt() {
         .build()
         .unwrap();
     let started = Instant::now();
-    client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
     assert!(started.elapsed() < Duration::from_secs(2));
 }
 
@@ -170,10 +156,7 @@ async fn leader_hint_is_followed_only_to_configured_endpoints() {
     let client = Fake::client_builder(&[&nodes[0], &nodes[1], &nodes[2]])
         .build()
         .unwrap();
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     let calls = nodes.each_ref().map(Fake::calls);
     assert_eq!((calls, unlisted.calls()), ([2, 0, 1], 0));
 }
@@ -187,10 +170,7 @@ async fn persistent_rejections_end_at_deadline_as_not_applied() {
         .build()
         .unwrap();
     let started = Instant::now();
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2));
     assert_eq!(error.reason(), "NO_QUORUM");
     assert_eq!(error.outcome(), Outcome::NotApplied);
@@ -222,10 +202,7 @@ async fn client_honors_retry_delay() {
     two.fail([retry_after(4 * pause)]);
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
     let started = Instant::now();
-    client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
     assert!(started.elapsed() >= pause);
     assert_eq!(one.calls() + two.calls(), 3);
 
@@ -233,10 +210,7 @@ async fn client_honors_retry_delay() {
     let hour = Duration::from_secs(60 * 60);
     let node = Fake::start();
     node.fail([retry_after(hour)]);
-    let error = node
-        .client()
-        .opt_out(opt_out_request("ada@example.com"))
-        .await;
+    let error = node.client().opt_out(opt_out(ADDRESS, PURPOSE)).await;
     let error = error.unwrap_err();
     assert_eq!((error.retry_after(), error.attempts()), (Some(hour), 1));
     assert_eq!(error.outcome(), Outcome::NotApplied);
@@ -251,7 +225,7 @@ async fn earlier_error_is_reported_if_last_attempt_times_out() {
         .build()
         .unwrap();
     let denied = client
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     let error = denied.error().unwrap();
@@ -260,10 +234,7 @@ async fn earlier_error_is_reported_if_last_attempt_times_out() {
     // Inject the same faults into a write. The outcome is unknown, because the attempt that timed
     // out may have been applied.
     node.fail([Fault::Reject(no_quorum()), Fault::Hang]);
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.reason(), "NO_QUORUM");
     assert_eq!(error.outcome(), Outcome::Unknown);
 }
@@ -276,10 +247,7 @@ async fn attempts_are_limited() {
         .attempts_max(3)
         .build()
         .unwrap();
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!((error.attempts(), node.calls()), (3, 3));
 }
 
@@ -294,10 +262,7 @@ async fn last_attempt_is_not_followed_by_backoff() {
         .attempts_max(1)
         .build()
         .unwrap();
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!((error.attempts(), node.calls()), (1, 1));
 }
 
@@ -318,7 +283,7 @@ async fn later_rejection_keeps_outcome_unknown() {
     ]);
     let error = node
         .client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert_eq!(error.reason(), "NAMESPACE_UNKNOWN");
@@ -332,7 +297,7 @@ async fn write_error_without_error_info_has_unknown_outcome() {
     node.fail([Fault::Reject(Status::failed_precondition("a proxy"))]);
     let error = node
         .client()
-        .opt_out(opt_out_request("ada@example.com"))
+        .opt_out(opt_out(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert_eq!((error.outcome(), error.reason()), (Outcome::Unknown, ""));
@@ -340,7 +305,7 @@ async fn write_error_without_error_info_has_unknown_outcome() {
     node.fail([Fault::Reject(Status::failed_precondition("a proxy"))]);
     let denied = node
         .client()
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert_eq!(denied.error().unwrap().outcome(), Outcome::NotApplied);
@@ -354,26 +319,20 @@ async fn outcome_is_unknown_after_disconnect_but_not_connect_failure() {
         .build()
         .unwrap();
     node.fail([Fault::ApplyThenCrash]);
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::Unknown);
     assert!(
         !error.is_unreachable(),
         "the first attempt reached the node: {error}"
     );
 
-    let error = client
-        .opt_out(opt_out_request("ada@example.com"))
-        .await
-        .unwrap_err();
+    let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NotApplied);
     assert_eq!(error.reason(), reason::CONNECTION_FAILED);
     assert!(error.is_unreachable());
     assert!(error.to_string().contains(&node.uri()), "{error}");
     let denied = client
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert!(denied.error().unwrap().is_unreachable());
@@ -400,17 +359,14 @@ async fn maximum_durations_do_not_overflow() {
         .build()
         .unwrap();
     node.fail([Fault::Reject(no_quorum())]);
-    client
-        .check(check_request("ada@example.com"))
-        .await
-        .unwrap();
+    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
     let client = Fake::client_builder(&[&node])
         .backoff(forever, forever)
         .build()
         .unwrap();
     node.fail([Fault::Reject(no_quorum())]);
     let denied = client
-        .check(check_request("ada@example.com"))
+        .check(check_request(ADDRESS, PURPOSE))
         .await
         .unwrap_err();
     assert_eq!(denied.error().unwrap().reason(), "NO_QUORUM");

@@ -7,12 +7,11 @@ use refrain::{
     client::{Error, Seen},
     proto::v1::WatchRequest,
 };
+use test_support::builders::{opt_out, watch_from};
 use tonic::Code;
 
-use super::{
-    calls::opt_out_request,
-    fake::{Fake, Fault, error_status, error_status_with},
-};
+use super::calls::PURPOSE;
+use super::fake::{Fake, Fault, error_status, error_status_with};
 
 /// Collects all items except heartbeats, up to and including the event at revision `last`.
 async fn until(feed: &mut BoxStream<'static, Result<Seen, Error>>, last: u64) -> Vec<Seen> {
@@ -42,7 +41,7 @@ pub async fn opt_out_many(node: &Fake, count: u32) {
     for number in 0..count {
         let address = format!("p{number}@example.com");
         node.client()
-            .opt_out(opt_out_request(&address))
+            .opt_out(opt_out(&address, PURPOSE))
             .await
             .unwrap();
     }
@@ -55,10 +54,7 @@ async fn watch_resumes_after_stream_ends() {
     one.fail([Fault::EndFeedAfter(2)]);
     two.fail([Fault::EndFeedAfter(1)]);
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
-    let mut feed = client.watch(WatchRequest {
-        from_revision: 1,
-        ..Default::default()
-    });
+    let mut feed = client.watch(watch_from(1));
     let seen = until(&mut feed, 5).await;
     assert_eq!(revisions(&seen), [1, 2, 3, 4, 5]);
     let interruptions = seen
@@ -73,10 +69,7 @@ async fn watch_fails_over_without_missing_events() {
     let (one, two) = Fake::pair();
     opt_out_many(&one, 2).await;
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
-    let mut feed = client.watch(WatchRequest {
-        from_revision: 1,
-        ..Default::default()
-    });
+    let mut feed = client.watch(watch_from(1));
     assert_eq!(revisions(&until(&mut feed, 2).await), [1, 2]);
     one.kill();
     opt_out_many(&two, 2).await;
@@ -96,7 +89,7 @@ async fn interrupted_snapshot_restarts() {
     let watcher = tokio::spawn(async move { until(&mut feed, 4).await });
     tokio::time::sleep(Duration::from_millis(200)).await;
     node.client()
-        .opt_out(opt_out_request("late@example.com"))
+        .opt_out(opt_out("late@example.com", PURPOSE))
         .await
         .unwrap();
     let seen = watcher.await.unwrap();
@@ -133,10 +126,7 @@ async fn compacted_revision_fails_only_if_all_endpoints_agree() {
     };
     let client = Fake::client_builder(&[&one, &two]).build().unwrap();
     opt_out_many(&one, 1).await;
-    let from_one = WatchRequest {
-        from_revision: 1,
-        ..Default::default()
-    };
+    let from_one = watch_from(1);
     // If only one node has compacted the revision, the watch fails over to the other node.
     one.fail([compacted()]);
     let mut feed = client.watch(from_one.clone());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-use test_support::{Cluster, TEST_TIMEOUT, channel, eventually, not_denied, opt_out};
+use test_support::{Cluster, TEST_TIMEOUT, channel, eventually, not_denied, retryable_opt_out};
 use tokio::sync::Mutex;
 
 const WRITERS: usize = 64;
@@ -38,7 +38,7 @@ async fn write(addresses: Vec<String>, first: usize, state: Arc<WriterState>) {
             "s{}@example.com",
             state.next.fetch_add(1, Ordering::Relaxed)
         );
-        let request = opt_out(&subject);
+        let request = retryable_opt_out(&subject);
         let started = loop {
             let started = Instant::now();
             let mut request = tonic::Request::new(request.clone());

@@ -10,9 +10,11 @@ use refrain::proto::v1::{
 };
 use serde_json::{Value, json};
 use test_support::{
-    Node, channel,
+    Node,
+    builders::{check_request, email},
+    channel,
     collector::Collector,
-    email, eventually, expect,
+    eventually, expect,
     http::{blocking, get, send_raw},
     token_key,
 };
@@ -127,10 +129,8 @@ fn assert_rest_does_not_leak(node: &Node) {
 async fn assert_stamp_verification_does_not_leak(node: &Node) {
     let mut decisions = DecisionServiceClient::new(channel(&node.client).unwrap());
     let check = CheckRequest {
-        identifiers: vec![email(ADDRESS)],
-        purpose: "marketing.email".to_owned(),
         want_stamp: true,
-        ..CheckRequest::default()
+        ..check_request(ADDRESS, "marketing.email")
     };
     // Retry, because a node has no signing key right after startup.
     let stamp = loop {

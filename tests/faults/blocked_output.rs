@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fcntl_setfl, mknodat};
-use test_support::{Node, binary, channel, opt_out, serve_args, skip, token_key};
+use test_support::{Node, binary, channel, retryable_opt_out, serve_args, skip, token_key};
 use tokio::time::{sleep, timeout};
 
 use crate::disk::Shim;
@@ -109,7 +109,7 @@ async fn failed_sync_exits_with_blocked_output() {
         Node::start_in(&data, &key, &[], shim.environment(&trigger, Path::new(""))).await;
     node.until_ready().await;
     File::create(&trigger).unwrap();
-    let change = opt_out("ada@example.com");
+    let change = retryable_opt_out("ada@example.com");
     let mut client = PreferenceServiceClient::new(channel(&node.client).unwrap());
     let changed = timeout(HANG_TIMEOUT, client.set_opt_out(change)).await;
     assert!(

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use test_support::{
+    builders::request_id,
     invariants::history::{Call, CallTiming, Change, Node, Outcome},
     workload::{
         calls,
@@ -168,7 +169,7 @@ impl Client {
             Role::Random | Role::Probe => self.subject(),
         };
         WriteRequest {
-            id: uuid::Uuid::now_v7().to_string(),
+            id: request_id(),
             change,
             subject,
             purposes,

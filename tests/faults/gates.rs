@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use refrain::client::Client;
 use refrain::proto::v1::{CheckRequest, SetOptOutRequest};
 use rustix::process::{Signal, kill_process};
-use test_support::{email, eventually, gated::Gated};
+use test_support::{builders::email, eventually, gated::Gated};
 use tokio::{sync::Semaphore, task::JoinSet, time::sleep};
 
 const FAULTS: [&str; 5] = [

@@ -8,13 +8,17 @@
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::{
-    CheckRequest, CheckStreamRequest, CheckStreamResponse, Decision, WatchRequest, WatchResponse,
+    CheckStreamRequest, CheckStreamResponse, Decision, WatchRequest, WatchResponse,
     check_stream_response::Result as Checked, decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient, watch_response::Item,
     watch_service_client::WatchServiceClient,
 };
 use rustix::process::Signal;
-use test_support::{Node, TEST_TIMEOUT, channel, check, email, eventually, opt_out};
+use test_support::{
+    Node, TEST_TIMEOUT,
+    builders::{check_request, stream_request},
+    channel, check, eventually, retryable_opt_out,
+};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -49,14 +53,6 @@ struct LeaderStreams {
     feed: Streaming<WatchResponse>,
 }
 
-fn check_request(person: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(person)],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
-    }
-}
-
 impl LeaderStreams {
     /// Opens the check and watch streams, and asserts that an initial check is allowed.
     async fn open(node: &Node, person: &str) -> Self {
@@ -86,10 +82,7 @@ impl LeaderStreams {
 
     async fn submit(&self, person: &str, when: &str, times: usize) {
         for _ in 0..times {
-            let check_request = CheckStreamRequest {
-                correlation_id: when.to_owned(),
-                check: Some(check_request(person)),
-            };
+            let check_request = stream_request(when, check_request(person, "analytics"));
             self.submit.send(check_request).await.unwrap();
         }
     }
@@ -145,7 +138,7 @@ fn allows(result: Option<&Checked>) -> bool {
 
 /// Retries an opt-out across `addresses` until it is acknowledged, and returns its revision.
 async fn opt_out_with_retries(addresses: Vec<String>, person: String) -> u64 {
-    let change = opt_out(&person);
+    let change = retryable_opt_out(&person);
     let began = Instant::now();
     for address in addresses.iter().cycle() {
         let mut client = PreferenceServiceClient::new(channel(address).unwrap());
@@ -206,7 +199,7 @@ async fn paused_leader_never_allows_on_open_stream() {
             streams.submit(&person, "late", BATCH_SIZE).await;
             for _ in 0..UNARY_CHECKS {
                 let mut client = streams.client.clone();
-                let check_request = check_request(&person);
+                let check_request = check_request(&person, "analytics");
                 unary.spawn(async move { client.check(check_request).await });
             }
             sleep(paused_for.saturating_sub(stopped.elapsed())).await;

@@ -6,12 +6,16 @@ use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt as _, stream};
 use refrain::proto::v1::{
-    CheckRequest, CheckStreamRequest, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows,
-    check_stream_response::Result as Checked, decision_service_client::DecisionServiceClient,
-    import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
+    CheckStreamRequest, check_stream_response::Result as Checked,
+    decision_service_client::DecisionServiceClient,
+    preference_service_client::PreferenceServiceClient,
 };
 use rustix::process::{Signal, kill_process};
-use test_support::{Cluster, channel, email};
+use test_support::{
+    Cluster,
+    builders::{check_request, import_messages, import_row, request_id, stream_request},
+    channel,
+};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
@@ -31,13 +35,11 @@ fn one_by_one<T>(messages: impl Iterator<Item = T>) -> impl Stream<Item = T> {
 }
 
 fn check_requests() -> impl Iterator<Item = CheckStreamRequest> {
-    (0..COUNT).map(|n| CheckStreamRequest {
-        correlation_id: n.to_string(),
-        check: Some(CheckRequest {
-            identifiers: vec![email(&format!("{n}@example.com"))],
-            purpose: "analytics".to_owned(),
-            ..CheckRequest::default()
-        }),
+    (0..COUNT).map(|n| {
+        stream_request(
+            n.to_string(),
+            check_request(&format!("{n}@example.com"), "analytics"),
+        )
     })
 }
 
@@ -67,23 +69,8 @@ async fn streams_complete_while_leader_is_paused() {
         }
         answered.len() as u64
     };
-    let header = Part::Header(ImportHeader {
-        import_id: uuid::Uuid::now_v7().to_string(),
-        ..ImportHeader::default()
-    });
-    let rows = (0..COUNT).map(|first_row| {
-        let row = ImportRow {
-            identifiers: vec![email(&format!("{first_row}@example.com"))],
-            purposes: vec!["sale".to_owned()],
-            ..ImportRow::default()
-        };
-        Part::Rows(ImportRows {
-            first_row,
-            rows: vec![row],
-        })
-    });
-    let parts = std::iter::once(header).chain(rows);
-    let rows = parts.map(|part| ImportOptOutsRequest { part: Some(part) });
+    let rows = (0..COUNT).map(|n| import_row(&format!("{n}@example.com"), "sale"));
+    let rows = import_messages(&request_id(), rows, 1).into_iter();
     let import = async {
         let report = preferences.import_opt_outs(one_by_one(rows)).await;
         report.unwrap().into_inner().changed

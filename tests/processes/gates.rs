@@ -10,7 +10,10 @@ use refrain::proto::v1::{
 };
 use rustix::process::Signal;
 use test_support::{
-    channel, email, eventually, expect, fetch, gated::Gated, get_page, http_client, refrain,
+    builders::{check_request, email, report_request, stream_request},
+    channel, eventually, expect, fetch,
+    gated::Gated,
+    get_page, http_client, refrain,
 };
 
 fn run(address: &str, line: &str, status: i32) -> String {
@@ -28,16 +31,8 @@ async fn start() -> (Gated, String) {
     (gated, node)
 }
 
-fn check_request(name: &str, purpose: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(&format!("{name}@example.com"))],
-        purpose: purpose.to_owned(),
-        ..Default::default()
-    }
-}
-
 fn check_locally(gate: &Gate, name: &str) -> Answer {
-    gate.check(&check_request(name, "").identifiers, "marketing.email")
+    gate.check(&[email(&format!("{name}@example.com"))], "marketing.email")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,9 +103,9 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
     );
     let responses = filter
         .ask_all(vec![
-            check_request("bob", "marketing"),
-            check_request("ada", "marketing"),
-            check_request("bob", "sale"),
+            check_request("bob@example.com", "marketing"),
+            check_request("ada@example.com", "marketing"),
+            check_request("bob@example.com", "sale"),
         ])
         .await;
     assert_eq!(
@@ -127,11 +122,7 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         ..Default::default()
     };
     let judged = client
-        .report_processing(v1::ReportProcessingRequest {
-            service: "mailer".to_owned(),
-            reports: vec![report],
-            ..Default::default()
-        })
+        .report_processing(report_request("mailer", vec![report]))
         .await
         .unwrap();
     assert!(
@@ -156,7 +147,9 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
         0,
     );
     assert_eq!(check_locally(&gate, "kim"), Answer::Ask);
-    gate.ask(check_request("kim", "marketing")).await.unwrap();
+    gate.ask(check_request("kim@example.com", "marketing"))
+        .await
+        .unwrap();
 
     run(&node, "namespace configure default --phone-country DE", 0);
     assert_eq!(gate.check_person(&person, "sale"), Answer::Ask);
@@ -177,7 +170,7 @@ async fn gate_applies_restrictions_before_write_is_acknowledged() {
     assert_eq!(check_locally(&filter, "eve"), Answer::Ask);
     run(&node, "schema floor 1", 0);
     assert_eq!(
-        gate.ask(check_request("joe", "sale"))
+        gate.ask(check_request("joe@example.com", "sale"))
             .await
             .unwrap_err()
             .error()
@@ -238,7 +231,7 @@ async fn sidecar_serves_same_api_as_node() {
         );
         assert_eq!(
             by_socket
-                .batch_check(vec![check_request("ada", "sale")])
+                .batch_check(vec![check_request("ada@example.com", "sale")])
                 .await[0]
                 .is_ok(),
             allows
@@ -262,10 +255,10 @@ async fn sidecar_serves_same_api_as_node() {
             .0,
             if allows { 200 } else { 403 }
         );
-        let request = tokio_stream::iter([v1::CheckStreamRequest {
-            correlation_id: "1".to_owned(),
-            check: Some(check_request("ada", "sale")),
-        }]);
+        let request = tokio_stream::iter([stream_request(
+            "1",
+            check_request("ada@example.com", "sale"),
+        )]);
         let response = DecisionServiceClient::new(channel(&sidecar.address).unwrap())
             .check_stream(request)
             .await
@@ -293,7 +286,7 @@ async fn sidecar_serves_same_api_as_node() {
     let stamped = by_socket
         .check(CheckRequest {
             want_stamp: true,
-            ..check_request("bob", "sale")
+            ..check_request("bob@example.com", "sale")
         })
         .await
         .unwrap();
@@ -330,7 +323,7 @@ async fn gate_decides_under_former_purpose_names() {
     ] {
         run(&node, line, 0);
     }
-    let decide = |name, purpose| gate.check(&check_request(name, "").identifiers, purpose);
+    let decide = |name, purpose| gate.check(&[email(&format!("{name}@example.com"))], purpose);
     for purpose in [
         "offers.mail",
         "offers.email",
@@ -346,7 +339,7 @@ async fn gate_decides_under_former_purpose_names() {
 
     // The decision ID is bound to the purpose name used in the request.
     let allowed = gate
-        .ask(check_request("bob", "marketing.email"))
+        .ask(check_request("bob@example.com", "marketing.email"))
         .await
         .unwrap();
     let report = v1::Processing {
@@ -356,11 +349,7 @@ async fn gate_decides_under_former_purpose_names() {
         processed_at: Some(refrain::node::lists::now()),
         ..Default::default()
     };
-    let request = v1::ReportProcessingRequest {
-        service: "mailer".to_owned(),
-        reports: vec![report],
-        ..Default::default()
-    };
+    let request = report_request("mailer", vec![report]);
     let result = client.report_processing(request).await.unwrap();
     assert!(
         result.violations.is_empty() && result.refused.is_empty(),

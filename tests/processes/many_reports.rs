@@ -5,22 +5,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use refrain::proto::v1::{
-    CheckRequest, Processing, ReportProcessingRequest,
-    decision_service_client::DecisionServiceClient, monitor_service_client::MonitorServiceClient,
+    CheckRequest, Processing, decision_service_client::DecisionServiceClient,
+    monitor_service_client::MonitorServiceClient,
 };
-use test_support::{Cluster, channel, email};
+use test_support::{
+    Cluster,
+    builders::{check_request, email, report_request},
+    channel,
+};
 
 const BATCH: u64 = 1_000;
 /// Number of concurrent clients, each sending checks back to back.
 const CALLERS: usize = 4;
 const BASELINE_DURATION: Duration = Duration::from_secs(20);
 
-fn check_request() -> CheckRequest {
+fn shop_check() -> CheckRequest {
     CheckRequest {
-        identifiers: vec![email("ada@example.com")],
-        purpose: "analytics".to_owned(),
         service: "shop".to_owned(),
-        ..CheckRequest::default()
+        ..check_request("ada@example.com", "analytics")
     }
 }
 
@@ -53,7 +55,7 @@ async fn check_throughput_during_million_reports() {
             let mut client = DecisionServiceClient::new(channel(node).unwrap());
             tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    client.check(check_request()).await.unwrap();
+                    client.check(shop_check()).await.unwrap();
                     checks.fetch_add(1, Ordering::Relaxed);
                 }
             })
@@ -61,7 +63,7 @@ async fn check_throughput_during_million_reports() {
         .collect();
     let mut client = DecisionServiceClient::new(channel(node).unwrap());
     let decision_id = client
-        .check(check_request())
+        .check(shop_check())
         .await
         .unwrap()
         .into_inner()
@@ -73,11 +75,7 @@ async fn check_throughput_during_million_reports() {
         decision_id,
         ..Processing::default()
     };
-    let batch = ReportProcessingRequest {
-        service: "shop".to_owned(),
-        reports: vec![report; usize::try_from(BATCH).unwrap()],
-        ..ReportProcessingRequest::default()
-    };
+    let batch = report_request("shop", vec![report; usize::try_from(BATCH).unwrap()]);
     tokio::time::sleep(Duration::from_secs(3)).await;
 
     let before = Span::begin(&checks);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::{
     Cluster, Node, channel, eventually, expect,
     http::{blocking, send_raw},
-    opt_out,
+    retryable_opt_out,
 };
 
 const ONE_CLICK: (&str, &str) = (
@@ -112,7 +112,7 @@ async fn opt_outs_spooled_without_quorum_are_replayed() {
         "{output}"
     );
     let mut preferences = PreferenceServiceClient::new(channel(&last.client).unwrap());
-    let mut request = tonic::Request::new(opt_out("cy@example.com"));
+    let mut request = tonic::Request::new(retryable_opt_out("cy@example.com"));
     request.set_timeout(std::time::Duration::from_millis(200));
     let rejected = preferences.set_opt_out(request).await.unwrap_err();
     assert!(

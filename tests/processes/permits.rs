@@ -5,10 +5,14 @@ use std::{future::pending, time::Instant};
 
 use refrain::{
     client::{Client, identifier},
-    proto::v1::{Reason, SetOptOutRequest},
+    proto::v1::Reason,
 };
 use rustix::process::{Signal, kill_process};
-use test_support::{Node, TEST_TIMEOUT, email, eventually, expect};
+use test_support::{
+    Node, TEST_TIMEOUT,
+    builders::{email, opt_out},
+    eventually, expect,
+};
 use tokio::{sync::oneshot, time::timeout};
 
 fn client(node: &Node) -> Client {
@@ -60,11 +64,7 @@ async fn linked_opt_out_ends_only_that_persons_permit() {
     })
     .await;
 
-    let out = SetOptOutRequest {
-        identifiers: vec![email("ada@example.com")],
-        purposes: vec!["marketing".to_owned()],
-        ..Default::default()
-    };
+    let out = opt_out("ada@example.com", "marketing");
     client.opt_out(out).await.unwrap();
     let acknowledged = Instant::now();
     let reason = timeout(TEST_TIMEOUT, ada_permit.run(pending::<()>()))

@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use refrain::proto::v1::{
-    CheckRequest, CheckResponse, Decision, Processing, ReportProcessingRequest, VerifyStampRequest,
+    CheckRequest, CheckResponse, Decision, Processing, VerifyStampRequest,
     decision_service_client::DecisionServiceClient, monitor_service_client::MonitorServiceClient,
     stamp_service_client::StampServiceClient,
 };
 use serde_json::Value;
-use test_support::eventually;
-
-use crate::interfaces::trio::{
-    ADA, STEADY, Trio, check_request, email_identifiers, unless_unavailable,
+use test_support::{
+    builders::{check_request, report_request},
+    eventually,
 };
+
+use crate::interfaces::trio::{ADA, STEADY, Trio, email_identifiers, unless_unavailable};
 
 const CUSTOMERS: usize = 60;
 /// Every nth customer opts out.
@@ -83,11 +84,7 @@ impl Service<'_> {
         let batches: Vec<_> = self
             .done
             .chunks(25)
-            .map(|reports| ReportProcessingRequest {
-                service: self.name.to_owned(),
-                reports: reports.to_vec(),
-                ..ReportProcessingRequest::default()
-            })
+            .map(|reports| report_request(self.name, reports.to_vec()))
             .collect();
         let mut client = MonitorServiceClient::new(self.trio.channel(self.index, ADA));
         let count = batches.len();

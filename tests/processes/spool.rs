@@ -13,7 +13,7 @@ use refrain::node::domain::{
 use refrain::node::storage::{data_dir::DataDir, log::LogEntry, spool::Spool};
 use refrain_proto::persisted::{LogPayload, log_payload::Kind};
 use refrain_storage::replaced::ReplacedEntries;
-use test_support::{Cluster, Node, email, eventually, expect, not_denied};
+use test_support::{Cluster, Node, builders::email, eventually, expect, not_denied};
 
 use crate::no_quorum::{click, link, signal, until_quorum_lost};
 

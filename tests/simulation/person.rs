@@ -8,14 +8,18 @@ use std::time::Duration;
 
 use rand::{Rng as _, rngs::StdRng};
 use refrain::proto::v1::{
-    AddNamespaceRequest, CheckRequest, Decision, Evidence, Identifier, SetOptInRequest,
-    SetOptOutRequest, decision_service_client::DecisionServiceClient, identifier::Form,
+    CheckRequest, Decision, Identifier, SetOptInRequest, SetOptOutRequest,
+    decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient,
 };
-use test_support::{invariants::history::Outcome, workload::calls};
+use test_support::{
+    builders::{evidence, new_namespace, with_deadline},
+    invariants::history::Outcome,
+    workload::calls,
+};
 use tokio::time::sleep;
-use tonic::{Request, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use crate::record::{Phase, SharedRecord};
 use crate::world::{channel, request_id};
@@ -77,12 +81,12 @@ impl Person {
     /// Links all of the person's identifiers by including them in a single opt-out request for an
     /// unrelated purpose.
     async fn link_identifiers(&mut self) -> Option<()> {
-        let add = AddNamespaceRequest {
-            namespace: NAMESPACE.to_owned(),
-            ..AddNamespaceRequest::default()
-        };
+        let add = new_namespace(NAMESPACE);
         let mut registry = RegistryServiceClient::new(self.random_channel());
-        registry.add_namespace(with_deadline(add)).await.ok()?;
+        registry
+            .add_namespace(with_deadline(add, DEADLINE))
+            .await
+            .ok()?;
         self.opt_out(&[0, 1, 2], "sale").await
     }
 
@@ -120,7 +124,7 @@ impl Person {
             ..SetOptOutRequest::default()
         };
         let mut client = PreferenceServiceClient::new(self.random_channel());
-        let done = client.set_opt_out(with_deadline(request)).await;
+        let done = client.set_opt_out(with_deadline(request, DEADLINE)).await;
         done.ok().map(drop)
     }
 
@@ -130,14 +134,14 @@ impl Person {
             namespace: NAMESPACE.to_owned(),
             identifiers: (0..IDENTIFIERS.len()).map(identifier).collect(),
             purposes: vec![purpose.to_owned()],
-            evidence: Some(Evidence {
-                statement: "the person agreed".to_owned(),
-                ..Evidence::default()
-            }),
+            evidence: Some(evidence("the person agreed")),
             ..SetOptInRequest::default()
         };
         let mut client = PreferenceServiceClient::new(self.random_channel());
-        client.set_opt_in(with_deadline(request)).await.map(drop)
+        client
+            .set_opt_in(with_deadline(request, DEADLINE))
+            .await
+            .map(drop)
     }
 
     /// Checks a purpose or its parent using a single identifier, and asserts that an acknowledged
@@ -156,7 +160,7 @@ impl Person {
             ..CheckRequest::default()
         };
         let mut client = DecisionServiceClient::new(self.random_channel());
-        let result = client.check(with_deadline(request)).await;
+        let result = client.check(with_deadline(request, DEADLINE)).await;
         let allowed = result.is_ok_and(|response| response.get_ref().decision() == Decision::Allow);
         self.record.borrow_mut().note(format_args!(
             "person check for {purpose}: allowed={allowed}"
@@ -184,10 +188,4 @@ fn identifier(identifier_index: usize) -> Identifier {
         r#type: kind.to_owned(),
         form: Some(Form::Value(value.to_owned())),
     }
-}
-
-fn with_deadline<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(DEADLINE);
-    request
 }

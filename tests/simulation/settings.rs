@@ -10,6 +10,7 @@ use refrain::proto::v1::{
     import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient, sync_service_client::SyncServiceClient,
 };
+use test_support::builders::new_namespace;
 use tokio::time::sleep;
 use tonic::{Code, Request, Status};
 
@@ -67,11 +68,9 @@ impl Caller<'_> {
     /// Adds the namespace and changes its settings.
     pub async fn configure(&self, settings: NamespaceSettings) -> Result<(), Status> {
         let mut registry = RegistryServiceClient::new(channel(self.node));
-        let add = v1::AddNamespaceRequest {
-            namespace: self.namespace.to_owned(),
-            ..Default::default()
-        };
-        registry.add_namespace(self.request(add)).await?;
+        registry
+            .add_namespace(self.request(new_namespace(self.namespace)))
+            .await?;
         let configure = v1::ConfigureNamespaceRequest {
             namespace: self.namespace.to_owned(),
             settings: Some(settings),

@@ -3,13 +3,17 @@
 use std::time::Duration;
 
 use refrain_proto::v1::{
-    BatchCheckRequest, CheckRequest, Decision, Identifier, SetOptOutRequest, batch_check_item,
-    decision_service_client::DecisionServiceClient, identifier::Form,
+    BatchCheckRequest, Decision, SetOptOutRequest, batch_check_item,
+    decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Node, eventually};
+use crate::{
+    Node,
+    builders::{check_request, opt_out, request_id},
+    eventually,
+};
 
 /// Returns a channel that connects on first use.
 pub fn channel(address: &str) -> Option<Channel> {
@@ -22,31 +26,18 @@ pub fn channel(address: &str) -> Option<Channel> {
     )
 }
 
-pub fn email(address: &str) -> Identifier {
-    Identifier {
-        r#type: "email".to_owned(),
-        form: Some(Form::Value(address.to_owned())),
-    }
-}
-
 /// Builds an opt-out of `analytics` with a new request ID.
-pub fn opt_out(address: &str) -> SetOptOutRequest {
+pub fn retryable_opt_out(address: &str) -> SetOptOutRequest {
     SetOptOutRequest {
-        request_id: uuid::Uuid::now_v7().to_string(),
-        identifiers: vec![email(address)],
-        purposes: vec!["analytics".to_owned()],
-        ..SetOptOutRequest::default()
+        request_id: request_id(),
+        ..opt_out(address, "analytics")
     }
 }
 
 /// Checks the `analytics` purpose for an email address on one node.
 pub async fn check(node: &str, address: &str) -> Result<Decision, tonic::Status> {
     let channel = channel(node).ok_or_else(|| tonic::Status::internal("address"))?;
-    let request = CheckRequest {
-        identifiers: vec![email(address)],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
-    };
+    let request = check_request(address, "analytics");
     Ok(DecisionServiceClient::new(channel)
         .check(request)
         .await?
@@ -57,7 +48,7 @@ pub async fn check(node: &str, address: &str) -> Result<Decision, tonic::Status>
 /// Records an opt-out and returns its revision. Retries with the same request ID until it is
 /// acknowledged.
 pub async fn opt_out_through(client: &mut PreferenceServiceClient<Channel>, address: &str) -> u64 {
-    let request = opt_out(address);
+    let request = retryable_opt_out(address);
     eventually("an opt-out is acknowledged", || {
         let (mut client, request) = (client.clone(), request.clone());
         async move {
@@ -79,11 +70,7 @@ pub async fn not_denied(node: &Node, addresses: &[String]) -> Vec<String> {
     for chunk in addresses.chunks(1_000) {
         let items = chunk
             .iter()
-            .map(|address| CheckRequest {
-                identifiers: vec![email(address)],
-                purpose: "analytics".to_owned(),
-                ..CheckRequest::default()
-            })
+            .map(|address| check_request(address, "analytics"))
             .collect();
         let request = BatchCheckRequest { items };
         let response = eventually("the batch check succeeds", || {

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 pub mod agency;
+pub mod builders;
 pub mod collector;
 pub mod connector;
 pub mod database;

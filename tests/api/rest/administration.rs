@@ -5,11 +5,14 @@ use refrain::{
     proto::v1::{ListNamespacesRequest, ListPurposesRequest},
 };
 use serde_json::{Value, json};
-use test_support::http::{JSON, get, json, send, send_as};
+use test_support::{
+    builders::request_id,
+    http::{JSON, get, json, send, send_as},
+};
 
 use super::super::{
     principals::{grant, with_principals},
-    support::{Node, request_id},
+    support::Node,
 };
 use super::lookups::revision;
 

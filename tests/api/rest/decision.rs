@@ -2,9 +2,9 @@
 
 use refrain::proto::v1::{CheckRequest, Reason};
 use serde_json::json;
-use test_support::http::json;
+use test_support::{builders::check_request, http::json};
 
-use super::super::support::{Node, check_request};
+use super::super::support::Node;
 use super::lookups::email;
 
 #[tokio::test]

@@ -2,9 +2,12 @@
 
 use refrain::proto::v1::{Decision, EventKind, ListEventsRequest, Signal};
 use serde_json::{Value, json};
-use test_support::http::{JSON, Response, get, json, send};
+use test_support::{
+    builders::{email as identifier, request_id},
+    http::{JSON, Response, get, json, send},
+};
 
-use super::super::support::{Node, email as identifier, request_id};
+use super::super::support::Node;
 use super::lookups::{email, revision, token};
 
 const PREFERENCES: &str = "/v1/default/preferences";

@@ -3,14 +3,14 @@
 
 use std::process::{Command, Stdio};
 
-use refrain::proto::v1::{
-    Event, WatchRequest, watch_response::Item, watch_service_client::WatchServiceClient,
-};
+use refrain::proto::v1::{Event, watch_response::Item, watch_service_client::WatchServiceClient};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 use test_support::{
-    Node, TEST_TIMEOUT, binary, channel, expect,
+    Node, TEST_TIMEOUT, binary,
+    builders::watch_from,
+    channel, expect,
     http::{Response, send},
 };
 use tokio::time::timeout;
@@ -269,10 +269,7 @@ fn status(node: &Node) -> Value {
 
 async fn events_sha256(node: &Node, last: u64) -> String {
     let mut lines = Sha256::new();
-    let watch_all = WatchRequest {
-        from_revision: 1,
-        ..WatchRequest::default()
-    };
+    let watch_all = watch_from(1);
     let mut request = tonic::Request::new(watch_all);
     let token = format!("Bearer {ADA}").parse().unwrap();
     request.metadata_mut().insert("authorization", token);

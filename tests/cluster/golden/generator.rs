@@ -10,7 +10,8 @@ use futures::future::join_all;
 use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 use test_support::{
-    Node, TEST_TIMEOUT, binary, eventually, expect, http::send, principal, token_key,
+    Node, TEST_TIMEOUT, binary, builders::request_id, eventually, expect, http::send, principal,
+    token_key,
 };
 
 use super::expected::{Exchange, Expected, call, cluster};
@@ -184,7 +185,7 @@ impl Generator<'_> {
             &email_identifiers("eve@example.com"),
             &json!({ "marketing": "out", "sale": "out" }),
         );
-        let id = uuid::Uuid::now_v7().to_string();
+        let id = request_id();
         let named = [("idempotency-key", id.as_str())];
         let first =
             Exchange::record(self.node, ("PATCH", "/v1/default/preferences"), &named, out).await;
@@ -377,7 +378,7 @@ impl Generator<'_> {
             format!("email,phone\nzoe@example.com,{phone}\numa@example.com,\n"),
         )
         .unwrap();
-        let import_id = uuid::Uuid::now_v7().to_string();
+        let import_id = request_id();
         self.run_import(&list, &["--purpose", "sale", "--import-id", &import_id]);
         self.set(
             "default",

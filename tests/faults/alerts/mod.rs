@@ -23,7 +23,8 @@ use crate::links::{LinkState, Links};
 use crate::record::SharedRecord;
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use test_support::{
-    TEST_TIMEOUT, channel, check, eventually, expect, invariants::history::Node, opt_out, skip,
+    TEST_TIMEOUT, channel, check, eventually, expect, invariants::history::Node, retryable_opt_out,
+    skip,
 };
 
 /// The target node for most faults. This node is never the leader. Faults that need a dedicated
@@ -60,7 +61,11 @@ impl BackgroundLoad {
                     let address = format!("person{person}@example.com");
                     let mut client = PreferenceServiceClient::new(channel(&node).unwrap());
                     // Ignore the results. This load only exists to produce metrics.
-                    let _ = timeout(ALERT_TIMEOUT, client.set_opt_out(opt_out(&address))).await;
+                    let _ = timeout(
+                        ALERT_TIMEOUT,
+                        client.set_opt_out(retryable_opt_out(&address)),
+                    )
+                    .await;
                     let _ = timeout(ALERT_TIMEOUT, check(&node, &address)).await;
                 }
                 sleep(Duration::from_millis(20)).await;

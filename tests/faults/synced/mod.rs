@@ -16,12 +16,14 @@ use std::time::Instant;
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::{
-    LaunchOptions, Node, TEST_TIMEOUT, channel, eventually, expect, opt_out, skip, token_key,
-    until_ring_is_used,
-    workload::calls::{Syscall, read},
+    LaunchOptions, Node, TEST_TIMEOUT, channel, eventually, expect, retryable_opt_out, skip,
+    token_key, until_ring_is_used,
 };
 
-use self::frames::{Exchange, exchanges};
+use self::{
+    calls::{Syscall, read},
+    frames::{Exchange, exchanges},
+};
 
 /// Number of writes to trace.
 const CHANGES: usize = 20;
@@ -115,7 +117,7 @@ async fn single_node_syncs_before_acknowledging() {
     let mut client = PreferenceServiceClient::new(channel(&node.client).unwrap());
     let mut request_ids = Vec::new();
     for at in 0..CHANGES {
-        let request = opt_out(&format!("s{at}@example.com"));
+        let request = retryable_opt_out(&format!("s{at}@example.com"));
         let id = request.request_id.clone().into_bytes();
         client.set_opt_out(request).await.unwrap();
         request_ids.push(id);
@@ -170,7 +172,7 @@ async fn follower_syncs_before_acknowledging_and_voting() {
     let mut client = PreferenceServiceClient::new(channel(&nodes[0].client).unwrap());
     let mut acknowledged = Vec::new();
     for at in 0..CHANGES {
-        let request = opt_out(&format!("s{at}@example.com"));
+        let request = retryable_opt_out(&format!("s{at}@example.com"));
         let id: uuid::Uuid = request.request_id.parse().unwrap();
         client.set_opt_out(request).await.unwrap();
         acknowledged.push(id);

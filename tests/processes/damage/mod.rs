@@ -25,7 +25,7 @@ use corruption::{ALL, Damage, QUICK};
 use futures::StreamExt as _;
 use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
 use tempfile::TempDir;
-use test_support::{Node, channel, email, eventually, token_key};
+use test_support::{Node, builders::check_request, channel, eventually, token_key};
 
 use crate::power_cuts::traffic::{Acknowledged, Traffic, verify_acknowledged};
 
@@ -245,7 +245,7 @@ async fn populate(data: &Path, key: &Path) -> Acknowledged {
         let request = CheckRequest {
             want_stamp: true,
             service: "mailer".to_owned(),
-            ..check_request()
+            ..check_request("nobody@example.com", "analytics")
         };
         let response = client.check(request).await.ok()?.into_inner();
         (!response.stamp.is_empty()).then_some(())
@@ -319,7 +319,11 @@ async fn open(data: &Path, key: &Path, known: &Acknowledged) -> StartOutcome {
         async move {
             match ended {
                 Some(status) => Some(Some(status)),
-                None => client.check(check_request()).await.is_ok().then_some(None),
+                None => client
+                    .check(check_request("nobody@example.com", "analytics"))
+                    .await
+                    .is_ok()
+                    .then_some(None),
             }
         }
     })
@@ -338,14 +342,6 @@ fn ended(code: Option<i32>, output: String) -> StartOutcome {
         // The exit codes for a disk error and an invalid setting.
         Some(1 | 64) => StartOutcome::Rejected(output),
         _ => StartOutcome::Wrong(format!("the node exited with {code:?}:\n{output}")),
-    }
-}
-
-fn check_request() -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email("nobody@example.com")],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
     }
 }
 

@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use refrain::client::{Client, identifier};
-use refrain::proto::v1::CheckRequest;
-use test_support::{Node, eventually, token_key};
+use refrain::client::Client;
+use test_support::{Node, builders::check_request, eventually, token_key};
 
 use super::certificate;
 
@@ -14,20 +13,15 @@ const ROUND_DURATION: Duration = Duration::from_secs(3);
 /// Number of concurrent clients, each sending checks back to back.
 const CALLERS: usize = 4;
 
-fn check_request() -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![identifier::email("ada@example.com")],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
-    }
-}
-
 async fn checks_per_second(client: &Client) -> f64 {
     let ends = Instant::now() + ROUND_DURATION;
     let callers = (0..CALLERS).map(|_| async {
         let mut checks = 0_u32;
         while Instant::now() < ends {
-            client.check(check_request()).await.expect("allowed");
+            client
+                .check(check_request("ada@example.com", "analytics"))
+                .await
+                .expect("allowed");
             checks += 1;
         }
         checks
@@ -55,7 +49,10 @@ async fn cost_of_encryption_per_check() {
     let encrypted = client(format!("https://localhost:{port}"));
     for client in [&plain, &encrypted] {
         eventually("the node is ready", || async {
-            client.check(check_request()).await.ok()
+            client
+                .check(check_request("ada@example.com", "analytics"))
+                .await
+                .ok()
         })
         .await;
     }

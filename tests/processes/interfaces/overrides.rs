@@ -5,13 +5,11 @@ use refrain::proto::v1::{
     EventKind, Reason, WatchRequest, watch_response::Item, watch_service_client::WatchServiceClient,
 };
 use serde_json::{Value, json};
-use test_support::{TEST_TIMEOUT, eventually};
+use test_support::{TEST_TIMEOUT, builders::check_request, eventually};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::trio::{
-    ADA, BOB, MAILER, Trio, check_request, service_check_request, unless_unavailable,
-};
+use super::trio::{ADA, BOB, MAILER, Trio, service_check_request, unless_unavailable};
 
 /// Node flags for reporting usage counts frequently.
 const COUNTING: [&str; 2] = ["--usage-report-ms", "100"];

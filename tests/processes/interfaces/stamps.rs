@@ -12,10 +12,10 @@ use refrain::proto::v1::{
     VerifyStampResponse, stamp_service_client::StampServiceClient,
 };
 use refrain::stamp::{KeySet, Offline, Wanted};
-use test_support::{TEST_TIMEOUT, eventually, http::get};
+use test_support::{TEST_TIMEOUT, builders::check_request, eventually, http::get};
 use tokio::time::timeout;
 
-use super::trio::{ADA, Trio, check_request, unless_unavailable};
+use super::trio::{ADA, Trio, unless_unavailable};
 
 const GRACE: &str = "grace@example.com";
 const PURPOSE: &str = "analytics";

@@ -13,7 +13,11 @@ use refrain::proto::v1::{
     preference_service_client::PreferenceServiceClient,
 };
 use tempfile::TempDir;
-use test_support::{Node, binary, channel, email, eventually, expect, token_key};
+use test_support::{
+    Node, binary,
+    builders::{check_request, email, opt_out, request_id},
+    channel, eventually, expect, token_key,
+};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -187,9 +191,7 @@ impl Trio {
     pub async fn opt_out(&self, index: usize, address: &str, purpose: &str) -> SetOptOutResponse {
         let out = SetOptOutRequest {
             request_id: request_id(),
-            identifiers: email_identifiers(address),
-            purposes: vec![purpose.to_owned()],
-            ..SetOptOutRequest::default()
+            ..opt_out(address, purpose)
         };
         let done = eventually("an opt-out is acknowledged", || async {
             let mut client = PreferenceServiceClient::new(self.channel(index, ADA));
@@ -262,14 +264,6 @@ pub fn unless_unavailable<T>(response: Result<T, Status>) -> Option<T> {
     }
 }
 
-pub fn check_request(address: &str, purpose: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(address)],
-        purpose: purpose.to_owned(),
-        ..CheckRequest::default()
-    }
-}
-
 /// Builds a check request on behalf of `service`.
 pub fn service_check_request(service: &str, address: &str, purpose: &str) -> CheckRequest {
     CheckRequest {
@@ -280,8 +274,4 @@ pub fn service_check_request(service: &str, address: &str, purpose: &str) -> Che
 
 pub fn email_identifiers(address: &str) -> Vec<Identifier> {
     vec![email(address)]
-}
-
-pub fn request_id() -> String {
-    uuid::Uuid::now_v7().to_string()
 }

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use refrain::proto::v1::{
-    BatchCheckRequest, CheckRequest, Decision, Evidence, SetOptInRequest, WatchRequest,
-    batch_check_item, decision_service_client::DecisionServiceClient,
+    BatchCheckRequest, Decision, SetOptInRequest, batch_check_item,
+    decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient, watch_response::Item,
     watch_service_client::WatchServiceClient,
 };
-use test_support::{Node, TEST_TIMEOUT, channel, email, opt_out};
+use test_support::{
+    Node, TEST_TIMEOUT,
+    builders::{check_request, opt_in, request_id, watch_from},
+    channel, retryable_opt_out,
+};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
@@ -112,7 +116,7 @@ async fn write(channel: Channel, name: String, count: Arc<AtomicUsize>) -> Clien
     let mut client = Client::default();
     for number in 0.. {
         let address = format!("{name}-{number}@example.com");
-        let done = preferences.set_opt_out(opt_out(&address)).await;
+        let done = preferences.set_opt_out(retryable_opt_out(&address)).await;
         let Ok(done) = done.map(tonic::Response::into_inner) else {
             client.in_doubt = Some((address, Decision::Deny));
             break;
@@ -127,7 +131,7 @@ async fn write(channel: Channel, name: String, count: Arc<AtomicUsize>) -> Clien
         if number % OPT_INS != 0 {
             continue;
         }
-        let done = preferences.set_opt_in(opt_in(&address)).await;
+        let done = preferences.set_opt_in(retryable_opt_in(&address)).await;
         let Ok(done) = done.map(tonic::Response::into_inner) else {
             client.in_doubt = Some((address, Decision::Allow));
             break;
@@ -143,16 +147,10 @@ async fn write(channel: Channel, name: String, count: Arc<AtomicUsize>) -> Clien
     client
 }
 
-fn opt_in(address: &str) -> SetOptInRequest {
+fn retryable_opt_in(address: &str) -> SetOptInRequest {
     SetOptInRequest {
-        request_id: uuid::Uuid::now_v7().to_string(),
-        identifiers: vec![email(address)],
-        purposes: vec!["analytics".to_owned()],
-        evidence: Some(Evidence {
-            statement: "ticked the box".to_owned(),
-            ..Evidence::default()
-        }),
-        ..SetOptInRequest::default()
+        request_id: request_id(),
+        ..opt_in(address, "analytics")
     }
 }
 
@@ -210,11 +208,7 @@ async fn decisions(node: &Node, addresses: &[String]) -> Result<Vec<Decision>, S
     let mut client = DecisionServiceClient::new(channel(&node.client).unwrap());
     let mut decisions = Vec::new();
     for chunk in addresses.chunks(1_000) {
-        let item = |address: &String| CheckRequest {
-            identifiers: vec![email(address)],
-            purpose: "analytics".to_owned(),
-            ..CheckRequest::default()
-        };
+        let item = |address: &String| check_request(address, "analytics");
         let items = chunk.iter().map(item).collect();
         let response = client.batch_check(BatchCheckRequest { items }).await;
         let response = response.map_err(|status| status.to_string())?.into_inner();
@@ -235,10 +229,7 @@ async fn events(node: &Node, upto: Option<u64>) -> Result<BTreeMap<u64, String>,
     let Some(upto) = upto else {
         return Ok(events);
     };
-    let request = WatchRequest {
-        from_revision: 1,
-        ..WatchRequest::default()
-    };
+    let request = watch_from(1);
     let mut watch = WatchServiceClient::new(channel(&node.client).unwrap());
     let watch_error = |status: tonic::Status| format!("the watch ended: {status}");
     let mut items = watch

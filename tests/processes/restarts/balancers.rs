@@ -1,7 +1,7 @@
 //! Rolling restarts behind the load balancers configured in `deploy/balancers`.
 
-use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
-use test_support::{Cluster, channel, email, eventually};
+use refrain::proto::v1::decision_service_client::DecisionServiceClient;
+use test_support::{Cluster, builders::check_request, channel, eventually};
 
 use super::{Calls, DELAY, restart_all};
 use crate::proxy::Proxy;
@@ -32,11 +32,7 @@ impl Proxy {
         let send_check = move |_| {
             let mut client = client.clone();
             async move {
-                let request = CheckRequest {
-                    identifiers: vec![email("ada@example.com")],
-                    purpose: "analytics".to_owned(),
-                    ..CheckRequest::default()
-                };
+                let request = check_request("ada@example.com", "analytics");
                 let response = client.check(request).await;
                 response.map(drop).map_err(|status| status.to_string())
             }

@@ -5,16 +5,16 @@ mod speed;
 
 use opentelemetry_proto::tonic::trace::v1::{span::SpanKind, status::StatusCode};
 use refrain::proto::v1::{
-    CheckRequest, CheckResponse, CheckStreamRequest, SetOptOutResponse,
-    decision_service_client::DecisionServiceClient,
+    CheckResponse, SetOptOutResponse, decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
 use test_support::{
-    Cluster, Node, channel,
+    Cluster, Node,
+    builders::{check_request, stream_request},
+    channel,
     collector::{Collector, ReceivedSpan},
-    email,
     http::{blocking, exchange},
-    opt_out, token_key,
+    retryable_opt_out, token_key,
 };
 use tonic::{Request, Status};
 
@@ -39,11 +39,7 @@ fn sampled_parent(trace: &str) -> String {
 
 async fn traced_check(node: &Node, purpose: &str, parent: &str) -> Result<CheckResponse, Status> {
     let mut client = DecisionServiceClient::new(channel(&node.client).unwrap());
-    let request = CheckRequest {
-        identifiers: vec![email("ada@example.com")],
-        purpose: purpose.to_owned(),
-        ..CheckRequest::default()
-    };
+    let request = check_request("ada@example.com", purpose);
     Ok(client
         .check(with_traceparent(request, parent))
         .await?
@@ -52,7 +48,7 @@ async fn traced_check(node: &Node, purpose: &str, parent: &str) -> Result<CheckR
 
 async fn traced_opt_out(node: &Node, parent: &str) -> SetOptOutResponse {
     let mut client = PreferenceServiceClient::new(channel(&node.client).unwrap());
-    let request = with_traceparent(opt_out("ada@example.com"), parent);
+    let request = with_traceparent(retryable_opt_out("ada@example.com"), parent);
     client.set_opt_out(request).await.unwrap().into_inner()
 }
 
@@ -360,14 +356,10 @@ async fn stream_span_covers_entire_stream() {
         .await;
     let mut responses = responses.unwrap().into_inner();
     for number in 0..2 {
-        let request = CheckStreamRequest {
-            correlation_id: number.to_string(),
-            check: Some(CheckRequest {
-                identifiers: vec![email("ada@example.com")],
-                purpose: "analytics".to_owned(),
-                ..CheckRequest::default()
-            }),
-        };
+        let request = stream_request(
+            number.to_string(),
+            check_request("ada@example.com", "analytics"),
+        );
         send.send(request).await.unwrap();
         assert!(responses.message().await.unwrap().is_some());
     }

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use refrain::proto::v1::{
     GetTokensRequest, identifier::Form, preference_service_client::PreferenceServiceClient,
 };
-use test_support::{Node, channel, collector::Collector, email, eventually, opt_out, token_key};
+use test_support::{
+    Node, builders::email, channel, collector::Collector, eventually, retryable_opt_out, token_key,
+};
 
 use super::{http, sampled_parent, start_traced_node, trace, traced_check, with_traceparent};
 
@@ -17,14 +19,14 @@ async fn spans_contain_no_caller_supplied_data() {
     let mut node = start_traced_node(&collector.url, &dir, &["--log", "trace"]).await;
     let canary = "grace.hopper.4711@example.com";
     let mut preferences = PreferenceServiceClient::new(channel(&node.client).unwrap());
-    let mut request = with_traceparent(opt_out(canary), &sampled_parent(&trace(1)));
+    let mut request = with_traceparent(retryable_opt_out(canary), &sampled_parent(&trace(1)));
     for header in ["baggage", "x-anything", "user-agent", "authorization"] {
         request
             .metadata_mut()
             .insert(header, canary.parse().unwrap());
     }
     preferences.set_opt_out(request).await.unwrap();
-    let mut odd = opt_out(canary);
+    let mut odd = retryable_opt_out(canary);
     odd.purposes = vec![canary.to_owned()];
     let rejected = preferences
         .set_opt_out(with_traceparent(odd, &sampled_parent(&trace(2))))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use test_support::{Cluster, collector::Collector, email};
+use test_support::{Cluster, builders::email, collector::Collector};
 
 use crate::load::checks_per_second;
 

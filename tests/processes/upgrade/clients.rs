@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::{
-    BatchCheckRequest, CheckRequest, Decision, batch_check_item,
-    decision_service_client::DecisionServiceClient,
+    BatchCheckRequest, Decision, batch_check_item, decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
-use test_support::{Cluster, Node, TEST_TIMEOUT, channel, email, eventually, opt_out};
+use test_support::{
+    Cluster, Node, TEST_TIMEOUT, builders::check_request, channel, eventually, retryable_opt_out,
+};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
@@ -81,7 +82,7 @@ impl Clients {
         for chunk in done.chunks(1_000) {
             let items = chunk
                 .iter()
-                .map(|(address, _)| check_request(address))
+                .map(|(address, _)| check_request(address, "analytics"))
                 .collect();
             let request = BatchCheckRequest { items };
             let response = eventually("the batch check succeeds", || {
@@ -124,14 +125,6 @@ impl Shared {
     }
 }
 
-fn check_request(address: &str) -> CheckRequest {
-    CheckRequest {
-        identifiers: vec![email(address)],
-        purpose: "analytics".to_owned(),
-        ..CheckRequest::default()
-    }
-}
-
 /// Writes opt-outs for new subjects until stopped. A failed write is retried on the next node with
 /// the same request ID.
 async fn write(shared: Arc<Shared>, number: usize) {
@@ -141,7 +134,7 @@ async fn write(shared: Arc<Shared>, number: usize) {
             return;
         }
         let address = format!("u{number}-{count}@example.com");
-        let request = opt_out(&address);
+        let request = retryable_opt_out(&address);
         let began = Instant::now();
         for node in through.by_ref() {
             let mut client = PreferenceServiceClient::new(node.clone());
@@ -178,7 +171,7 @@ async fn check_loop(shared: Arc<Shared>) {
         };
         let node = rand::random_range(0..shared.nodes.len());
         let mut client = DecisionServiceClient::new(shared.nodes[node].clone());
-        match client.check(check_request(&address)).await {
+        match client.check(check_request(&address, "analytics")).await {
             Ok(response) if response.get_ref().decision() == Decision::Deny => {
                 shared.denied.fetch_add(1, Ordering::Relaxed);
             }

@@ -17,7 +17,9 @@ use refrain::node::domain::FEATURE_LEVEL;
 use refrain::proto::v1::{
     Member, StatusResponse, preference_service_client::PreferenceServiceClient,
 };
-use test_support::{Cluster, TEST_TIMEOUT, binary, channel, eventually, expect, opt_out, skip};
+use test_support::{
+    Cluster, TEST_TIMEOUT, binary, channel, eventually, expect, retryable_opt_out, skip,
+};
 
 /// Number of writes and checks to wait for after each step.
 const CALLS_PER_STEP: usize = 30;
@@ -208,7 +210,11 @@ async fn purge(cluster: &Cluster) {
         );
         let many = (0..100).map(|_| {
             let mut client = client.clone();
-            async move { client.set_opt_out(opt_out("again@example.com")).await }
+            async move {
+                client
+                    .set_opt_out(retryable_opt_out("again@example.com"))
+                    .await
+            }
         });
         join_all(many).await;
         let status = eventually("the node reports its status", || cluster.nodes[0].status()).await;

@@ -8,7 +8,7 @@ use refrain::proto::v1::{
     Identifier, SetOptOutRequest, identifier::Form,
     preference_service_client::PreferenceServiceClient,
 };
-use test_support::{Cluster, binary, channel, email, expect};
+use test_support::{Cluster, binary, builders::email, channel, expect};
 
 use super::previous;
 use crate::load::checks_per_second;

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use refrain::node::config::Config;
 use refrain::proto::v1::{
-    Decision, Identifier, ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRow,
-    ImportRows, Member, StatusRequest, StatusResponse,
-    cluster_service_client::ClusterServiceClient, identifier::Form, import_opt_outs_request::Part,
+    Decision, Identifier, ImportOptOutsResponse, ImportRow, Member, StatusRequest, StatusResponse,
+    cluster_service_client::ClusterServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient,
 };
 use test_support::{
+    builders::import_messages,
     invariants::history::{Change, Outcome, Revision},
     workload::calls,
 };
@@ -252,10 +252,6 @@ pub async fn assert_converged(nodes: usize) {
 /// Sends an import to `node`. The import contains one opt-out for each number in `rows`, each with
 /// a distinct subject token.
 pub async fn import(node: usize, id: &str, rows: Range<usize>) -> ImportOptOutsResponse {
-    let header = Part::Header(ImportHeader {
-        import_id: id.to_owned(),
-        ..ImportHeader::default()
-    });
     let row = |number: usize| ImportRow {
         identifiers: vec![Identifier {
             r#type: "email".to_owned(),
@@ -264,17 +260,7 @@ pub async fn import(node: usize, id: &str, rows: Range<usize>) -> ImportOptOutsR
         purposes: vec!["analytics".to_owned()],
         ..ImportRow::default()
     };
-    let numbers: Vec<_> = rows.clone().collect();
-    let parts = numbers.chunks(1_000).map(|chunk| {
-        Part::Rows(ImportRows {
-            first_row: (chunk[0] - rows.start) as u64,
-            rows: chunk.iter().copied().map(row).collect(),
-        })
-    });
-    let parts: Vec<_> = std::iter::once(header)
-        .chain(parts)
-        .map(|part| ImportOptOutsRequest { part: Some(part) })
-        .collect();
+    let parts = import_messages(id, rows.clone().map(row), 1_000);
     wait_until("an import is accepted", TIMEOUT, || async {
         let mut client = PreferenceServiceClient::new(channel(node));
         let parts = tokio_stream::iter(parts.clone());

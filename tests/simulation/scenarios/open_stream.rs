@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use refrain::proto::v1::{
-    CheckRequest, CheckStreamRequest, Decision, check_stream_response,
+    CheckStreamRequest, Decision, check_stream_response,
     decision_service_client::DecisionServiceClient,
 };
-use test_support::workload::calls::identifiers;
+use test_support::builders::{check_request, stream_request};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -16,15 +16,11 @@ use super::harness::{find_leader, opt_out, others, run_scenario};
 use crate::operator::form;
 use crate::world::{channel, name};
 
-fn check_request(number: usize) -> CheckStreamRequest {
-    CheckStreamRequest {
-        correlation_id: number.to_string(),
-        check: Some(CheckRequest {
-            identifiers: identifiers(&["s1".to_owned()]),
-            purpose: "analytics".to_owned(),
-            ..CheckRequest::default()
-        }),
-    }
+fn numbered_check(number: usize) -> CheckStreamRequest {
+    stream_request(
+        number.to_string(),
+        check_request("s1@example.com", "analytics"),
+    )
 }
 
 #[test]
@@ -34,7 +30,7 @@ fn open_stream_stops_allowing_after_leadership_loss() {
         form(3).await;
         let old = find_leader(0).await;
         let (sender, receiver) = mpsc::channel(64);
-        sender.send(check_request(0)).await.unwrap();
+        sender.send(numbered_check(0)).await.unwrap();
         let mut client = DecisionServiceClient::new(channel(old));
         let stream = client
             .check_stream(ReceiverStream::new(receiver))
@@ -59,7 +55,7 @@ fn open_stream_stops_allowing_after_leadership_loss() {
         opt_out(others(old)[0], "s1").await;
         let mut rejected = 0;
         for number in 1..20 {
-            if sender.send(check_request(number)).await.is_err() {
+            if sender.send(numbered_check(number)).await.is_err() {
                 break;
             }
             let response = timeout(Duration::from_secs(10), stream.message()).await;

@@ -9,16 +9,19 @@ use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     ApproveOverrideRequest, CheckRequest, CheckResponse, Decision, Event, EventKind,
     ListOverridesRequest, ListOverridesResponse, OverrideScope, OverrideState,
-    ProposeOverrideRequest, Reason, ServiceCount, SetOptOutRequest, WatchRequest,
+    ProposeOverrideRequest, Reason, ServiceCount, SetOptOutRequest,
     decision_service_client::DecisionServiceClient, override_service_client::OverrideServiceClient,
     preference_service_client::PreferenceServiceClient, watch_service_client::WatchServiceClient,
 };
-use test_support::workload::calls::identifiers;
+use test_support::{
+    builders::{watch_from, with_token},
+    workload::calls::identifiers,
+};
 use tokio::time::sleep;
 use tonic::Status;
 
 use super::harness::{SimControl, TIMEOUT, run_scenario_with_config};
-use super::principals::{ADA, BOB, add_principals, find_leader, form, with_token};
+use super::principals::{ADA, BOB, add_principals, find_leader, form};
 use crate::clock::SimulatedClock;
 use crate::operator::wait_until;
 use crate::world::channel;
@@ -147,10 +150,7 @@ async fn activate_override(near: usize, far: usize) -> TrackedOverride {
 async fn wait_for_end_event(node: usize) -> Event {
     loop {
         let mut client = WatchServiceClient::new(channel(node));
-        let follow = WatchRequest {
-            from_revision: 1,
-            ..WatchRequest::default()
-        };
+        let follow = watch_from(1);
         let Ok(stream) = client.watch(with_token(ADA, follow)).await else {
             sleep(Duration::from_secs(1)).await;
             continue;

@@ -6,7 +6,7 @@ use refrain::node::domain::Principal;
 use refrain::proto::v1::{
     AddRequest, InitRequest, StatusRequest, cluster_service_client::ClusterServiceClient,
 };
-use tonic::Request;
+use test_support::builders::with_token;
 
 use super::harness::TIMEOUT;
 use crate::operator::{leader_host, wait_until};
@@ -23,14 +23,6 @@ pub fn add_principals(config: &mut Config) {
         let entry = PrincipalEntry::new(Principal::parse(name).unwrap(), tokens, vec![all]);
         config.principals.add(entry).unwrap();
     }
-}
-
-/// Wraps `message` in a request with a bearer token.
-pub fn with_token<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let value = format!("Bearer {token}").parse().unwrap();
-    request.metadata_mut().insert("authorization", value);
-    request
 }
 
 /// Forms a cluster of three nodes.

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use refrain::proto::v1::{
-    ApproveChangeRequest, Decision, NamespaceChange, NamespaceSettings, PendingChange,
-    ProposeChangeRequest, pending_change::Change, registry_service_client::RegistryServiceClient,
+    Decision, NamespaceChange, NamespaceSettings, pending_change::Change,
+    registry_service_client::RegistryServiceClient,
 };
+use test_support::builders::{change_approval, change_proposal, with_token};
 use tokio::time::sleep;
 
 use super::harness::{id, others, partition, reconnect, run_scenario_with_config};
-use super::principals::{ADA, BOB, add_principals, find_leader, form, with_token};
+use super::principals::{ADA, BOB, add_principals, find_leader, form};
 use crate::settings::{Caller, READS, Read, WRITES, Write};
 use crate::world::{channel, name};
 
@@ -35,19 +36,12 @@ fn settings(country: &str) -> NamespaceSettings {
 
 async fn change_country(node: usize, country: &str) {
     let mut registry = RegistryServiceClient::new(channel(node));
-    let change = Some(Change::Settings(NamespaceChange {
+    let propose = change_proposal(Change::Settings(NamespaceChange {
         namespace: "shop".to_owned(),
         settings: Some(settings(country)),
     }));
-    let propose = ProposeChangeRequest {
-        change: Some(PendingChange { change }),
-        ..Default::default()
-    };
     let proposed = registry.propose_change(with_token(ADA, propose)).await;
-    let approve = ApproveChangeRequest {
-        change_id: proposed.unwrap().into_inner().change_id,
-        ..Default::default()
-    };
+    let approve = change_approval(&proposed.unwrap().into_inner().change_id);
     let approved = registry.approve_change(with_token(BOB, approve)).await;
     approved.unwrap();
 }

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use refrain_proto::v1::{
-    self as proto, BatchCheckRequest, CheckRequest, Decision, Evidence, GetPreferencesRequest,
-    Identifier, SetOptInRequest, SetOptOutRequest, batch_check_item,
+    self as proto, BatchCheckRequest, CheckRequest, Decision, GetPreferencesRequest, Identifier,
+    SetOptInRequest, SetOptOutRequest, batch_check_item,
     decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient,
 };
-use tonic::{Request, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
+use crate::builders::{evidence, with_deadline};
 use crate::invariants::history::{Change, Entry, Key, Outcome};
 
 /// The namespace that the workload uses.
@@ -24,12 +25,6 @@ pub fn identifiers(subjects: &[String]) -> Vec<Identifier> {
         form: Some(Form::Value(format!("{subject}@example.com"))),
     };
     subjects.iter().map(identifier).collect()
-}
-
-fn with_deadline<T>(message: T, deadline: Duration) -> Request<T> {
-    let mut request = Request::new(message);
-    request.set_timeout(deadline);
-    request
 }
 
 /// Classifies an error. The outcome is unknown unless the server explicitly reports `not_applied`.
@@ -85,10 +80,7 @@ pub async fn set(
                 request_id: request_id.to_owned(),
                 identifiers,
                 purposes: purposes.to_vec(),
-                evidence: Some(Evidence {
-                    statement: format!("{subject} said yes"),
-                    ..Evidence::default()
-                }),
+                evidence: Some(evidence(&format!("{subject} said yes"))),
                 ..SetOptInRequest::default()
             };
             let response = client.set_opt_in(with_deadline(request, deadline)).await?;
@@ -103,7 +95,7 @@ pub async fn set(
     })
 }
 
-fn check_request(subjects: &[String], purpose: &str) -> CheckRequest {
+fn subjects_check(subjects: &[String], purpose: &str) -> CheckRequest {
     CheckRequest {
         identifiers: identifiers(subjects),
         purpose: purpose.to_owned(),
@@ -124,7 +116,7 @@ pub async fn check(
     subjects: &[String],
     purpose: &str,
 ) -> Result<Outcome, Status> {
-    let request = with_deadline(check_request(subjects, purpose), deadline);
+    let request = with_deadline(subjects_check(subjects, purpose), deadline);
     let response = DecisionServiceClient::new(channel).check(request).await?;
     Ok(check_outcome(response.get_ref()))
 }
@@ -137,7 +129,7 @@ pub async fn batch_check(
 ) -> Result<Vec<Outcome>, Status> {
     let items = checks
         .iter()
-        .map(|(subjects, purpose)| check_request(subjects, purpose));
+        .map(|(subjects, purpose)| subjects_check(subjects, purpose));
     let request = BatchCheckRequest {
         items: items.collect(),
     };

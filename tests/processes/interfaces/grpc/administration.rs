@@ -1,18 +1,21 @@
 //! Administration over gRPC: the registry, two-person approval and overrides.
 
-use std::time::{Duration, SystemTime};
-
 use refrain::proto::v1::pending_change::Change;
 use refrain::proto::v1::{
-    AddNamespaceRequest, ApproveChangeRequest, ApproveOverrideRequest, ConfigureNamespaceRequest,
-    GetPhoneCountryRequest, ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest,
-    ListPurposesRequest, ListServicesRequest, NamespaceSettings, OverrideScope, OverrideState,
-    PendingChange, ProposeChangeRequest, ProposeOverrideRequest, Purpose, PutPurposeRequest,
-    Reason, RemoveNamespaceRequest, RemovePurposeRequest, RenamePurposeRequest,
-    RevokeOverrideRequest, SchemaFloor, SetSchemaFloorRequest, WithdrawChangeRequest,
-    override_service_client::OverrideServiceClient, registry_service_client::RegistryServiceClient,
+    ApproveOverrideRequest, ConfigureNamespaceRequest, GetPhoneCountryRequest,
+    ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest, ListPurposesRequest,
+    ListServicesRequest, NamespaceSettings, OverrideState, Purpose, Reason, RemoveNamespaceRequest,
+    RemovePurposeRequest, RenamePurposeRequest, RevokeOverrideRequest, SchemaFloor,
+    SetSchemaFloorRequest, WithdrawChangeRequest, override_service_client::OverrideServiceClient,
+    registry_service_client::RegistryServiceClient,
 };
-use test_support::eventually;
+use test_support::{
+    builders::{
+        change_approval, change_proposal, new_namespace, new_purpose, override_proposal,
+        purpose_request,
+    },
+    eventually,
+};
 
 use super::Fixture;
 use crate::interfaces::trio::{ADA, BOB, service_check_request};
@@ -20,11 +23,13 @@ use crate::interfaces::trio::{ADA, BOB, service_check_request};
 pub async fn registry(fixture: &Fixture) {
     let mut near = RegistryServiceClient::new(fixture.trio.channel(fixture.near, ADA));
     let mut far = RegistryServiceClient::new(fixture.trio.channel(fixture.far, ADA));
-    let add = AddNamespaceRequest {
-        namespace: "shop".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
-    assert!(near.add_namespace(add).await.unwrap().get_ref().changed);
+    assert!(
+        near.add_namespace(new_namespace("shop"))
+            .await
+            .unwrap()
+            .get_ref()
+            .changed
+    );
     let settings = NamespaceSettings {
         gpc_purposes: vec!["*".to_owned()],
         ..NamespaceSettings::default()
@@ -49,15 +54,8 @@ pub async fn registry(fixture: &Fixture) {
         all.settings[1].phone_country
     );
 
-    let post = Purpose {
-        name: "marketing.post".to_owned(),
-        default_deny: Some(true),
-        ..Purpose::default()
-    };
-    let put = PutPurposeRequest {
-        purpose: Some(post.clone()),
-        ..PutPurposeRequest::default()
-    };
+    let post = new_purpose("marketing.post", true);
+    let put = purpose_request(post.clone());
     let put = near.put_purpose(put).await.unwrap().into_inner();
     let all = far.list_purposes(ListPurposesRequest {}).await.unwrap();
     let all = all.into_inner();
@@ -75,11 +73,7 @@ pub async fn registry(fixture: &Fixture) {
     assert!(near.rename_purpose(rename).await.unwrap().get_ref().changed);
 
     // A namespace or purpose that was added by mistake can be removed.
-    let add = AddNamespaceRequest {
-        namespace: "shpo".to_owned(),
-        ..AddNamespaceRequest::default()
-    };
-    near.add_namespace(add).await.unwrap();
+    near.add_namespace(new_namespace("shpo")).await.unwrap();
     let remove = RemoveNamespaceRequest {
         namespace: "shpo".to_owned(),
         ..RemoveNamespaceRequest::default()
@@ -89,10 +83,7 @@ pub async fn registry(fixture: &Fixture) {
         name: "marketing.psot".to_owned(),
         ..post.clone()
     };
-    let put = PutPurposeRequest {
-        purpose: Some(mistake.clone()),
-        ..PutPurposeRequest::default()
-    };
+    let put = purpose_request(mistake.clone());
     near.put_purpose(put).await.unwrap();
     let remove = RemovePurposeRequest {
         purpose: mistake.name,
@@ -134,19 +125,10 @@ pub async fn two_person_approval(fixture: &Fixture) {
         purpose: "marketing.post".to_owned(),
         version: 0,
     };
-    let wider = Purpose {
-        name: "profiling".to_owned(),
-        default_deny: Some(false),
-        ..Purpose::default()
-    };
+    let wider = new_purpose("profiling", false);
     let mut ids = Vec::new();
     for change in [Change::Floor(lower), Change::Purpose(wider)] {
-        let propose = ProposeChangeRequest {
-            change: Some(PendingChange {
-                change: Some(change),
-            }),
-            ..ProposeChangeRequest::default()
-        };
+        let propose = change_proposal(change);
         let proposed = ada.propose_change(propose).await.unwrap();
         ids.push(proposed.into_inner().change_id);
     }
@@ -157,10 +139,7 @@ pub async fn two_person_approval(fixture: &Fixture) {
         .map(|pending| pending.change_id)
         .collect();
     assert_eq!(waiting, ids);
-    let approve = ApproveChangeRequest {
-        change_id: ids[0].clone(),
-        ..ApproveChangeRequest::default()
-    };
+    let approve = change_approval(&ids[0]);
     let alone = ada.approve_change(approve.clone()).await;
     let alone = alone.unwrap_err();
     assert!(
@@ -199,16 +178,7 @@ async fn override_lifecycle(fixture: &Fixture) {
     let mut ada = OverrideServiceClient::new(trio.channel(fixture.near, ADA));
     let mut bob = OverrideServiceClient::new(trio.channel(fixture.far, BOB));
     trio.opt_out(fixture.near, "ruth@example.com", "sale").await;
-    let propose = ProposeOverrideRequest {
-        scope: Some(OverrideScope {
-            purposes: vec!["sale".to_owned()],
-            services: vec!["recall".to_owned()],
-            ..OverrideScope::default()
-        }),
-        reason: "a recall of a dangerous toy".to_owned(),
-        expires_at: Some((SystemTime::now() + Duration::from_secs(600)).into()),
-        ..ProposeOverrideRequest::default()
-    };
+    let propose = override_proposal("sale");
     let proposed = ada.propose_override(propose).await.unwrap();
     let override_id = proposed.into_inner().override_id;
     let request = service_check_request("recall", "ruth@example.com", "sale");

@@ -3,29 +3,29 @@
 use std::time::SystemTime;
 
 use refrain::proto::v1::{
-    AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, Evidence, ExportRequest,
+    AnomalyKind, AnomalySettings, ConfigureAnomaliesRequest, ExportRequest,
     GetAnomalySettingsRequest, GetScoresRequest, GetStatisticsRequest, ListAnomaliesRequest,
-    ListProcessingRequest, ListViolationsRequest, Processing, ReportProcessingRequest,
-    SetOptInRequest, SetOptOutRequest, ViolationKind, audit_service_client::AuditServiceClient,
+    ListProcessingRequest, ListViolationsRequest, Processing, SetOptInRequest, SetOptOutRequest,
+    ViolationKind, audit_service_client::AuditServiceClient,
     monitor_service_client::MonitorServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::builders::{evidence, report_request};
 
 use super::Fixture;
 use crate::interfaces::trio::{ADA, email_identifiers};
 
 pub async fn reports_and_anomalies(fixture: &Fixture) {
     let mut near = MonitorServiceClient::new(fixture.trio.channel(fixture.near, ADA));
-    let batch = ReportProcessingRequest {
-        service: "grpc-shop".to_owned(),
-        reports: vec![Processing {
+    let batch = report_request(
+        "grpc-shop",
+        vec![Processing {
             identifiers: email_identifiers("processed@example.com"),
             purpose: "sale".to_owned(),
             processed_at: Some(SystemTime::now().into()),
             ..Processing::default()
         }],
-        ..ReportProcessingRequest::default()
-    };
+    );
     let batches = tokio_stream::iter([batch.clone(), batch]);
     let mut responses = near.report_processing(batches).await.unwrap().into_inner();
     for _ in 0..2 {
@@ -83,10 +83,7 @@ pub async fn reports_and_anomalies(fixture: &Fixture) {
         let back = SetOptInRequest {
             identifiers: person,
             purposes,
-            evidence: Some(Evidence {
-                statement: "asked again".to_owned(),
-                ..Evidence::default()
-            }),
+            evidence: Some(evidence("asked again")),
             ..SetOptInRequest::default()
         };
         people.set_opt_in(back).await.unwrap();

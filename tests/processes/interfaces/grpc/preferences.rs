@@ -3,33 +3,30 @@
 use refrain::proto::v1::import_opt_outs_request::Part;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
-    BatchCheckRequest, CheckStreamRequest, CreateLinkRequest, CreatePageLinkRequest, Decision,
-    EraseEvidenceRequest, Event, EventKind, Evidence, GetImportRequest, GetPreferencesRequest,
-    GetTokensRequest, Identifier, ImportHeader, ImportOptOutsRequest, ImportRow, ImportRows,
-    LinkIdentifiersRequest, ListEventsRequest, ListImportsRequest, ListStampKeysRequest,
-    ReadEvidenceRequest, Reason, ReportSignalRequest, SetOptInRequest, SetOptOutRequest,
-    SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest, batch_check_item,
-    check_stream_response, decision_service_client::DecisionServiceClient, identifier::Form,
+    BatchCheckRequest, CreateLinkRequest, CreatePageLinkRequest, Decision, EraseEvidenceRequest,
+    Event, EventKind, GetImportRequest, GetPreferencesRequest, GetTokensRequest, Identifier,
+    ImportHeader, ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
+    ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason, ReportSignalRequest,
+    SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest,
+    WatchRequest, batch_check_item, check_stream_response,
+    decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
 };
-use test_support::{TEST_TIMEOUT, eventually};
+use test_support::{
+    TEST_TIMEOUT,
+    builders::{check_request, evidence, import_row, request_id, stream_request},
+    eventually,
+};
 use tokio::time::timeout;
 
 use super::Fixture;
-use crate::interfaces::trio::{ADA, check_request, email_identifiers, request_id};
+use crate::interfaces::trio::{ADA, email_identifiers};
 
 const EVE: &str = "eve@example.com";
 
 fn marketing() -> Vec<String> {
     vec!["marketing".to_owned()]
-}
-
-fn evidence() -> Evidence {
-    Evidence {
-        statement: "ticked the box".to_owned(),
-        ..Evidence::default()
-    }
 }
 
 pub async fn opt_out_and_opt_in(fixture: &Fixture) {
@@ -52,7 +49,7 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
     let back = SetOptInRequest {
         identifiers: email_identifiers(EVE),
         purposes: marketing(),
-        evidence: Some(evidence()),
+        evidence: Some(evidence("ticked the box")),
         if_last_revision: Some(done.revision),
         ..SetOptInRequest::default()
     };
@@ -66,13 +63,13 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
         ..ReadEvidenceRequest::default()
     };
     let read = near.read_evidence(read).await.unwrap().into_inner();
-    assert_eq!(read.evidence, Some(evidence()));
+    assert_eq!(read.evidence, Some(evidence("ticked the box")));
     trio.assert_reason(&all, &request, Reason::OptedIn).await;
     let both = SetPreferencesRequest {
         identifiers: email_identifiers(EVE),
         opt_out: marketing(),
         opt_in: vec!["analytics".to_owned()],
-        evidence: Some(evidence()),
+        evidence: Some(evidence("ticked the box")),
         ..SetPreferencesRequest::default()
     };
     assert!(near.set_preferences(both).await.unwrap().get_ref().changed);
@@ -136,10 +133,7 @@ pub async fn opt_out_and_opt_in(fixture: &Fixture) {
     assert_eq!(batched, expected);
     let numbered = (0..)
         .zip(batch.items)
-        .map(|(n, item): (usize, _)| CheckStreamRequest {
-            correlation_id: n.to_string(),
-            check: Some(item),
-        });
+        .map(|(n, item): (usize, _)| stream_request(n.to_string(), item));
     let numbered: Vec<_> = numbered.collect();
     let responses = decisions.check_stream(tokio_stream::iter(numbered)).await;
     let mut responses = responses.unwrap().into_inner();
@@ -196,11 +190,7 @@ pub async fn import_and_watch(fixture: &Fixture) {
         import_id: import_id.clone(),
         ..ImportHeader::default()
     };
-    let rows = (0..3).map(|n| ImportRow {
-        identifiers: email_identifiers(&format!("{n}@example.com")),
-        purposes: vec!["analytics".to_owned()],
-        ..ImportRow::default()
-    });
+    let rows = (0..3).map(|n| import_row(&format!("{n}@example.com"), "analytics"));
     let rows = ImportRows {
         first_row: 0,
         rows: rows.collect(),

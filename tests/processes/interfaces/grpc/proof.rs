@@ -9,9 +9,10 @@ use refrain::proto::v1::{
     backup_service_client::BackupServiceClient, journal_service_client::JournalServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
+use test_support::builders::opt_out;
 
 use super::Fixture;
-use crate::interfaces::trio::{ADA, email_identifiers};
+use crate::interfaces::trio::ADA;
 
 async fn keys(fixture: &Fixture, index: usize) -> VerifierKeys {
     let mut client = JournalServiceClient::new(fixture.trio.channel(index, ADA));
@@ -25,10 +26,8 @@ pub async fn receipts_and_checkpoints(fixture: &Fixture) {
     let trio = &fixture.trio;
     let mut near = PreferenceServiceClient::new(trio.channel(fixture.near, ADA));
     let out = SetOptOutRequest {
-        identifiers: email_identifiers("proven@example.com"),
-        purposes: vec!["sale".to_owned()],
         receipt: true,
-        ..SetOptOutRequest::default()
+        ..opt_out("proven@example.com", "sale")
     };
     let done = near.set_opt_out(out).await.unwrap().into_inner();
     let given = done.receipt.expect("a receipt");

@@ -1,10 +1,10 @@
 //! Checks, preference changes, signals, unsubscribe links and watches over REST.
 
 use serde_json::{Value, json};
-use test_support::http::SseEvent;
+use test_support::{builders::request_id, http::SseEvent};
 
 use super::{Fixture, email};
-use crate::interfaces::trio::{ADA, MAILER, STRANGER, request_id};
+use crate::interfaces::trio::{ADA, MAILER, STRANGER};
 
 const PREFERENCES: (&str, &str) = ("PATCH", "/v1/default/preferences");
 const TOKENS: (&str, &str) = ("POST", "/v1/default/tokens");
