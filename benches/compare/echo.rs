@@ -35,6 +35,6 @@ impl System for Echo {
     }
 
     fn processes(&self) -> Vec<u32> {
-        vec![self.process.server.id()]
+        vec![self.process.server.0.id()]
     }
 }

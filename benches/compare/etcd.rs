@@ -3,12 +3,13 @@
 
 use std::fs::File;
 use std::io;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use prost::Message;
 use tempfile::TempDir;
+use test_support::KillOnDrop;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::caller::NodePool;
@@ -81,18 +82,9 @@ struct Header {
 }
 
 pub struct Etcd {
-    servers: Vec<Child>,
+    servers: Vec<KillOnDrop>,
     nodes: NodePool,
     _dir: TempDir,
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill();
-            let _ = server.wait();
-        }
-    }
 }
 
 impl Etcd {
@@ -125,7 +117,7 @@ impl Etcd {
                 .spawn();
             match server {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-                server => servers.push(server?),
+                server => servers.push(KillOnDrop(server?)),
             }
         }
         let addresses = [0, 1, 2].map(|index| format!("127.0.0.1:{}", ports[index]));
@@ -223,7 +215,7 @@ impl System for Etcd {
     }
 
     fn processes(&self) -> Vec<u32> {
-        self.servers.iter().map(Child::id).collect()
+        self.servers.iter().map(|server| server.0.id()).collect()
     }
 }
 

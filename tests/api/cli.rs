@@ -6,7 +6,7 @@ use refrain::node::{
     auth::{Permission, TokenHash},
     config::Config,
 };
-use test_support::binary;
+use test_support::{assert_contains, isolated_command};
 use tokio::process::Command;
 
 use super::{
@@ -16,12 +16,7 @@ use super::{
 
 /// Returns a `refrain` command that does not inherit `REFRAIN_*` environment variables.
 pub fn refrain_command(arguments: &str) -> Command {
-    let mut command = Command::new(binary());
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("REFRAIN_") {
-            command.env_remove(name);
-        }
-    }
+    let mut command = Command::from(isolated_command());
     command.args(arguments.split_whitespace());
     command
 }
@@ -59,14 +54,8 @@ async fn token_is_read_from_environment_or_file() {
 
     let (status, _, stderr) = run(&mut command_for(&node, &granted)).await;
     assert_eq!(status, 77, "{stderr}");
-    assert!(
-        stderr.contains("treat as DENY") && stderr.contains("UNAUTHENTICATED"),
-        "{stderr}"
-    );
-    assert!(
-        stderr.contains("REFRAIN_TOKEN") && stderr.contains("--token-file"),
-        "{stderr}"
-    );
+    assert_contains(&stderr, &["treat as DENY", "UNAUTHENTICATED"]);
+    assert_contains(&stderr, &["REFRAIN_TOKEN", "--token-file"]);
 
     let (status, _, stderr) =
         run(command_for(&node, &granted).env("REFRAIN_TOKEN", "mailer")).await;
@@ -268,12 +257,13 @@ async fn opt_out_applies_to_linked_identifiers() {
     let out = format!("opt-out {ada} --purpose sale --purpose nosuch");
     let (status, _, stderr) = run(&mut command_for(&node, &out)).await;
     assert_eq!(status, 65, "{stderr}");
-    for part in [
-        "only the opt-outs for sale were recorded",
-        "were applied (event ",
-    ] {
-        assert!(stderr.contains(part), "{stderr}");
-    }
+    assert_contains(
+        &stderr,
+        &[
+            "only the opt-outs for sale were recorded",
+            "were applied (event ",
+        ],
+    );
     assert!(!stderr.contains("the outcome is unknown"), "{stderr}");
     let (_, _, stderr) = run(&mut command_for(&node, &format!("-o json {out}"))).await;
     let error: serde_json::Value = serde_json::from_str(&stderr).expect("json");
@@ -290,10 +280,7 @@ async fn opt_out_applies_to_linked_identifiers() {
         ))
         .await;
         assert_eq!(status, 0, "{stderr}");
-        assert!(
-            text.contains("email 1:") && text.contains("account 1:"),
-            "{text}"
-        );
+        assert_contains(&text, &["email 1:", "account 1:"]);
     }
 }
 
@@ -304,10 +291,7 @@ async fn undated_opt_in_error_suggests_time_flag() {
     let form = "opt-in --email ada@example.com --purpose sale --signal operator --evidence form";
     let (status, _, stderr) = run(&mut command_for(&node, form)).await;
     assert_eq!(status, 77, "{stderr}");
-    assert!(
-        stderr.contains("EXPRESSED_AT_REQUIRED") && stderr.contains("--said-at TIME"),
-        "{stderr}"
-    );
+    assert_contains(&stderr, &["EXPRESSED_AT_REQUIRED", "--said-at TIME"]);
     let (status, _, stderr) = run(&mut command_for(&node, &format!("{form} --said-at 7d"))).await;
     assert_eq!(status, 77, "{stderr}");
     assert!(stderr.contains("OPTED_OUT_SINCE"), "{stderr}");
@@ -338,10 +322,7 @@ async fn opt_in_with_confirm_reports_interim_decision() {
         "opt-in --email bob@example.com --purpose marketing.email --evidence form --confirm";
     let (status, text, stderr) = run(&mut command_for(&node, other)).await;
     assert_eq!(status, 0, "{stderr}");
-    assert!(
-        text.contains("unchanged until the person confirms"),
-        "{text}"
-    );
+    assert_contains(&text, &["unchanged until the person confirms"]);
 }
 
 #[tokio::test]
@@ -350,14 +331,8 @@ async fn link_warns_about_dkim_and_header_folding() {
     let command = "link --email ada@example.com --purpose marketing.email --base https://a.example";
     let (status, text, stderr) = run(&mut command_for(&node, command)).await;
     assert_eq!(status, 0, "{stderr}");
-    assert!(
-        text.contains("List-Unsubscribe: <https://a.example/u/"),
-        "{text}"
-    );
-    assert!(
-        stderr.contains("DKIM") && stderr.contains("exceeds 78"),
-        "{stderr}"
-    );
+    assert_contains(&text, &["List-Unsubscribe: <https://a.example/u/"]);
+    assert_contains(&stderr, &["DKIM", "exceeds 78"]);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use refrain::node::auth::Permission;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
-use test_support::builders::request_id;
+use test_support::{assert_contains, builders::request_id};
 
 use super::{
     cli::{command_for, run},
@@ -245,8 +245,8 @@ async fn import_id_counts_unverified_rows_as_skipped() {
     fixture.write("list.csv", "email\nbob@example.com\neve@example.com\n");
     let text = fixture.run("", &line, 0).await;
     assert!(text.starts_with("imported 1 of 2 rows: 1 new"), "{text}");
-    assert!(
-        text.contains("1 skipped because of --import-id, and not compared"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["1 skipped because of --import-id, and not compared"],
     );
 }

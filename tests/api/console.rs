@@ -391,11 +391,9 @@ async fn purpose_is_previewed_and_html_escaped() {
     assert!(table.contains("denied by default"), "{table}");
     let widens = "name=marketing.fax&rule=allow&what=save";
     let rejected = browser.post("/console/purposes", widens).await;
-    assert!(
-        rejected.body.contains("Nothing has changed yet")
-            && rejected.body.contains("Request approval"),
-        "{}",
-        rejected.body
+    assert_contains(
+        &rejected.body,
+        &["Nothing has changed yet", "Request approval"],
     );
     let purpose = new_purpose("marketing.fax", true);
     let request = purpose_request(purpose);
@@ -545,10 +543,7 @@ async fn export_and_erasure_cover_only_linked_identifiers() {
         .post("/console/audit/export", &person_form)
         .await
         .body;
-    assert!(
-        table.contains(",OPT_IN,") && table.contains(",VIOLATION,"),
-        "{table}"
-    );
+    assert_contains(&table, &[",OPT_IN,", ",VIOLATION,"]);
     assert!(!table.contains(bob["tokens"][0]["token"].as_str().unwrap()));
     assert!(
         browser
@@ -619,12 +614,13 @@ async fn approvals_page_describes_affected_import_and_namespace() {
         assert_eq!(done.status, 200, "{form}: {}", done.body);
     }
     let page = ida.get("/console/approvals").await.body;
-    for expected in [
-        "ida imported 1 row into the list <code>bounces</code>",
-        "<code>company</code> would no longer apply to this namespace",
-    ] {
-        assert!(page.contains(expected), "{page}");
-    }
+    assert_contains(
+        &page,
+        &[
+            "ida imported 1 row into the list <code>bounces</code>",
+            "<code>company</code> would no longer apply to this namespace",
+        ],
+    );
 }
 
 #[tokio::test]

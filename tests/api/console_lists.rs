@@ -11,6 +11,7 @@ use refrain::{
     proto::v1::Decision,
 };
 use test_support::{
+    assert_contains,
     builders::{check_request, new_namespace, request_id, with_token},
     http::{Response, get, send},
 };
@@ -80,17 +81,11 @@ async fn rejected_rows_can_be_downloaded_and_reimported() {
     let page = upload(&node, "import", &IMPORT[..1], file.as_bytes()).await;
     assert!(page.contains("Nothing has changed yet") && revision(&node).await == before);
     let page = upload(&node, "import", &IMPORT, file.as_bytes()).await;
-    assert!(
-        page.contains("Imported 1,500 rows: 1,500 new") && page.contains("<progress"),
-        "{page}"
-    );
+    assert_contains(&page, &["Imported 1,500 rows: 1,500 new", "<progress"]);
     let imports = get(&node, "/v1/default/imports").await.ok();
     assert_eq!(imports["imports"][0]["list"], "left");
     let rejected = String::from_utf8(downloaded(&page, "refused.csv").unwrap()).unwrap();
-    assert!(
-        rejected.contains("\n1503,") && rejected.contains("'=1+1"),
-        "{rejected}"
-    );
+    assert_contains(&rejected, &["\n1503,", "'=1+1"]);
     let corrected = rejected.replace("bob at ", "bob@").replace("slae", "sale");
     upload(&node, "import", &IMPORT, corrected.as_bytes()).await;
     for address in ["1499@example.com", "bob@example.com", "eve@example.com"] {

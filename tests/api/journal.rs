@@ -16,7 +16,7 @@ use refrain::{
 };
 use test_support::{
     builders::{email, opt_out, request_id, with_token},
-    http::{Response, get, json, send},
+    http::{Response, get, json, open, send},
 };
 use tonic::{Code, transport::Channel};
 

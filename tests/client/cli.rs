@@ -6,18 +6,13 @@ use std::{
 };
 
 use serde_json::Value;
-use test_support::binary;
+use test_support::{assert_contains, isolated_command};
 
 use super::fake::Fake;
 
 /// Returns a `refrain` command that targets `node` and ignores inherited `REFRAIN_*` variables.
 pub fn refrain_command(node: &Fake) -> Command {
-    let mut command = Command::new(binary());
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("REFRAIN_") {
-            command.env_remove(name);
-        }
-    }
+    let mut command = isolated_command();
     command.env("REFRAIN_ENDPOINT", node.uri());
     command
 }
@@ -53,15 +48,16 @@ fn check_exit_code_reflects_decision() {
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     let text = stdout(&output);
     assert!(text.starts_with("ALLOW  marketing.email: "), "{text}");
-    for part in [
-        "DEFAULT_ALLOW",
-        "event",
-        "revision",
-        "node time",
-        "decision   made-up",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "DEFAULT_ALLOW",
+            "event",
+            "revision",
+            "node time",
+            "decision   made-up",
+        ],
+    );
     assert!(!text.contains('\x1b') && !text.contains("ada@example.com"));
 
     let output = run(&node, &format!("opt-out {ADA}"));
@@ -150,10 +146,7 @@ fn history_preferences_and_registry_commands_print_state() {
     assert_eq!(two["next_before_revision"], 2);
 
     let text = stdout(&run(&node, "preferences --email p1@example.com"));
-    assert!(
-        text.contains("DENY") && text.contains("opted out"),
-        "{text}"
-    );
+    assert_contains(&text, &["DENY", "opted out"]);
     assert_eq!(
         status(&run(&node, "purpose put marketing.push --default-deny")),
         0
@@ -203,10 +196,7 @@ fn watch_prints_one_line_per_event_up_to_limit() {
         .collect();
     assert_eq!(revisions, [1, 2, 3]);
     let text = stdout(&run(&node, "watch --from 2 --limit 1"));
-    assert!(
-        text.contains("OPT_OUT") && text.contains("marketing.email"),
-        "{text}"
-    );
+    assert_contains(&text, &["OPT_OUT", "marketing.email"]);
 }
 
 #[test]
@@ -226,16 +216,17 @@ fn cluster_commands_manage_members_and_report_alarms() {
     let output = run(&node, "cluster status");
     assert_eq!(status(&output), 0);
     let text = stdout(&output);
-    for part in [
-        "term 3",
-        "leader",
-        "voter",
-        "4.00 KiB",
-        "127.0.0.1:7421",
-        "abababababab @0",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "term 3",
+            "leader",
+            "voter",
+            "4.00 KiB",
+            "127.0.0.1:7421",
+            "abababababab @0",
+        ],
+    );
     {
         let mut model = node.model();
         model

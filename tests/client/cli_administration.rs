@@ -2,6 +2,7 @@
 
 use refrain::proto::v1::{NamespaceSettings, ServiceCount, ServiceSeen, Sibling};
 use serde_json::Value;
+use test_support::assert_contains;
 use tonic::Code;
 
 use super::{
@@ -45,14 +46,15 @@ fn schema_floor_supports_dry_run_and_update() {
     ];
 
     let text = run_text(&node, "schema floor 3 --dry-run");
-    for part in [
-        "dry run: setting the minimum schema version to 3",
-        "(unnamed)",
-        "mailer",
-        "12,345",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "dry run: setting the minimum schema version to 3",
+            "(unnamed)",
+            "mailer",
+            "12,345",
+        ],
+    );
     assert!(!text.contains("recall"), "{text}");
     let preview = run_json(&node, "schema floor 3 --dry-run");
     assert_eq!(
@@ -63,9 +65,9 @@ fn schema_floor_supports_dry_run_and_update() {
     assert!(node.model().floors.is_empty());
 
     let text = run_text(&node, "schema floor 3 --purpose marketing");
-    assert!(
-        text.contains("for marketing is now 3") && text.contains("when they use this purpose"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["for marketing is now 3", "when they use this purpose"],
     );
     let text = run_text(&node, "schema floor 1");
     assert!(
@@ -78,10 +80,7 @@ fn schema_floor_supports_dry_run_and_update() {
     let services = run_json(&node, "services");
     assert_eq!(services["services"][1]["below_floor"], 6);
     let text = run_text(&node, "services");
-    assert!(
-        text.contains("BELOW FLOOR") && text.contains("2026-"),
-        "{text}"
-    );
+    assert_contains(&text, &["BELOW FLOOR", "2026-"]);
 }
 
 #[test]
@@ -97,11 +96,7 @@ fn widening_change_requires_proposal_and_approval() {
         }
         let rejected = run(&node, line);
         assert_eq!(status(&rejected), 77, "{line}");
-        assert!(
-            stderr(&rejected).contains("--propose"),
-            "{}",
-            stderr(&rejected)
-        );
+        assert_contains(&stderr(&rejected), &["--propose"]);
     }
     assert_eq!(run_text(&node, "changes list").lines().count(), 1);
 
@@ -155,15 +150,16 @@ fn override_is_proposed_listed_and_revoked() {
     assert_eq!(proposed["expires_at"], "2030-01-31T12:00:00Z");
     let id = proposed["override_id"].as_str().unwrap().to_owned();
     let text = run_text(&node, "override list");
-    for part in [
-        "PROPOSED",
-        "2030-01-31T12:00:00Z",
-        "approved   no",
-        "acme",
-        "recall, mailer",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "PROPOSED",
+            "2030-01-31T12:00:00Z",
+            "approved   no",
+            "acme",
+            "recall, mailer",
+        ],
+    );
     assert!(!text.contains("ada@example.com"), "{text}");
 
     assert_eq!(status(&run(&node, &format!("override approve {id}"))), 77);
@@ -182,14 +178,15 @@ fn override_is_proposed_listed_and_revoked() {
         entry.approved_by = "ada".to_owned();
     }
     let text = run_text(&node, "override list");
-    for part in [
-        "ACTIVE",
-        "1,234 decisions: recall 1,200, (unnamed) 34",
-        "grace",
-        "ada",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "ACTIVE",
+            "1,234 decisions: recall 1,200, (unnamed) 34",
+            "grace",
+            "ada",
+        ],
+    );
     assert!(!text.contains('\u{1b}'), "{text}");
     let all = run_json(&node, "override list");
     assert_eq!(all["overrides"][0]["lifted"][0]["count"], 1_200);
@@ -242,9 +239,9 @@ fn namespace_configure_updates_settings() {
     let line = "namespace configure acme --gpc-purpose sale --propose";
     let id = run_json(&node, line)["change_id"].clone();
     let text = run_text(&node, "changes list");
-    assert!(
-        text.contains("settings for acme: Global Privacy Control applies only to sale"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["settings for acme: Global Privacy Control applies only to sale"],
     );
     let waiting = run_json(&node, "changes list");
     let settings = &waiting["changes"][0]["settings"];
@@ -275,9 +272,10 @@ fn new_default_allow_purpose_warns_about_sibling_opt_outs() {
     let output = run(&node, put);
     assert_eq!(status(&output), 0, "{}", stderr(&output));
     let warning = stderr(&output);
-    for part in ["12,345", "marketing ", "--also-denied-by marketing.email\n"] {
-        assert!(warning.contains(part), "{part:?} is missing in {warning}");
-    }
+    assert_contains(
+        &warning,
+        &["12,345", "marketing ", "--also-denied-by marketing.email\n"],
+    );
     assert!(!warning.contains("marketing.sms"), "{warning}");
     // The command prints no warning if the purpose already exists, if the purpose is denied by
     // default, or if `--also-denied-by` lists the sibling purposes.
@@ -295,10 +293,7 @@ fn new_default_allow_purpose_warns_about_sibling_opt_outs() {
         .clone();
     assert_eq!(others, ["marketing.email", "marketing.sms"]);
     let text = run_text(&node, "purpose list");
-    assert!(
-        text.contains("(also denied by marketing.email, marketing.sms)"),
-        "{text}"
-    );
+    assert_contains(&text, &["(also denied by marketing.email, marketing.sms)"]);
     // Removing an `--also-denied-by` entry requires two-person approval.
     let fewer = run(&node, "purpose put marketing.fax --also-denied-by=");
     assert_eq!(status(&fewer), 64);

@@ -2,6 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
+use test_support::assert_contains;
+
 use super::{
     cli::{ADA, json, refrain_command, status, stderr, stdout},
     fake::Fake,
@@ -130,9 +132,5 @@ fn unknown_context_and_malformed_file_are_usage_errors() {
     fs::write(&file, "{ nonsense").unwrap();
     let output = run(home.path(), &node, &format!("check {ADA}"));
     assert_eq!(status(&output), 64);
-    assert!(
-        stderr(&output).contains("contexts.json"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["contexts.json"]);
 }

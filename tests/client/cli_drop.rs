@@ -5,7 +5,10 @@ use std::{os::unix::fs::PermissionsExt as _, path::PathBuf, process::Output};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use refrain::client::identifier;
 use sha2::{Digest as _, Sha256};
-use test_support::agency::{Agency, Fault, KEY, zipped};
+use test_support::{
+    agency::{Agency, Fault, KEY, zipped},
+    assert_contains,
+};
 
 use super::{
     cli::{json, refrain_command, status, stderr, stdout},
@@ -80,11 +83,7 @@ fn imported_download_denies_sale_and_sharing() {
     broker.agency.state().is_prepared = false;
     let output = broker.run_with_agency("download");
     assert!(assert_success(&output).starts_with("downloaded 3 files into drop/0001"));
-    assert!(
-        stderr(&output).contains("being created. (retrying in 1 s)"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["being created. (retrying in 1 s)"]);
     assert_eq!(
         std::fs::read_to_string(broker.path("drop/0001").join(EMAIL)).unwrap(),
         emails
@@ -92,9 +91,9 @@ fn imported_download_denies_sale_and_sharing() {
     assert!(!broker.path("drop/download.zip").exists());
 
     let text = assert_success(&broker.run("import"));
-    assert!(
-        text.contains("imported 0001/20260312_4821_Email.csv: 1 row, 1 new"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["imported 0001/20260312_4821_Email.csv: 1 row, 1 new"],
     );
     let is_denied = |subject, purpose| broker.node.model().denies(&[subject], purpose).unwrap();
     for purpose in ["sale", "sharing"] {
@@ -196,11 +195,7 @@ fn agency_errors_include_hint_and_omit_api_key() {
     assert_success(&broker.run_with_agency("download --key-file key"));
     std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o644)).unwrap();
     let output = broker.run_with_agency("download --key-file key");
-    assert!(
-        stderr(&output).contains("must not be world-readable"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["must not be world-readable"]);
 }
 
 #[test]
@@ -209,11 +204,7 @@ fn directory_rejects_other_server_and_concurrent_command() {
     assert_success(&broker.run_with_agency("download"));
     let output = broker.run("download --server http://127.0.0.1:9/other");
     assert_eq!(status(&output), 64);
-    assert!(
-        stderr(&output).contains("use a separate directory"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["use a separate directory"]);
 
     let journal = std::fs::File::open(broker.path("drop/journal.jsonl")).unwrap();
     journal.lock().unwrap();
@@ -257,11 +248,7 @@ fn archive_with_unexpected_paths_is_rejected() {
         broker.agency.lists(&[(name, "ID,Hash\n")]);
         let output = broker.run_with_agency("download");
         assert_eq!(status(&output), 65, "{}", stderr(&output));
-        assert!(
-            stderr(&output).contains("no data was lost"),
-            "{}",
-            stderr(&output)
-        );
+        assert_contains(&stderr(&output), &["no data was lost"]);
         assert!(broker.path("drop/download.zip").exists());
         assert!(!broker.path("drop").join("20260312_4821_Email.csv").exists());
     }

@@ -1,6 +1,6 @@
 //! `refrain drop answer`, `upload` and `amend` against a fake agency.
 
-use test_support::agency::Fault;
+use test_support::{agency::Fault, assert_contains};
 
 use super::{
     cli::{status, stderr, stdout},
@@ -52,10 +52,7 @@ fn next_download_requires_answers_for_every_entry() {
     let output = broker.run(&format!("{ANSWER} {flags}"));
     let text = stderr(&output);
     assert_eq!(status(&output), 65, "{text}");
-    assert!(
-        text.contains("is on line 2") && text.contains("--matched deleted"),
-        "{text}"
-    );
+    assert_contains(&text, &["is on line 2", "--matched deleted"]);
     assert!(!broker.path("drop/0001/answers").exists());
 
     assert_success(&broker.run(&format!("{ANSWER} {flags} --matched deleted")));
@@ -90,11 +87,7 @@ fn upload_with_lost_response_is_not_duplicated() {
     assert_eq!(status(&broker.run_with_agency("upload --wait 1ms")), 75);
     // The answers must not be rewritten, because may already have been uploaded.
     let output = broker.run(ANSWER);
-    assert!(
-        stderr(&output).contains("may already have been uploaded"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["may already have been uploaded"]);
     assert_success(&broker.run_with_agency("upload"));
     assert_eq!(broker.agency.state().uploads.len(), 1);
     assert!(!stdout(&broker.run("status")).contains("not answered"));
@@ -180,11 +173,7 @@ fn shared_name_match_requires_import_before_opt_out() {
     let one = "id,First Name,Last Name,DOB,ZIP\n1,Danielle,Johnson,07/04/1985,91790-3771\n";
     write_records(&broker, one);
     let output = broker.run(&format!("{ANSWER} --matched deleted"));
-    assert!(
-        stderr(&output).contains("--birth-dates"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["--birth-dates"]);
     let flags = "--matched deleted --birth-dates month-first --consumer-column id";
     assert_success(&broker.run(&format!("{ANSWER} {flags}")));
     assert_eq!(
@@ -197,11 +186,7 @@ fn shared_name_match_requires_import_before_opt_out() {
         &format!("{one}2,DANIELLE,johnson,7/4/1985,91790\n"),
     );
     let output = broker.run(&format!("{ANSWER} {flags}"));
-    assert!(
-        stderr(&output).contains("run `refrain drop import` first"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["run `refrain drop import` first"]);
     assert_success(&broker.run("import"));
     assert_success(&broker.run(&format!("{ANSWER} {flags}")));
     assert_eq!(

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use refrain::client::identifier;
 use sha2::{Digest as _, Sha256};
+use test_support::assert_contains;
 use tonic::Code;
 
 use super::{
@@ -32,9 +33,9 @@ fn manual_list_is_stored_and_invalid_rows_are_reported() {
     let output = broker.run(&format!("import {EMAIL} --report refused.csv"));
     let text = stdout(&output);
     assert_eq!(status(&output), 65, "{text}{}", stderr(&output));
-    assert!(
-        text.contains("line 3: 0001/20260312_4821_Email.csv: Hash must be"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["line 3: 0001/20260312_4821_Email.csv: Hash must be"],
     );
     assert_eq!(broker.node.model().events.len(), 1);
     let report = std::fs::read_to_string(broker.path("refused.csv")).unwrap();
@@ -75,20 +76,13 @@ fn failed_import_completes_on_rerun() {
     broker.node.fail([Fault::None, Fault::Reject(rejection)]);
     let output = broker.run(&format!("import {EMAIL}"));
     assert_eq!(status(&output), 77);
-    assert!(
-        stderr(&output).contains("run the same command again"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["run the same command again"]);
     assert_eq!(broker.node.model().events.len(), 1_000);
 
     let output = broker.run("import --purpose unknown.thing");
     let text = stdout(&output);
     assert_eq!(status(&output), 65);
-    assert!(
-        text.contains("rejected 1,000 rows") && text.contains("PURPOSE_UNKNOWN"),
-        "{text}"
-    );
+    assert_contains(&text, &["rejected 1,000 rows", "PURPOSE_UNKNOWN"]);
     assert_success(&broker.run("import"));
     let subject = identifier::sha256("email", Sha256::digest("p2499@example.com").into());
     assert!(broker.node.model().denies(&[subject], "sale").unwrap());
@@ -211,10 +205,9 @@ fn invalid_cancellation_is_reported_without_blocking_others() {
     write(broker.dir.path(), removed, &text);
     let output = broker.run(&format!("import {removed}"));
     assert_eq!(status(&output), 65, "{}", stderr(&output));
-    assert!(
-        stdout(&output).contains("line 2: 0002/20260401_4821_Removed.csv: Hash must be"),
-        "{}",
-        stdout(&output)
+    assert_contains(
+        &stdout(&output),
+        &["line 2: 0002/20260401_4821_Removed.csv: Hash must be"],
     );
     assert_eq!(broker.node.model().opt_in_lists, ["drop-Email"]);
     assert_eq!(

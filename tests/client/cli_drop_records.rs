@@ -4,6 +4,7 @@ use std::fs;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use refrain::{client::identifier, proto::v1::identifier::Form};
+use test_support::assert_contains;
 
 use super::{
     cli::{status, stderr, stdout},
@@ -68,10 +69,12 @@ fn additional_identifier_columns_are_detected_and_reported() {
     let output = broker.run("answer --records customers.csv --matched deleted");
     assert_success(&output);
     let text = stderr(&output);
-    assert!(
-        text.contains("reading Email, Work Email, Phone, Phone 2")
-            && text.contains("ignoring Contact"),
-        "{text}"
+    assert_contains(
+        &text,
+        &[
+            "reading Email, Work Email, Phone, Phone 2",
+            "ignoring Contact",
+        ],
     );
     assert!(answers(&broker, EMAIL).ends_with(",3\n"));
     assert!(answers(&broker, PHONE).ends_with(",3\n"));
@@ -139,10 +142,7 @@ fn invalid_entry_stays_unanswered_until_list_is_replaced() {
     let output = broker.run(answer);
     let text = stderr(&output);
     assert_eq!(status(&output), 65, "{text}");
-    assert!(
-        text.contains("0001/20260312_4821_Email.csv, line 3"),
-        "{text}"
-    );
+    assert_contains(&text, &["0001/20260312_4821_Email.csv, line 3"]);
     assert_eq!(answers(&broker, EMAIL), "Id,Status\nEmail0000001,5\n");
 
     fs::write(broker.path(EMAIL), good).unwrap();
@@ -208,10 +208,7 @@ fn invalid_cells_are_reported_together() {
     let output = broker.run("answer --records customers.csv --matched deleted");
     let text = stderr(&output);
     assert_eq!(status(&output), 65, "{text}");
-    assert!(
-        text.contains("22 places") && text.contains("line 11: ") && text.contains("and 2 more"),
-        "{text}"
-    );
+    assert_contains(&text, &["22 places", "line 11: ", "and 2 more"]);
     // The errors are also included in JSON output.
     let output = broker.run("answer --records customers.csv --output json");
     assert!(stderr(&output).contains("line 11: "), "{}", stderr(&output));

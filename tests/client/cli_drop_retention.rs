@@ -4,7 +4,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use test_support::agency::{Fault, zipped};
+use test_support::{
+    agency::{Fault, zipped},
+    assert_contains,
+};
 
 use super::{
     cli::{status, stderr, stdout},
@@ -38,9 +41,9 @@ fn batch_directory_is_never_removed() {
     assert!(broker.path("drop/0001").join(EMAIL).exists());
     assert!(broker.path("drop/0002").join(PHONE).exists());
     let text = stdout(&broker.run("status"));
-    assert!(
-        text.contains("not recorded in journal.jsonl: 0001/20260312_4821_Email.csv"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["not recorded in journal.jsonl: 0001/20260312_4821_Email.csv"],
     );
 
     // An editor removed the journal's trailing newline.

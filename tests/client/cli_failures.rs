@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use test_support::assert_contains;
 use tonic::Code;
 
 use super::{
@@ -106,11 +107,7 @@ fn timed_out_read_has_known_outcome() {
             "{}",
             stderr(&output)
         );
-        assert!(
-            stderr(&output).contains("\n  wait for a minute"),
-            "{}",
-            stderr(&output)
-        );
+        assert_contains(&stderr(&output), &["\n  wait for a minute"]);
     }
 }
 

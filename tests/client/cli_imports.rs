@@ -2,12 +2,12 @@
 
 use std::{io::Write as _, path::PathBuf, process::Stdio};
 
-use test_support::root;
+use test_support::{assert_contains, root};
 use tonic::Code;
 
 use super::{
     cli::{json, refrain_command, run, status, stderr, stdout},
-    fake::{Fake, Fault, error_status},
+    fake::{Fake, Fault, error_status, permission_denied},
 };
 
 /// A CSV file in a temporary directory.
@@ -42,14 +42,6 @@ fn csv_with_rows(count: u32) -> String {
         .collect()
 }
 
-fn permission_denied() -> Fault {
-    Fault::Reject(error_status(
-        Code::PermissionDenied,
-        "MADE_UP",
-        "not_applied",
-    ))
-}
-
 #[test]
 fn invalid_rows_are_reported_and_valid_rows_imported() {
     let node = Fake::start();
@@ -62,13 +54,14 @@ fn invalid_rows_are_reported_and_valid_rows_imported() {
     assert_eq!(status(&output), 65);
     let text = stdout(&output);
     assert!(text.starts_with("imported 2 of 5 rows: 2 new"), "{text}");
-    for part in [
-        "line 4: no such purpose (PURPOSE_UNKNOWN)",
-        "line 5: ",
-        "line 6: ",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "line 4: no such purpose (PURPOSE_UNKNOWN)",
+            "line 5: ",
+            "line 6: ",
+        ],
+    );
     assert!(stderr(&output).contains("ignored columns: when"));
     let report = std::fs::read_to_string(report).unwrap();
     let lines = report.lines().skip(1).map(|row| row.split(',').next());
@@ -130,9 +123,9 @@ fn ambiguous_file_sends_nothing_until_a_flag_resolves_it() {
     let output = csv.import(&node, "--purpose marketing.email");
     let text = stderr(&output);
     assert_eq!((status(&output), node.calls()), (65, 0), "{text}");
-    assert!(
-        text.contains("`paused` (1 row)") && text.contains("--opted-out-if status=cleaned "),
-        "{text}"
+    assert_contains(
+        &text,
+        &["`paused` (1 row)", "--opted-out-if status=cleaned "],
     );
     assert!(!text.contains('@') && !csv.sidecar().exists(), "{text}");
 
@@ -177,10 +170,7 @@ fn undo_without_principals_explains_the_steps() {
         &node,
         "import undo 0198c0de-0000-7000-8000-000000000000",
     ));
-    assert!(
-        text.contains("the node has none") && text.contains("refrain changes approve"),
-        "{text}"
-    );
+    assert_contains(&text, &["the node has none", "refrain changes approve"]);
 }
 
 #[test]
@@ -190,14 +180,11 @@ fn dry_run_previews_rows_without_sending() {
     let output = csv.import(&node, "--purpose sale --dry-run");
     let (text, notes) = (stdout(&output), stderr(&output));
     assert_eq!(status(&output), 65, "{text}{notes}");
-    assert!(
-        notes.contains("reading email from `E-Mail`, phone from `Tel`"),
-        "{notes}"
-    );
+    assert_contains(&notes, &["reading email from `E-Mail`, phone from `Tel`"]);
     assert!(text.contains("would send 1 of 2 rows"), "{text}");
-    assert!(
-        text.contains("line 2: email a**@*******.*** would be opted out of sale"),
-        "{text}"
+    assert_contains(
+        &text,
+        &["line 2: email a**@*******.*** would be opted out of sale"],
     );
     assert!(
         text.contains("line 3: ") && !text.contains("ada@"),
@@ -235,17 +222,10 @@ fn interrupted_import_resumes_with_same_command() {
     let output = csv.import(&node, "");
     let text = stdout(&output);
     assert_eq!(status(&output), 65, "{}", stderr(&output));
-    assert!(
-        stderr(&output).contains("after row 2,000"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["after row 2,000"]);
     // The report lists two bad rows: one that the node rejected in the first run, and one that
     // fails to parse in both runs.
-    assert!(
-        text.contains("line 2: ") && text.contains("line 3: "),
-        "{text}"
-    );
+    assert_contains(&text, &["line 2: ", "line 3: "]);
     assert!(text.contains("1,000 imported by an earlier run"), "{text}");
     assert!(!csv.sidecar().exists());
     assert_eq!(node.model().events.len(), 2_500);
@@ -259,11 +239,7 @@ fn invalid_import_id_is_usage_error() {
     node.fail([Fault::Reject(bad)]);
     let output = csv.import(&node, "--import-id x");
     assert_eq!(status(&output), 64);
-    assert!(
-        stderr(&output).contains("--import-id must be a version 7 UUID"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["--import-id must be a version 7 UUID"]);
     assert!(
         !stderr(&output).contains("rows imported so far are saved"),
         "{}",
@@ -357,11 +333,7 @@ fn import_restarts_if_cluster_lost_progress() {
     node.model().imports.clear();
     let output = csv.import(&node, "");
     assert_eq!(status(&output), 0);
-    assert!(
-        stderr(&output).contains("starting over"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["starting over"]);
 
     node.fail([Fault::None, Fault::None, permission_denied()]);
     assert_eq!(status(&csv.import(&node, "")), 77);

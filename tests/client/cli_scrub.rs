@@ -13,11 +13,12 @@ use proptest::{
     test_runner::{Config, RngAlgorithm, TestRng, TestRunner},
 };
 use rustix::process::{Pid, Signal, kill_process};
+use test_support::assert_contains;
 use tonic::Code;
 
 use super::{
     cli::{json, refrain_command, run, status, stderr, stdout},
-    fake::{Fake, Fault, error_status},
+    fake::{Fake, Fault, error_status, permission_denied},
 };
 
 const PURPOSE: &str = "--purpose marketing.email";
@@ -83,14 +84,6 @@ fn pipe(node: &Fake, flags: &str) -> Child {
         .unwrap()
 }
 
-fn permission_denied() -> Fault {
-    Fault::Reject(error_status(
-        Code::PermissionDenied,
-        "MADE_UP",
-        "not_applied",
-    ))
-}
-
 #[test]
 fn rows_are_split_by_decision() {
     let node = Fake::start();
@@ -123,19 +116,20 @@ fn rows_are_split_by_decision() {
     assert!(lines[1].starts_with("4,IDENTIFIER_INVALID,"), "{report}");
     assert!(lines[2].starts_with("5,IDENTIFIER_INVALID,"), "{report}");
     assert_eq!(lines.len(), 3);
-    for part in [
-        "allowed 2 of 5 rows: /",
-        "denied 1: /",
-        "as of revision 1, 2026-05-28T20:26:40Z",
-        "skipped 1 comment",
-        "rejected 2 rows",
-        "line 4: ",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
-    assert!(
-        notes.contains("reading email from `E-Mail`; also scanning the other columns"),
-        "{notes}"
+    assert_contains(
+        &text,
+        &[
+            "allowed 2 of 5 rows: /",
+            "denied 1: /",
+            "as of revision 1, 2026-05-28T20:26:40Z",
+            "skipped 1 comment",
+            "rejected 2 rows",
+            "line 4: ",
+        ],
+    );
+    assert_contains(
+        &notes,
+        &["reading email from `E-Mail`; also scanning the other columns"],
     );
     assert!(!text.contains("example.com"), "{text}");
 }
@@ -222,11 +216,7 @@ fn transient_error_is_retried_and_failure_leaves_no_files() {
     let report = list.path("report.csv");
     let output = list.scrub(&node, &format!("--report {}", report.display()));
     assert_eq!(status(&output), 77, "{}", stderr(&output));
-    assert!(
-        stderr(&output).contains("was not written"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["was not written"]);
     assert_eq!(list.other_files(), [""; 0]);
 
     let line = format!(
@@ -235,11 +225,7 @@ fn transient_error_is_retried_and_failure_leaves_no_files() {
     );
     let output = run(&node, &line);
     assert_eq!(status(&output), 65);
-    assert!(
-        stderr(&output).contains("PURPOSE_UNKNOWN"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["PURPOSE_UNKNOWN"]);
     assert_eq!(list.other_files(), [""; 0]);
 }
 
@@ -262,11 +248,7 @@ fn interrupted_run_leaves_no_files() {
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     let output = child.wait_with_output().unwrap();
     assert_eq!(status(&output), 1);
-    assert!(
-        stderr(&output).contains("interrupted"),
-        "{}",
-        stderr(&output)
-    );
+    assert_contains(&stderr(&output), &["interrupted"]);
     assert_eq!(list.other_files(), [""; 0]);
 }
 

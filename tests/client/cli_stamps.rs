@@ -6,6 +6,7 @@ use std::{
 };
 
 use refrain::stamp::{Claims, SigningKey, Stamped};
+use test_support::assert_contains;
 use tonic::Code;
 
 use super::{
@@ -61,9 +62,7 @@ fn stamp_from_argument_or_stdin_reports_current_decision() {
         assert_eq!(status(&output), 0, "{}", stderr(&output));
         let text = stdout(&output);
         assert!(text.starts_with("ALLOW  marketing.email: "), "{text}");
-        for part in ["ALLOW as of revision 0", "2026-", "mailer"] {
-            assert!(text.contains(part), "{part} is missing in {text}");
-        }
+        assert_contains(&text, &["ALLOW as of revision 0", "2026-", "mailer"]);
     }
     let output = verify(&node, &stamp, "--service reader --output json");
     let result = json(&output.stdout);
@@ -124,21 +123,13 @@ fn failed_verification_denies_with_distinct_exit_code() {
         node.fail([Fault::Reject(error_status(code, reason, "not_applied"))]);
         let output = verify(&node, &stamp, "");
         assert_eq!(status(&output), expected, "{reason}");
-        assert!(
-            stderr(&output).contains("check failed, treat as DENY"),
-            "{}",
-            stderr(&output)
-        );
+        assert_contains(&stderr(&output), &["check failed, treat as DENY"]);
         assert_eq!(stdout(&output), "");
     }
     for input in [&b""[..], b" \n", b"\xff", &vec![b'x'; 20_000]] {
         let output = piped(&node, input);
         assert_eq!(status(&output), 65, "{}", stderr(&output));
-        assert!(
-            stderr(&output).contains("check failed, treat as DENY"),
-            "{}",
-            stderr(&output)
-        );
+        assert_contains(&stderr(&output), &["check failed, treat as DENY"]);
     }
     assert_eq!(status(&run(&node, "stamp verify x")), 64);
     assert_eq!(status(&run(&node, &format!("stamp verify {ADA}"))), 64);
@@ -152,11 +143,12 @@ fn failed_verification_denies_with_distinct_exit_code() {
 fn help_documents_exit_codes() {
     let node = Fake::start();
     let text = stdout(&run(&node, "stamp verify --help"));
-    for part in [
-        "Exits with 0 if the current decision is ALLOW",
-        "with 3 if it is DENY",
-        "`-` for standard input",
-    ] {
-        assert!(text.contains(part), "{part} is missing in {text}");
-    }
+    assert_contains(
+        &text,
+        &[
+            "Exits with 0 if the current decision is ALLOW",
+            "with 3 if it is DENY",
+            "`-` for standard input",
+        ],
+    );
 }

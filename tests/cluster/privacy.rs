@@ -1,7 +1,7 @@
 //! Raw identifiers and plaintext evidence are never written to disk or logged, regardless of the
 //! call or the log level.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD_NO_PAD};
 use refrain::proto::v1::{
@@ -10,11 +10,11 @@ use refrain::proto::v1::{
 };
 use serde_json::{Value, json};
 use test_support::{
-    Node,
-    builders::{check_request, email},
+    Node, assert_contains,
+    builders::check_request,
     channel,
     collector::Collector,
-    eventually, expect,
+    eventually, expect, files_under,
     http::{blocking, get, send_raw},
     token_key,
 };
@@ -43,17 +43,6 @@ fn sensitive_values() -> Vec<Vec<u8>> {
         sensitive_values.push(hex::encode(hash).into_bytes());
     }
     sensitive_values
-}
-
-fn files(dir: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files(&path, found);
-        } else {
-            found.push(path);
-        }
-    }
 }
 
 /// Sends a REST request and asserts that the response does not echo personal data.
@@ -220,8 +209,7 @@ async fn raw_identifiers_are_never_stored_or_logged() {
     let log = node.log();
     assert!(log.contains("TRACE"), "trace-level logging must be enabled");
     collector.assert_excludes(&sensitive_values());
-    let mut paths = Vec::new();
-    files(&data, &mut paths);
+    let mut paths = files_under(&data);
     paths.push(data.with_extension("log"));
     // Sanity check: the search must find purpose names, which are stored in plaintext.
     let contains =
@@ -304,8 +292,7 @@ async fn access_tokens_are_never_stored_or_logged() {
     let mut spans = spans.iter();
     assert!(spans.any(|span| span.attribute("refrain.reason") == "UNAUTHENTICATED"));
     collector.assert_excludes(&[known, unknown, &hash].map(|secret| secret.as_bytes().to_vec()));
-    let mut paths = Vec::new();
-    files(&data, &mut paths);
+    let mut paths = files_under(&data);
     paths.push(data.with_extension("log"));
     for path in paths {
         let bytes = std::fs::read(&path).unwrap();
@@ -349,10 +336,7 @@ fn panic_logs_location_without_personal_data() {
         let printed = [output.stdout, output.stderr].concat();
         let printed = String::from_utf8_lossy(&printed);
         assert!(output.status.success(), "{printed}");
-        assert!(
-            printed.contains("the process panicked") && printed.contains("privacy.rs"),
-            "{printed}"
-        );
+        assert_contains(&printed, &["the process panicked", "privacy.rs"]);
         for needle in sensitive_values() {
             let needle = String::from_utf8_lossy(&needle).into_owned();
             assert!(

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use test_support::{Node, binary, expect, serve_args, token_key, write_key};
+use test_support::{Node, assert_contains, binary, expect, serve_args, token_key, write_key};
 
 fn serve(args: &[String]) -> std::process::Output {
     Command::new(binary())
@@ -60,10 +60,7 @@ async fn damaged_log_error_includes_recovery_steps() {
     let mut args = serve_args(&node.data, &token_key(dir.path()));
     args.extend(["--listen", "127.0.0.1:0", "--peer-listen", "127.0.0.1:0"].map(str::to_owned));
     let message = expect(&serve(&args), 1);
-    assert!(
-        message.contains("cluster remove") && message.contains("cluster add"),
-        "{message}"
-    );
+    assert_contains(&message, &["cluster remove", "cluster add"]);
 }
 
 #[tokio::test]
@@ -77,10 +74,7 @@ async fn invalid_settings_exit_64_and_name_setting() {
         config.display().to_string(),
     ]);
     let message = expect(&output, 64);
-    assert!(
-        message.contains("lissten") && message.contains("node.toml") && message.contains("listen"),
-        "{message}"
-    );
+    assert_contains(&message, &["lissten", "node.toml", "listen"]);
 
     let output = serve(&["serve", "--listen", "0.0.0.0:7400"].map(str::to_owned));
     let message = expect(&output, 64);

@@ -4,12 +4,14 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::fs::{CWD, FileType, Mode, OFlags, fcntl_setfl, mknodat};
-use test_support::{Node, binary, channel, retryable_opt_out, serve_args, skip, token_key};
+use test_support::{
+    KillOnDrop, Node, binary, channel, retryable_opt_out, serve_args, skip, token_key,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::disk::Shim;
@@ -80,16 +82,6 @@ async fn failed_startup_exits_with_blocked_output() {
         let mut child = KillOnDrop(child.unwrap());
         let ended = wait_for_exit(|| child.0.try_wait().unwrap()).await;
         assert_eq!(ended.code(), Some(status));
-    }
-}
-
-/// A child process that is killed on drop.
-struct KillOnDrop(Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

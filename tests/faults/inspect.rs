@@ -8,8 +8,11 @@ use refrain::proto::v1::{
 };
 use test_support::{
     channel, eventually,
-    invariants::history::{Rule, State},
-    workload::{calls::identifiers, requests::SUBJECTS},
+    invariants::history::Rule,
+    workload::{
+        calls::{identifiers, member_states},
+        requests::SUBJECTS,
+    },
 };
 
 use crate::clients::{BURST_SUBJECTS, burst_subject, subject};
@@ -88,19 +91,7 @@ impl Harness {
                 panic!("unknown peer address {}", member.peer_address);
             };
             record.observe_revision(Some(member.revision));
-            let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-            record.history.states.push(State {
-                node,
-                revision: member.hash_revision,
-                hash: known(&member.state_hash),
-                root: None,
-            });
-            record.history.states.push(State {
-                node,
-                revision: member.revision,
-                hash: None,
-                root: known(&member.journal_root),
-            });
+            record.history.states.extend(member_states(node, member));
         }
     }
 

@@ -3,14 +3,14 @@
 mod destination;
 pub mod evidence;
 
-use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::Value;
 use test_support::{
-    Cluster, Node, binary, channel, eventually, expect, not_denied, opt_out_through, refrain, root,
+    Cluster, KillOnDrop, Node, binary, channel, eventually, expect, not_denied, opt_out_through,
+    refrain, root,
 };
 
 use crate::python::python;
@@ -45,7 +45,7 @@ impl Drill {
     }
 
     /// Starts `backup --follow` against a node.
-    fn follow(&self, index: usize) -> FollowProcess {
+    fn follow(&self, index: usize) -> KillOnDrop {
         let (to, node) = (self.path("backup"), &self.cluster.nodes[index].client);
         let mut command = Command::new(binary());
         command
@@ -53,7 +53,7 @@ impl Drill {
             .args(["--follow", "--endpoint", node])
             .stdin(Stdio::null())
             .stdout(Stdio::null());
-        FollowProcess(command.spawn().unwrap())
+        KillOnDrop(command.spawn().unwrap())
     }
 
     fn backed_up(&self) -> Option<u64> {
@@ -138,16 +138,6 @@ impl Drill {
         let node = Node::start(&self.path(data), &self.path("token.key"), &[]).await;
         node.until_ready().await;
         node
-    }
-}
-
-/// A `backup --follow` process, which is killed on drop.
-struct FollowProcess(Child);
-
-impl Drop for FollowProcess {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -304,25 +294,19 @@ async fn continuous_backup_supports_point_in_time_restore() {
 
 /// A mock S3 server that is killed on drop.
 struct S3 {
-    server: Child,
+    _server: KillOnDrop,
     address: String,
 }
 
 impl S3 {
     fn start(python: PathBuf) -> Self {
         let script = root().join("tests/live/s3_server.py");
-        let mut server = Command::new(python)
-            .arg(script)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut address = String::new();
-        let output = server.stdout.take().unwrap();
-        BufReader::new(output).read_line(&mut address).unwrap();
+        let mut command = Command::new(python);
+        let (server, address) =
+            KillOnDrop::spawn_and_read_line(command.arg(script).stdin(Stdio::piped()));
         Self {
-            server,
-            address: address.trim().to_owned(),
+            _server: server,
+            address,
         }
     }
 
@@ -342,13 +326,6 @@ impl S3 {
             .stdin(Stdio::null())
             .output()
             .unwrap()
-    }
-}
-
-impl Drop for S3 {
-    fn drop(&mut self) {
-        let _ = self.server.kill();
-        let _ = self.server.wait();
     }
 }
 

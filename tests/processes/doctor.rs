@@ -1,6 +1,6 @@
 //! `refrain doctor` against a three-node cluster.
 
-use test_support::{Cluster, Node, eventually, expect, write_key};
+use test_support::{Cluster, Node, assert_contains, eventually, expect, write_key};
 
 use crate::interfaces::trio::{ADA, STEADY, Trio};
 
@@ -8,10 +8,7 @@ use crate::interfaces::trio::{ADA, STEADY, Trio};
 async fn doctor_reports_config_drift_and_unreachable_node() {
     let mut cluster = Cluster::start(3, &[]).await;
     let printed = expect(&cluster.nodes[0].run(&["doctor"]), 0);
-    assert!(
-        printed.contains("no problems found on 3 nodes"),
-        "{printed}"
-    );
+    assert_contains(&printed, &["no problems found on 3 nodes"]);
     assert!(printed.contains("set `peer_key_file`"), "{printed}");
 
     let template = cluster.dir.path().join("template.toml");

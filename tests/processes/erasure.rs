@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use test_support::{Cluster, eventually, expect};
+use test_support::{Cluster, assert_contains, eventually, expect};
 
 const ADA: &str = "--email=ada@example.com";
 const BEN: &str = "--email=ben@example.com";
@@ -69,10 +69,7 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
     // Erase while one node is down. That node must complete the erasure after it restarts.
     cluster.nodes[2].kill();
     let erased = run_ok(&cluster, 1, &["evidence", "erase", ADA]);
-    assert!(
-        erased.contains("erased the consent evidence for 1 event"),
-        "{erased}"
-    );
+    assert_contains(&erased, &["erased the consent evidence for 1 event"]);
     cluster.nodes[2].restart().await;
     cluster.nodes[2].until_ready().await;
     wait_for_erasure(&cluster).await;

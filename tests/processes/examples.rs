@@ -1,11 +1,10 @@
 //! Runs the programs in `examples` against real nodes.
 
-use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use test_support::{
-    Cluster, Node, binary,
+    Cluster, KillOnDrop, Node, binary,
     http::{blocking, send_raw},
     root,
 };
@@ -118,30 +117,16 @@ fn assert_watch_recovers(python: &Path) {
 
 /// An example service process that is killed on drop.
 struct Service {
-    child: Child,
+    _child: KillOnDrop,
     address: String,
-}
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Service {
     fn start(program: &mut Command) -> Self {
-        let mut child = program
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let mut line = String::new();
-        let mut lines = BufReader::new(child.stdout.take().unwrap());
-        lines.read_line(&mut line).unwrap();
-        let address = line.trim().strip_prefix("listening on ").unwrap();
+        let (child, line) = KillOnDrop::spawn_and_read_line(program.stdin(Stdio::null()));
+        let address = line.strip_prefix("listening on ").unwrap();
         Self {
-            child,
+            _child: child,
             address: address.to_owned(),
         }
     }

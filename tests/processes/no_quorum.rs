@@ -4,7 +4,7 @@
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use serde_json::{Value, json};
 use test_support::{
-    Cluster, Node, channel, eventually, expect,
+    Cluster, Node, assert_contains, channel, eventually, expect,
     http::{blocking, send_raw},
     retryable_opt_out,
 };
@@ -84,10 +84,7 @@ async fn opt_outs_spooled_without_quorum_are_replayed() {
     assert!(code == 200 && page.contains("<form"), "{code} {page}");
     let (code, page) = click(last, &links[1], "Accept: text/html\r\n");
     assert_eq!(code, 202, "{page}");
-    assert!(
-        page.contains("<h1>") && page.contains("has not taken effect yet"),
-        "{page}"
-    );
+    assert_contains(&page, &["<h1>", "has not taken effect yet"]);
     let (code, output) = signal(last, "d-1");
     let output: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(

@@ -1,24 +1,17 @@
 //! Runs a real proxy with an example configuration from `deploy`, changing only the ports.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use test_support::{free_port, root, skip};
+use test_support::{KillOnDrop, free_port, root, skip};
 
 /// The access token for proxies that read it from `REFRAIN_TOKEN`.
 pub const TOKEN: &str = "proxy";
 
 pub struct Proxy {
-    child: Child,
+    _child: KillOnDrop,
     pub address: String,
     pub log: std::path::PathBuf,
-}
-
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Proxy {
@@ -90,7 +83,7 @@ impl Proxy {
             return None;
         };
         Some(Self {
-            child,
+            _child: KillOnDrop(child),
             address,
             log,
         })

@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::{Method, header, redirect::Policy};
 use tempfile::TempDir;
 use test_support::{
-    Node, eventually, http_client,
+    Node, assert_contains, eventually, http_client,
     issuer::{MockIssuer, Options, REDIRECT_URI, SUBJECT, group},
     token_key,
 };
@@ -211,11 +211,7 @@ async fn id_token_with_200_groups_signs_in_and_out() {
 async fn oversized_id_token_is_rejected_with_advice() {
     let page = member_of(1_000).await.sign_in().await;
     assert_eq!(page.status, 401);
-    assert!(
-        page.body.contains("reduce the number of groups"),
-        "{}",
-        page.body
-    );
+    assert_contains(&page.body, &["reduce the number of groups"]);
 }
 
 #[tokio::test]
@@ -229,13 +225,14 @@ async fn provider_error_is_logged_without_credentials() {
         Some(browser.node.log()).filter(|log| log.contains("400 Bad Request"))
     })
     .await;
-    for expected in [
-        "invalid_client: client authentication failed",
-        "code=[redacted]&",
-        "code_verifier=[redacted]",
-    ] {
-        assert!(log.contains(expected), "{expected}: {log}");
-    }
+    assert_contains(
+        &log,
+        &[
+            "invalid_client: client authentication failed",
+            "code=[redacted]&",
+            "code_verifier=[redacted]",
+        ],
+    );
     let basic = STANDARD.encode("refrain:s3cr%2F3t");
     assert!(!log.contains("s3cr") && !log.contains(&basic), "{log}");
 }

@@ -14,10 +14,10 @@ use async_nats::{
     },
 };
 use rustix::process::Signal;
-use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, skip};
+use test_support::{Node, TEST_TIMEOUT, binary, eventually, expect, free_port, skip};
 
 use crate::{
-    process::{Process, free_port},
+    process::Process,
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
 };
 
@@ -90,7 +90,7 @@ impl TestBroker for Nats {
         let mut nats = Self {
             process: None,
             dir: dir.into(),
-            port: free_port(),
+            port: free_port().to_string(),
             last_sequences: BTreeMap::new(),
         };
         nats.run().await?;

@@ -3,7 +3,6 @@
 use std::{
     fs::{self, File},
     io,
-    net::TcpListener,
     os::unix::process::CommandExt as _,
     path::PathBuf,
     process::{Child, Command, Stdio},
@@ -72,14 +71,4 @@ impl Drop for Process {
             println!("{}:\n{}", self.log.display(), self.log());
         }
     }
-}
-
-/// Returns a currently unused port, for a server that must restart on the same address.
-pub fn free_port() -> String {
-    TcpListener::bind("127.0.0.1:0")
-        .unwrap()
-        .local_addr()
-        .unwrap()
-        .port()
-        .to_string()
 }

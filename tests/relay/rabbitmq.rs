@@ -17,10 +17,10 @@ use lapin::{
     types::{AMQPValue, FieldTable},
 };
 use rustix::process::Signal;
-use test_support::{eventually, expect, skip};
+use test_support::{eventually, expect, free_port, skip};
 
 use crate::{
-    process::{Process, free_port},
+    process::Process,
     scenarios::{self, BrokerFault, HEADERS, ReceivedMessage, TOPICS, TestBroker},
 };
 
@@ -107,7 +107,7 @@ impl TestBroker for Rabbit {
         fs::metadata(scripts_dir())
             .inspect_err(|_| skip("brokers", "rabbitmq-server is not installed"))
             .ok()?;
-        let ports = [(); 3].map(|()| free_port());
+        let ports = [(); 3].map(|()| free_port().to_string());
         let epmd = Process::start(
             Command::new("epmd").args(["-address", "127.0.0.1", "-port", &ports[2]]),
             dir.join("epmd.log"),

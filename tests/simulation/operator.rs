@@ -11,9 +11,9 @@ use refrain::proto::v1::{
     registry_service_client::RegistryServiceClient,
 };
 use test_support::{
-    invariants::history::{Node, Rule, State},
+    invariants::history::{Node, Rule},
     workload::{
-        calls::{self, identifiers},
+        calls::{self, identifiers, member_states},
         requests::SUBJECTS,
     },
 };
@@ -292,19 +292,7 @@ impl Operator {
             members.push(node);
             if member.reachable {
                 record.raise_goal(Some(member.revision));
-                let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-                record.history.states.push(State {
-                    node,
-                    revision: member.hash_revision,
-                    hash: known(&member.state_hash),
-                    root: None,
-                });
-                record.history.states.push(State {
-                    node,
-                    revision: member.revision,
-                    hash: None,
-                    root: known(&member.journal_root),
-                });
+                record.history.states.extend(member_states(node, member));
             }
         }
         members.sort_unstable();

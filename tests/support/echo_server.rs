@@ -1,10 +1,9 @@
 //! Echo server that allows every check without evaluating it. It runs in a separate process and
 //! measures the overhead of gRPC alone.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 
-use anyhow::Context as _;
 use futures::{StreamExt as _, stream::BoxStream};
 use refrain_proto::v1::{
     BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
@@ -12,6 +11,8 @@ use refrain_proto::v1::{
     decision_service_server::{DecisionService, DecisionServiceServer},
 };
 use tonic::{Request, Response, Status, Streaming};
+
+use crate::KillOnDrop;
 
 /// Command-line flag that starts the benchmark binary as the echo server.
 pub const SERVE: &str = "--echo";
@@ -84,33 +85,15 @@ pub fn serve() -> anyhow::Result<()> {
 
 /// Handle to the echo server process. Kills the process on drop.
 pub struct Process {
-    pub server: Child,
+    pub server: KillOnDrop,
     pub address: String,
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.server.kill();
-        let _ = self.server.wait();
-    }
 }
 
 impl Process {
     pub fn start() -> anyhow::Result<Self> {
-        let mut server = Command::new(std::env::current_exe()?)
-            .arg(SERVE)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let mut address = String::new();
-        let stdout = server
-            .stdout
-            .take()
-            .context("cannot capture the echo server's stdout")?;
-        BufReader::new(stdout).read_line(&mut address)?;
-        Ok(Self {
-            server,
-            address: address.trim().to_owned(),
-        })
+        let mut command = Command::new(std::env::current_exe()?);
+        let (server, address) =
+            KillOnDrop::spawn_and_read_line(command.arg(SERVE).stdin(Stdio::null()));
+        Ok(Self { server, address })
     }
 }

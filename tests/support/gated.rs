@@ -1,13 +1,13 @@
 //! A cluster that is configured to accept gates, and `refrain gate` sidecar processes.
 
-use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use refrain_client::{Client, ClientBuilder};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::Cluster;
+use crate::KillOnDrop;
 use crate::TEST_TIMEOUT;
 use crate::binary;
 use crate::expect;
@@ -23,7 +23,7 @@ pub struct Gated {
 
 /// A `refrain gate` process that is killed on drop.
 pub struct Sidecar {
-    child: Child,
+    child: KillOnDrop,
     pub address: String,
 }
 
@@ -93,13 +93,7 @@ impl Gated {
             .append(true)
             .open(self.keys.path().join("log"))
             .unwrap();
-        let (mut child, mut output) = (
-            command.stdout(Stdio::piped()).stderr(log).spawn().unwrap(),
-            String::new(),
-        );
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut output)
-            .unwrap();
+        let (child, output) = KillOnDrop::spawn_and_read_line(command.stderr(log));
         let address = output
             .split_whitespace()
             .find_map(|word| word.strip_prefix("http://"))
@@ -116,7 +110,7 @@ impl Gated {
 
 impl Sidecar {
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.child), signal).unwrap();
+        kill_process(Pid::from_child(&self.child.0), signal).unwrap();
     }
 
     /// Returns the number of checks that the sidecar has decided locally.
@@ -127,12 +121,5 @@ impl Sidecar {
             .unwrap()
             .parse()
             .unwrap()
-    }
-}
-
-impl Drop for Sidecar {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

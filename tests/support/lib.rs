@@ -7,6 +7,7 @@
 
 pub mod agency;
 pub mod builders;
+mod child;
 pub mod collector;
 pub mod connector;
 pub mod database;
@@ -24,4 +25,4 @@ mod skip;
 mod wait;
 pub mod workload;
 
-pub use self::{fetch::*, grpc::*, paths::*, process::*, skip::skip, wait::*};
+pub use self::{child::*, fetch::*, grpc::*, paths::*, process::*, skip::skip, wait::*};

@@ -1,4 +1,4 @@
-//! The locations of the repository and of the binary under test.
+//! Paths of the repository, the binary under test and the files in a directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -23,4 +23,18 @@ pub fn binary() -> &'static Path {
         executable.ancestors().nth(2).unwrap().join("refrain")
     });
     &BINARY
+}
+
+/// Returns the paths of all files in `dir` and its subdirectories.
+pub fn files_under(dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(dir).unwrap() {
+        let path = entry.unwrap().path();
+        if path.is_dir() {
+            found.extend(files_under(&path));
+        } else {
+            found.push(path);
+        }
+    }
+    found
 }

@@ -15,6 +15,8 @@ use crate::binary;
 use crate::channel;
 use crate::check;
 use crate::eventually;
+use crate::expect;
+use crate::refrain;
 
 /// Returns a port for a server that cannot be started on port 0. Another process may claim it
 /// before it is used.
@@ -307,29 +309,6 @@ pub fn token_key(dir: &Path) -> PathBuf {
     let path = dir.join("token.key");
     write_key(&path, "5b");
     path
-}
-
-pub fn refrain(address: &str, args: &[&str]) -> Output {
-    Command::new(binary())
-        .args(args)
-        .env("REFRAIN_ENDPOINT", format!("http://{address}"))
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
-}
-
-/// Asserts that the exit status is `code`, and returns stdout followed by stderr.
-pub fn expect(output: &Output, code: i32) -> String {
-    let (out, err) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert_eq!(
-        output.status.code(),
-        Some(code),
-        "stdout:\n{out}\nstderr:\n{err}"
-    );
-    format!("{out}{err}")
 }
 
 pub struct Cluster {

@@ -2,7 +2,10 @@
 
 use refrain::node::auth::Permission;
 use serde_json::json;
-use test_support::http::{JSON, exchange, get, send};
+use test_support::{
+    assert_contains,
+    http::{JSON, exchange, get, send},
+};
 
 use super::super::{
     principals::{grant, with_principals},
@@ -197,9 +200,6 @@ async fn incomplete_body_times_out() {
          {\"identifiers\":";
     let response = exchange(&node, partial_request).await.expect("response");
     assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
-    assert!(
-        response.contains("\"reason\":\"MESSAGE_SLOW\""),
-        "{response}"
-    );
+    assert_contains(&response, &["\"reason\":\"MESSAGE_SLOW\""]);
     assert_eq!(revision(&node).await, 1, "the state must not change");
 }

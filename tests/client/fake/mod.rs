@@ -197,6 +197,14 @@ fn no_quorum() -> Status {
     error_status(Code::Unavailable, "NO_QUORUM", "not_applied")
 }
 
+pub fn permission_denied() -> Fault {
+    Fault::Reject(error_status(
+        Code::PermissionDenied,
+        "MADE_UP",
+        "not_applied",
+    ))
+}
+
 /// Builds an error status with the same `ErrorInfo` details as a real node.
 pub fn error_status(code: Code, reason: &str, outcome: &str) -> Status {
     error_status_with(code, reason, &[("outcome", outcome)])

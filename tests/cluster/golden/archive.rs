@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use test_support::files_under;
 
 /// Files outside the data directory that are stored uncompressed.
 const COMPANION_FILES: [&str; 2] = ["token.key", "refrain.toml"];
@@ -21,7 +22,7 @@ pub fn root() -> PathBuf {
 /// Copies the data directory `from/node`, along with its key and config file, into `fixture`.
 pub fn pack(from: &Path, fixture: &Path) {
     let node = from.join("node");
-    for file in files(&node) {
+    for file in files_under(&node) {
         let to = fixture.join("node").join(file.strip_prefix(&node).unwrap());
         fs::create_dir_all(to.parent().unwrap()).unwrap();
         let name = format!("{}.gz", to.display());
@@ -37,7 +38,7 @@ pub fn pack(from: &Path, fixture: &Path) {
 /// Extracts a fixture written by [`pack`] into `to`.
 pub fn unpack(fixture: &Path, to: &Path) {
     let node = fixture.join("node");
-    for file in files(&node) {
+    for file in files_under(&node) {
         let relative = file.strip_prefix(fixture).unwrap().with_extension("");
         write(&to.join(relative), &decompress(&file));
     }
@@ -55,7 +56,7 @@ pub fn modified_journal_files(fixture: &Path, copy: &Path) -> Vec<PathBuf> {
         .iter()
         .map(|part| fixture.join(part))
         .filter(|dir| dir.exists());
-    let mut files: Vec<PathBuf> = parts.flat_map(|dir| files(&dir)).collect();
+    let mut files: Vec<PathBuf> = parts.flat_map(|dir| files_under(&dir)).collect();
     files.retain(|file| {
         let relative = file.strip_prefix(fixture).unwrap().with_extension("");
         fs::read(copy.join(relative)).ok() != Some(decompress(file))
@@ -75,17 +76,4 @@ fn write(path: &Path, bytes: &[u8]) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, bytes).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
-}
-
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path));
-        } else {
-            found.push(path);
-        }
-    }
-    found
 }

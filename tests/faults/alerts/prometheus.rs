@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use test_support::{eventually, http::get, root};
+use test_support::{KillOnDrop, eventually, http::get, root};
 
 /// Factor by which alert delays are shortened. `MAX_DELAY_SECS` caps the result.
 const SPEEDUP: u64 = 10;
@@ -22,16 +22,9 @@ pub fn shipped(path: &str) -> PathBuf {
 
 /// A Prometheus process that is killed on drop.
 pub struct Prometheus {
-    child: Child,
+    _child: KillOnDrop,
     address: String,
     targets: PathBuf,
-}
-
-impl Drop for Prometheus {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 impl Prometheus {
@@ -68,7 +61,7 @@ impl Prometheus {
             .spawn()
             .unwrap();
         let mut prometheus = Self {
-            child,
+            _child: KillOnDrop(child),
             address: String::new(),
             targets,
         };

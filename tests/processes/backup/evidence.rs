@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use refrain::node::auth::Permission;
 use refrain::proto::v1::{ExportEvidenceKeysRequest, backup_service_client::BackupServiceClient};
 use serde_json::Value;
-use test_support::{Node, channel, eventually, expect, get_page, principal};
+use test_support::{Node, assert_contains, channel, eventually, expect, get_page, principal};
 
 use super::{Drill, text};
 
@@ -138,16 +138,10 @@ async fn backup_without_evidence_permission_reports_missing_keys() {
     opt_in(node, "ada", &[&token("shop")]);
     let ben = opt_in(node, "ben", &[&token("shop")]);
     let output = back_up("narrow");
-    assert!(
-        output.contains("keys are missing for 2 opt-ins"),
-        "{output}"
-    );
+    assert_contains(&output, &["keys are missing for 2 opt-ins"]);
     assert!(output.contains("the `evidence` permission"), "{output}");
     let output = drill.restore("backup", "keyless", &[], 0);
-    assert!(
-        output.contains("keys are missing for 2 opt-ins"),
-        "{output}"
-    );
+    assert_contains(&output, &["keys are missing for 2 opt-ins"]);
 
     let output = back_up("wide");
     assert!(!output.contains("missing"), "{output}");
@@ -159,9 +153,6 @@ async fn backup_without_evidence_permission_reports_missing_keys() {
     let erase = ["evidence", "erase", "--email=ada@example.com"];
     expect(&node.run(&[&erase[..], &[&token("shop")]].concat()), 0);
     let output = back_up("narrow");
-    assert!(
-        output.contains("keys are missing for 1 opt-in,"),
-        "{output}"
-    );
+    assert_contains(&output, &["keys are missing for 1 opt-in,"]);
     assert_eq!(drill.objects_in("keys").len(), 0);
 }

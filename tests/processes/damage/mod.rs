@@ -25,7 +25,7 @@ use corruption::{ALL, Damage, QUICK};
 use futures::StreamExt as _;
 use refrain::proto::v1::{CheckRequest, decision_service_client::DecisionServiceClient};
 use tempfile::TempDir;
-use test_support::{Node, builders::check_request, channel, eventually, token_key};
+use test_support::{Node, builders::check_request, channel, eventually, files_under, token_key};
 
 use crate::power_cuts::traffic::{Acknowledged, Traffic, verify_acknowledged};
 
@@ -277,19 +277,8 @@ async fn populate(data: &Path, key: &Path) -> Acknowledged {
 }
 
 fn files(data: &Path) -> Vec<String> {
-    let mut files = Vec::new();
-    let mut pending = vec![PathBuf::new()];
-    while let Some(dir) = pending.pop() {
-        for entry in fs::read_dir(data.join(&dir)).unwrap() {
-            let entry = entry.unwrap();
-            let path = dir.join(entry.file_name());
-            if entry.file_type().unwrap().is_dir() {
-                pending.push(path);
-            } else {
-                files.push(path.to_str().unwrap().to_owned());
-            }
-        }
-    }
+    let relative = |path: PathBuf| path.strip_prefix(data).unwrap().display().to_string();
+    let mut files: Vec<_> = files_under(data).into_iter().map(relative).collect();
     files.sort();
     files
 }

@@ -8,8 +8,8 @@ use std::thread;
 
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use test_support::{
-    Cluster, LaunchOptions, Node, channel, eventually, expect, opt_out_through, token_key,
-    write_key,
+    Cluster, LaunchOptions, Node, assert_contains, channel, eventually, expect, opt_out_through,
+    token_key, write_key,
 };
 
 /// Starts a TCP proxy that forwards to `to` and records all traffic. Returns the proxy's address
@@ -153,8 +153,5 @@ async fn peer_key_rotates_with_rolling_restarts() {
         errors.find(|error| error.contains("peer key"))
     })
     .await;
-    assert!(
-        output.contains("configure the same keys on all nodes"),
-        "{output}"
-    );
+    assert_contains(&output, &["configure the same keys on all nodes"]);
 }

@@ -8,11 +8,11 @@ use std::{
 use prost_types::Timestamp;
 use refrain::node::auth::Permission;
 use test_support::{
-    Cluster, Node, database::Database, eventually, expect, get_page, principal, script::Guide,
-    write_secret,
+    Cluster, Node, assert_contains, connector::Connector, database::Database, eventually, expect,
+    get_page, principal, script::Guide, write_secret,
 };
 
-use super::{Connector, cli, start_with_principals};
+use super::{cli, start_with_principals};
 
 const CUSTOMERS: &str = "
     CREATE TABLE customers (id bigint PRIMARY KEY, email text);
@@ -268,10 +268,7 @@ fn script_rejects_a_restricted_role_that_can_read_a_child_table() {
     database.sql("postgres", &format!("{children}{script}"));
     database.sql("postgres", "GRANT SELECT (email) ON fr TO analyst");
     let error = String::from_utf8(database.psql("postgres", &script).stderr).unwrap();
-    assert!(
-        error.contains("revoke the access of analyst to fr"),
-        "{error}"
-    );
+    assert_contains(&error, &["revoke the access of analyst to fr"]);
 }
 
 #[test]

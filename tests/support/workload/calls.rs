@@ -6,24 +6,21 @@ use std::time::Duration;
 use refrain_proto::v1::{
     self as proto, BatchCheckRequest, CheckRequest, Decision, GetPreferencesRequest, Identifier,
     SetOptInRequest, SetOptOutRequest, batch_check_item,
-    decision_service_client::DecisionServiceClient, identifier::Form,
+    decision_service_client::DecisionServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
 use tonic::{Status, transport::Channel};
 use tonic_types::StatusExt as _;
 
-use crate::builders::{evidence, with_deadline};
-use crate::invariants::history::{Change, Entry, Key, Outcome};
+use crate::builders::{email, evidence, with_deadline};
+use crate::invariants::history::{Change, Entry, Key, Node, Outcome, State};
 
 /// The namespace that the workload uses.
 pub const NAMESPACE: &str = "default";
 
 /// Maps subject names (`s0`, `s1`, ...) to email identifiers.
 pub fn identifiers(subjects: &[String]) -> Vec<Identifier> {
-    let identifier = |subject: &String| Identifier {
-        r#type: "email".to_owned(),
-        form: Some(Form::Value(format!("{subject}@example.com"))),
-    };
+    let identifier = |subject: &String| email(&format!("{subject}@example.com"));
     subjects.iter().map(identifier).collect()
 }
 
@@ -205,4 +202,22 @@ pub fn entry(event: &proto::Event, subjects: &BTreeMap<String, String>) -> Entry
         request_id: None,
         rewritten: !event.follows.is_empty(),
     }
+}
+
+/// Returns the state hash and the journal root that a member reports, each at its own revision.
+pub fn member_states(node: Node, member: &proto::Member) -> [State; 2] {
+    let known = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    let hash = State {
+        node,
+        revision: member.hash_revision,
+        hash: known(&member.state_hash),
+        root: None,
+    };
+    let root = State {
+        node,
+        revision: member.revision,
+        hash: None,
+        root: known(&member.journal_root),
+    };
+    [hash, root]
 }
