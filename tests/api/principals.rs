@@ -51,6 +51,12 @@ pub async fn with_principals(principals: impl IntoIterator<Item = (String, Vec<G
     .await
 }
 
+/// Starts a node with the principals `ada` and `grace`, which have all permissions.
+pub async fn ada_and_grace() -> Node {
+    let operator = |name: &str| (name.to_owned(), vec![grant(&Permission::ALL, None, None)]);
+    with_principals(["ada", "grace"].map(operator)).await
+}
+
 fn in_namespace(namespace: &str, request: SetOptOutRequest) -> SetOptOutRequest {
     SetOptOutRequest {
         namespace: namespace.to_owned(),

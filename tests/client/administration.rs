@@ -1,4 +1,4 @@
-//! Client calls for signals, links, schema floors, two-person approval, overrides and stamps.
+//! Access tokens, retries and invalid responses in calls other than checks and opt-outs.
 
 use std::time::Duration;
 
@@ -6,16 +6,12 @@ use futures::StreamExt as _;
 use refrain::{
     client::{Client, Outcome, identifier, reason},
     proto::v1::{
-        AddRequest, ApproveOverrideRequest, ConfigureNamespaceRequest, CreateLinkRequest,
-        EraseEvidenceRequest, GetTokensRequest, LinkIdentifiersRequest, NamespaceSettings,
-        OverrideScope, OverrideState, PendingChange, ProposeChangeRequest, ProposeOverrideRequest,
-        Purpose, ReportSignalRequest, RevokeOverrideRequest, SchemaFloor, SetPreferencesRequest,
-        SetSchemaFloorRequest, Signal, VerifyStampRequest, WatchRequest, WithdrawChangeRequest,
-        identifier::Form, pending_change,
+        AddRequest, EraseEvidenceRequest, LinkIdentifiersRequest, ProposeChangeRequest,
+        ReportSignalRequest, SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest,
     },
     stamp::{Claims, Stamped},
 };
-use test_support::builders::{change_approval, check_request, opt_out};
+use test_support::builders::{check_request, opt_out, override_proposal};
 use tonic::Code;
 
 use super::calls::{ADDRESS, PURPOSE};
@@ -109,11 +105,15 @@ async fn retried_writes_reuse_request_id() {
     assert_eq!((response.revision, response.changed), (4, true));
 
     node.fail([lost_response()]);
-    let response = client.propose_change(widening_change()).await.unwrap();
-    assert_eq!(node.model().pending.len(), 1);
+    let response = client
+        .propose_change(ProposeChangeRequest::default())
+        .await
+        .unwrap();
     node.fail([lost_response()]);
-    let proposed = client.propose_override(override_proposal()).await.unwrap();
-    assert_eq!(node.model().overrides.len(), 1);
+    let proposed = client
+        .propose_override(override_proposal(PURPOSE))
+        .await
+        .unwrap();
 
     let ids = node.model().request_ids.clone();
     assert_eq!(ids.len(), 13);
@@ -152,161 +152,6 @@ async fn partial_failure_reports_applied_opt_outs() {
     node.fail([Fault::Reject(rejection)]);
     let error = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap_err();
     assert!(error.opted_out().is_empty());
-}
-
-fn widening_change() -> ProposeChangeRequest {
-    let purpose = Purpose {
-        name: "marketing.push".to_owned(),
-        essential: true,
-        ..Default::default()
-    };
-    let change = Some(pending_change::Change::Purpose(purpose));
-    ProposeChangeRequest {
-        change: Some(PendingChange { change }),
-        ..Default::default()
-    }
-}
-
-fn override_proposal() -> ProposeOverrideRequest {
-    ProposeOverrideRequest {
-        scope: Some(OverrideScope {
-            purposes: vec!["marketing.email".to_owned()],
-            services: vec!["recall".to_owned()],
-            ..Default::default()
-        }),
-        reason: "a recall".to_owned(),
-        expires_at: Some(noon()),
-        ..Default::default()
-    }
-}
-
-#[tokio::test]
-async fn widening_change_requires_second_approver() {
-    let node = Fake::start();
-    let (ada, grace) = (client_for(&node, "ada"), client_for(&node, "grace"));
-    let proposed = ada.propose_change(widening_change()).await.unwrap();
-    let approval = change_approval(&proposed.change_id);
-    let rejection = ada.approve_change(approval.clone()).await.unwrap_err();
-    assert_eq!(rejection.reason(), "SECOND_PRINCIPAL_REQUIRED");
-    let waiting = ada.pending_changes().await.unwrap().changes;
-    assert_eq!(waiting[0].proposed_by, "ada");
-    grace.approve_change(approval.clone()).await.unwrap();
-    assert!(node.model().purposes["marketing.push"].essential);
-
-    let withdrawal = WithdrawChangeRequest {
-        change_id: approval.change_id,
-        ..Default::default()
-    };
-    let rejection = grace.withdraw_change(withdrawal).await.unwrap_err();
-    assert_eq!(
-        (rejection.reason(), rejection.outcome()),
-        ("CHANGE_UNKNOWN", Outcome::NotApplied)
-    );
-}
-
-#[tokio::test]
-async fn override_requires_second_approver_but_revocation_does_not() {
-    let node = Fake::start();
-    let ada = Fake::client_builder(&[&node])
-        .bearer("ada")
-        .namespace("acme")
-        .build()
-        .unwrap();
-    let proposed = ada.propose_override(override_proposal()).await.unwrap();
-    let approval = ApproveOverrideRequest {
-        override_id: proposed.override_id.clone(),
-        ..Default::default()
-    };
-    let rejection = ada.approve_override(approval.clone()).await.unwrap_err();
-    assert_eq!(rejection.reason(), "SECOND_PRINCIPAL_REQUIRED");
-    client_for(&node, "grace")
-        .approve_override(approval)
-        .await
-        .unwrap();
-    let active = ada.overrides().await.unwrap().overrides.remove(0);
-    assert_eq!(
-        (active.state(), active.approved_by.as_str()),
-        (OverrideState::Active, "grace")
-    );
-    assert_eq!(active.scope.unwrap().namespace, "acme");
-    let revocation = RevokeOverrideRequest {
-        override_id: proposed.override_id,
-        ..Default::default()
-    };
-    assert!(
-        !ada.revoke_override(revocation.clone())
-            .await
-            .unwrap()
-            .event_id
-            .is_empty()
-    );
-    assert!(
-        ada.revoke_override(revocation)
-            .await
-            .unwrap()
-            .event_id
-            .is_empty()
-    );
-}
-
-#[tokio::test]
-async fn floor_settings_token_and_link_calls_reach_server() {
-    let node = Fake::start();
-    let client = Fake::client_builder(&[&node])
-        .namespace("acme")
-        .build()
-        .unwrap();
-    let floor = |version, dry_run| SetSchemaFloorRequest {
-        floor: Some(SchemaFloor {
-            purpose: "marketing".to_owned(),
-            version,
-        }),
-        dry_run,
-        ..Default::default()
-    };
-    let preview = client.set_schema_floor(floor(3, true)).await.unwrap();
-    assert!(!preview.changed && preview.request_id.is_empty());
-    let response = client.set_schema_floor(floor(3, false)).await.unwrap();
-    assert!(response.changed && !response.request_id.is_empty());
-    let rejection = client.set_schema_floor(floor(2, false)).await.unwrap_err();
-    assert_eq!(rejection.reason(), "WIDENS_ALLOW");
-    assert!(client.services().await.unwrap().services.is_empty());
-
-    client.add_namespace("acme").await.unwrap();
-    let settings = NamespaceSettings {
-        gpc_purposes: vec!["sale".to_owned()],
-        ..Default::default()
-    };
-    let configured = ConfigureNamespaceRequest {
-        settings: Some(settings.clone()),
-        ..Default::default()
-    };
-    client.configure_namespace(configured).await.unwrap();
-    assert_eq!(client.namespaces().await.unwrap().settings, [settings]);
-
-    let identifiers = vec![
-        identifier::email("ada@example.com"),
-        identifier::phone("+1"),
-    ];
-    let request = GetTokensRequest {
-        identifiers: identifiers.clone(),
-        ..Default::default()
-    };
-    let tokens = client.get_tokens(request).await.unwrap().tokens;
-    assert!(
-        tokens
-            .iter()
-            .all(|token| matches!(token.form, Some(Form::Token(_))))
-    );
-    let request = CreateLinkRequest {
-        identifiers,
-        purposes: vec!["marketing".to_owned()],
-        ..Default::default()
-    };
-    assert_eq!(
-        client.create_link(request).await.unwrap().path,
-        "/u/acme.marketing"
-    );
 }
 
 #[tokio::test]

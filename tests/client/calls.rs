@@ -2,10 +2,10 @@
 
 use futures::StreamExt as _;
 use refrain::{
-    client::{Cause, Client, Outcome, identifier, reason},
-    proto::v1::{GetPreferencesRequest, ListEventsRequest, SetOptInRequest},
+    client::{Client, reason},
+    proto::v1::ListEventsRequest,
 };
-use test_support::builders::{check_request, evidence, opt_out, watch_from};
+use test_support::builders::{check_request, opt_out, watch_from};
 use tonic::Code;
 
 use super::fake::{Fake, Fault, error_status};
@@ -13,54 +13,6 @@ use super::fake::{Fake, Fault, error_status};
 /// The person and the purpose of most requests.
 pub const ADDRESS: &str = "ada@example.com";
 pub const PURPOSE: &str = "marketing.email";
-
-#[tokio::test]
-async fn opt_out_denies_until_opt_in() {
-    let node = Fake::start();
-    let client = node.client();
-    let allowed = client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
-    assert_eq!(allowed.answer().decision_id, "made-up");
-
-    let response = client.opt_out(opt_out(ADDRESS, PURPOSE)).await.unwrap();
-    assert!(response.changed && response.revision == 1);
-    let denied = client
-        .check(check_request(ADDRESS, PURPOSE))
-        .await
-        .unwrap_err();
-    assert!(matches!(&denied.cause, Cause::Decided(response) if response.revision == 1));
-    assert!(denied.error().is_none());
-
-    let mut opt_in = SetOptInRequest {
-        identifiers: vec![identifier::email("ada@example.com")],
-        purposes: vec!["marketing.email".to_owned()],
-        ..Default::default()
-    };
-    let rejection = client.opt_in(opt_in.clone()).await.unwrap_err();
-    assert_eq!(rejection.reason(), "EVIDENCE_REQUIRED");
-    assert_eq!(rejection.outcome(), Outcome::NotApplied);
-    opt_in.evidence = Some(evidence("ticked the box"));
-    client.opt_in(opt_in).await.unwrap();
-    client.check(check_request(ADDRESS, PURPOSE)).await.unwrap();
-
-    let identifiers = vec![identifier::email("ada@example.com")];
-    let history = client
-        .list_events(ListEventsRequest {
-            identifiers: identifiers.clone(),
-            page_size: 1,
-            ..Default::default()
-        })
-        .await
-        .unwrap();
-    assert_eq!((history.events.len(), history.next_before_revision), (1, 2));
-    let preferences = client
-        .preferences(GetPreferencesRequest {
-            identifiers,
-            ..Default::default()
-        })
-        .await
-        .unwrap();
-    assert_eq!(preferences.decisions.len(), 1);
-}
 
 #[tokio::test]
 async fn client_settings_are_sent_with_each_request() {
@@ -171,26 +123,6 @@ async fn batch_check_returns_one_result_per_item() {
     let results = client.batch_check(requests).await;
     assert_eq!(results.len(), 3);
     assert!(results.iter().all(Result::is_err));
-}
-
-#[tokio::test]
-async fn registry_and_cluster_calls_reach_their_service() {
-    let node = Fake::start();
-    let client = node.client();
-    assert!(client.add_namespace("acme").await.unwrap().changed);
-    assert_eq!(client.namespaces().await.unwrap().namespaces, ["acme"]);
-    assert_eq!(client.purposes().await.unwrap().schema_version, 1);
-    client.cluster_init().await.unwrap();
-    let again = client.cluster_init().await.unwrap_err();
-    assert_eq!(again.reason(), "CLUSTER_ALREADY_INITIALISED");
-    let status = client.cluster_status().await.unwrap();
-    assert_eq!(status.members.len(), 1);
-    assert_eq!(client.transfer_leader("2").await.unwrap().leader_id, "2");
-    assert!(client.health("").await.unwrap());
-    assert_eq!(
-        client.health("nobody").await.unwrap_err().code(),
-        Code::NotFound
-    );
 }
 
 #[tokio::test]

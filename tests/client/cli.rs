@@ -5,6 +5,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use refrain::proto::v1::{Health, Member};
 use serde_json::Value;
 use test_support::{assert_contains, isolated_command};
 
@@ -125,61 +126,6 @@ fn watch_exits_cleanly_on_broken_pipe() {
 }
 
 #[test]
-fn history_preferences_and_registry_commands_print_state() {
-    let node = Fake::start();
-    for number in 0..3 {
-        run(
-            &node,
-            &format!("opt-out --email p{number}@example.com --purpose marketing.email"),
-        );
-    }
-    let all = run(&node, "history --email p@example.com");
-    assert_eq!(stdout(&all).lines().count(), 4, "{}", stdout(&all));
-    let two = json(
-        &run(
-            &node,
-            "history --email p@example.com --limit 2 --output json",
-        )
-        .stdout,
-    );
-    assert_eq!(two["events"][0]["revision"], 3);
-    assert_eq!(two["next_before_revision"], 2);
-
-    let text = stdout(&run(&node, "preferences --email p1@example.com"));
-    assert_contains(&text, &["DENY", "opted out"]);
-    assert_eq!(
-        status(&run(&node, "purpose put marketing.push --default-deny")),
-        0
-    );
-    let text = stdout(&run(&node, "purpose list"));
-    assert!(text.contains("marketing.push  denied"), "{text}");
-    let put = |flags: &str| {
-        let line = format!("purpose put marketing.push --output json {flags}");
-        let purpose = json(&run(&node, &line).stdout)["purpose"].clone();
-        let field = |key: &str| purpose[key].to_string();
-        [
-            field("description"),
-            field("default_deny"),
-            field("essential"),
-        ]
-    };
-    // When `--default-deny` is omitted, the CLI must leave the field unset instead of choosing a
-    // value for the new purpose. The fake node accepts this request, but a real node would reject
-    // it.
-    run(&node, "purpose put marketing.fax");
-    assert_eq!(node.model().purposes["marketing.fax"].default_deny, None);
-    // Fields that are not set by a flag keep their values.
-    assert_eq!(put("--description pings"), [r#""pings""#, "true", "false"]);
-    assert_eq!(
-        put("--default-deny=false --essential"),
-        [r#""pings""#, "false", "true"]
-    );
-    assert_eq!(put("--default-deny"), [r#""pings""#, "true", "true"]);
-    assert_eq!(status(&run(&node, "namespace add acme")), 0);
-    assert!(stdout(&run(&node, "namespace list")).contains("acme"));
-}
-
-#[test]
 fn watch_prints_one_line_per_event_up_to_limit() {
     let node = Fake::start();
     for number in 0..3 {
@@ -200,19 +146,23 @@ fn watch_prints_one_line_per_event_up_to_limit() {
 }
 
 #[test]
-fn cluster_commands_manage_members_and_report_alarms() {
+fn cluster_status_reports_members_and_alarms() {
     let node = Fake::start();
-    let output = run(&node, "cluster init --with 127.0.0.1:7411 127.0.0.1:7421");
-    assert_eq!(status(&output), 0, "{}", stderr(&output));
-    assert_eq!(stdout(&output).lines().count(), 3);
-    assert_eq!(status(&run(&node, "cluster init")), 77);
-    let again = run(
-        &node,
-        "cluster init --if-needed --with 127.0.0.1:7411,127.0.0.1:7421",
-    );
-    assert_eq!(status(&again), 0, "{}", stderr(&again));
-    assert_eq!(node.model().members.len(), 3);
-
+    let member = |number: u64| Member {
+        node_id: format!("{number:016x}"),
+        role: "voter".to_owned(),
+        peer_address: format!("127.0.0.1:74{}1", number - 1),
+        reachable: true,
+        health: Some(Health {
+            ready: true,
+            reason: "ok".to_owned(),
+        }),
+        log_bytes: 4096,
+        state_hash: "ab".repeat(32),
+        disk_free_bytes: 1 << 40,
+        ..Member::default()
+    };
+    node.model().members = (1..=3).map(member).collect();
     let output = run(&node, "cluster status");
     assert_eq!(status(&output), 0);
     let text = stdout(&output);
@@ -242,16 +192,6 @@ fn cluster_commands_manage_members_and_report_alarms() {
     let output = run(&node, "cluster status --output json");
     assert_eq!(status(&output), 2);
     assert_eq!(json(&output.stdout)["members"][2]["reachable"], false);
-
-    assert_eq!(
-        status(&run(&node, "cluster transfer-leader 0000000000000002")),
-        0
-    );
-    assert_eq!(
-        status(&run(&node, "cluster remove 0000000000000003 --force")),
-        0
-    );
-    assert_eq!(node.model().members.len(), 2);
 }
 
 #[test]

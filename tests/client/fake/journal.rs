@@ -64,13 +64,6 @@ impl JournalService for Api {
 impl AuditService for Api {
     type ExportStream = Feed<ExportResponse>;
 
-    async fn get_statistics(
-        &self,
-        _: Request<GetStatisticsRequest>,
-    ) -> Reply<GetStatisticsResponse> {
-        Err(tonic::Status::unimplemented("tested against real nodes"))
-    }
-
     /// Sends one event per chunk.
     async fn export(&self, request: Request<ExportRequest>) -> Reply<Self::ExportStream> {
         let from = request.into_inner().from_revision;
@@ -91,5 +84,9 @@ impl AuditService for Api {
             Some(Fault::StallAfter(count)) => chunks.take(count).chain(stream::pending()).boxed(),
             _ => chunks.boxed(),
         }))
+    }
+
+    not_implemented! {
+        get_statistics(GetStatisticsRequest) -> GetStatisticsResponse;
     }
 }

@@ -1,6 +1,24 @@
-//! A fake node that serves the public API from a simplified in-memory model, with fault injection.
+//! A fake node that injects faults and returns canned responses.
 //!
-//! Several nodes can share one model to simulate a cluster.
+//! It stores opt-outs and request IDs, so that tests can observe the effect of retries. It does not
+//! implement the node's rules, which `tests/api` tests on a real node. Several nodes can share one
+//! model to simulate a cluster.
+
+/// Implements service methods that return `UNIMPLEMENTED`. The signature is the one that
+/// `async_trait` generates, because that attribute cannot see inside a macro call.
+macro_rules! not_implemented {
+    ($($method:ident($request:ty) -> $response:ty;)*) => {$(
+        fn $method<'life0, 'async_trait>(
+            &'life0 self,
+            _: tonic::Request<$request>,
+        ) -> futures::future::BoxFuture<'async_trait, Reply<$response>>
+        where
+            'life0: 'async_trait,
+        {
+            Box::pin(async { Err(tonic::Status::unimplemented("not implemented by the fake")) })
+        }
+    )*};
+}
 
 mod administration;
 mod feed;

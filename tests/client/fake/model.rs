@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use prost_types::Timestamp;
 use refrain::proto::v1::{
-    Event, EventKind, EventToken, Identifier, ImportRefusal, ImportRow, Member, NamespaceSettings,
-    Override, Pending, Purpose, ServiceSeen, Sibling, Signal, identifier::Form,
+    Event, EventKind, EventToken, Identifier, ImportRefusal, ImportRow, Member, Override, Purpose,
+    ServiceSeen, Signal, identifier::Form,
 };
 use refrain::stamp::PublicKey;
 use tonic::{Code, Request, Status};
@@ -37,15 +37,11 @@ pub struct Model {
     pub opt_in_lists: Vec<String>,
     pub members: Vec<Member>,
     pub alarms: Vec<String>,
-    pub initialised: bool,
     pub purposes: BTreeMap<String, Purpose>,
-    /// Sibling purposes to return from a `PutPurpose` dry run.
-    pub siblings: Vec<Sibling>,
     pub namespaces: Vec<String>,
-    pub settings: BTreeMap<String, NamespaceSettings>,
-    pub floors: BTreeMap<String, u32>,
     pub services: Vec<ServiceSeen>,
-    pub pending: Vec<Pending>,
+    /// The expiry time of the last proposed override.
+    pub proposed_expiry: Option<Timestamp>,
     pub overrides: Vec<Override>,
     pub stamp_keys: Vec<PublicKey>,
     /// Disables watch heartbeats.
@@ -178,9 +174,7 @@ impl Model {
         response.revision = self.revision();
         Ok(())
     }
-}
 
-impl Model {
     /// Returns the current time on the nodes.
     pub fn clock(&self) -> Timestamp {
         Timestamp {
@@ -208,38 +202,6 @@ impl Model {
         });
         revision
     }
-
-    pub fn settings(&self, namespace: &str) -> NamespaceSettings {
-        self.settings.get(namespace).cloned().unwrap_or_default()
-    }
-
-    pub fn floor(&self, purpose: &str) -> u32 {
-        self.floors.get(purpose).copied().unwrap_or_default()
-    }
-
-    /// Derives a change ID from the request ID, so that retries get the same change ID.
-    pub fn change_id(&mut self, request_id: &str) -> String {
-        self.request_ids.push(request_id.to_owned());
-        format!("change-{request_id}")
-    }
-
-    pub fn take_pending(&mut self, id: &str) -> Result<Pending, Status> {
-        let found = self
-            .pending
-            .iter()
-            .position(|pending| pending.change_id == id);
-        found.map(|at| self.pending.remove(at)).ok_or_else(unknown)
-    }
-
-    pub fn override_mut(&mut self, id: &str) -> Result<&mut Override, Status> {
-        let mut all = self.overrides.iter_mut();
-        all.find(|entry| entry.override_id == id)
-            .ok_or_else(unknown)
-    }
-}
-
-fn unknown() -> Status {
-    error_status(Code::NotFound, "CHANGE_UNKNOWN", "not_applied")
 }
 
 /// Returns the caller's principal name. The fake uses the bearer token as the name.

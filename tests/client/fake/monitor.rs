@@ -5,10 +5,6 @@ use tonic::{Request, Status, Streaming};
 
 use super::services::{Api, Feed, Reply};
 
-fn not_implemented<T>() -> Reply<T> {
-    Err(Status::unimplemented("not implemented by the fake node"))
-}
-
 #[tonic::async_trait]
 impl MonitorService for Api {
     type ReportProcessingStream = Feed<ReportProcessingResponse>;
@@ -32,42 +28,12 @@ impl MonitorService for Api {
         Ok(tonic::Response::new(stream))
     }
 
-    async fn list_violations(
-        &self,
-        _: Request<ListViolationsRequest>,
-    ) -> Reply<ListViolationsResponse> {
-        not_implemented()
-    }
-
-    async fn list_processing(
-        &self,
-        _: Request<ListProcessingRequest>,
-    ) -> Reply<ListProcessingResponse> {
-        not_implemented()
-    }
-
-    async fn get_scores(&self, _: Request<GetScoresRequest>) -> Reply<GetScoresResponse> {
-        not_implemented()
-    }
-
-    async fn list_anomalies(
-        &self,
-        _: Request<ListAnomaliesRequest>,
-    ) -> Reply<ListAnomaliesResponse> {
-        not_implemented()
-    }
-
-    async fn get_anomaly_settings(
-        &self,
-        _: Request<GetAnomalySettingsRequest>,
-    ) -> Reply<GetAnomalySettingsResponse> {
-        not_implemented()
-    }
-
-    async fn configure_anomalies(
-        &self,
-        _: Request<ConfigureAnomaliesRequest>,
-    ) -> Reply<ConfigureAnomaliesResponse> {
-        not_implemented()
+    not_implemented! {
+        list_violations(ListViolationsRequest) -> ListViolationsResponse;
+        list_processing(ListProcessingRequest) -> ListProcessingResponse;
+        get_scores(GetScoresRequest) -> GetScoresResponse;
+        list_anomalies(ListAnomaliesRequest) -> ListAnomaliesResponse;
+        get_anomaly_settings(GetAnomalySettingsRequest) -> GetAnomalySettingsResponse;
+        configure_anomalies(ConfigureAnomaliesRequest) -> ConfigureAnomaliesResponse;
     }
 }

@@ -174,11 +174,8 @@ impl DecisionService for Api {
         .await
     }
 
-    async fn check_stream(
-        &self,
-        _: Request<Streaming<CheckStreamRequest>>,
-    ) -> Reply<Self::CheckStreamStream> {
-        Err(Status::unimplemented("not implemented by the fake node"))
+    not_implemented! {
+        check_stream(Streaming<CheckStreamRequest>) -> Self::CheckStreamStream;
     }
 }
 
@@ -209,16 +206,6 @@ impl PreferenceService for Api {
     async fn set_opt_in(&self, request: Request<SetOptInRequest>) -> Reply<SetOptInResponse> {
         let request = request.into_inner();
         self.response(|model| {
-            if request
-                .evidence
-                .is_none_or(|evidence| evidence.statement.is_empty())
-            {
-                return Err(error_status(
-                    Code::InvalidArgument,
-                    "EVIDENCE_REQUIRED",
-                    "not_applied",
-                ));
-            }
             if !request.list.is_empty() {
                 model.opt_in_lists.push(request.list);
             }
@@ -429,21 +416,6 @@ impl PreferenceService for Api {
         .await
     }
 
-    async fn read_evidence(
-        &self,
-        request: Request<ReadEvidenceRequest>,
-    ) -> Reply<ReadEvidenceResponse> {
-        let request = request.into_inner();
-        self.response(|_| {
-            Ok(ReadEvidenceResponse {
-                evidence: None,
-                event_id: String::new(),
-                request_id: request.request_id,
-            })
-        })
-        .await
-    }
-
     async fn get_tokens(&self, request: Request<GetTokensRequest>) -> Reply<GetTokensResponse> {
         let request = request.into_inner();
         self.response(|_| {
@@ -454,27 +426,6 @@ impl PreferenceService for Api {
             });
             Ok(GetTokensResponse {
                 tokens: tokens.collect(),
-            })
-        })
-        .await
-    }
-
-    async fn list_imports(&self, _: Request<ListImportsRequest>) -> Reply<ListImportsResponse> {
-        Err(Status::unimplemented("tested against real nodes"))
-    }
-
-    async fn create_page_link(
-        &self,
-        _: Request<CreatePageLinkRequest>,
-    ) -> Reply<CreatePageLinkResponse> {
-        Err(Status::unimplemented("tested against real nodes"))
-    }
-
-    async fn create_link(&self, request: Request<CreateLinkRequest>) -> Reply<CreateLinkResponse> {
-        let request = request.into_inner();
-        self.response(|_| {
-            Ok(CreateLinkResponse {
-                path: format!("/u/{}.{}", request.namespace, request.purposes.join(".")),
             })
         })
         .await
@@ -504,5 +455,12 @@ impl PreferenceService for Api {
             })
         })
         .await
+    }
+
+    not_implemented! {
+        read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
+        list_imports(ListImportsRequest) -> ListImportsResponse;
+        create_page_link(CreatePageLinkRequest) -> CreatePageLinkResponse;
+        create_link(CreateLinkRequest) -> CreateLinkResponse;
     }
 }
