@@ -1,11 +1,12 @@
-//! Multi-process tests that run as part of `cargo test`: failover, recovery, membership, startup
-//! errors, privacy, data compatibility and the demo.
+//! Multi-process tests that run as part of `cargo test`: failover, recovery, membership, backup,
+//! startup errors, privacy, data compatibility and the demo.
 //!
 //! They start real `refrain` processes on loopback and have no external dependencies. The other
 //! multi-process tests are in `tests/processes`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod backup;
 mod demo;
 mod failover;
 mod golden;
