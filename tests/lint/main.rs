@@ -13,7 +13,7 @@ mod rules;
 mod source;
 mod workspace;
 
-use std::{fs, io::Write as _};
+use std::{fmt::Debug, fs, io::Write as _};
 
 use source::{File, files, has_extension, root, rust_files};
 
@@ -144,17 +144,14 @@ fn mutation_patches_apply() {
     let apply_errors = apply_errors.map(|patch| mutations::apply_error(&patch, root()));
     match apply_errors.collect::<Result<Vec<_>, _>>() {
         Ok(apply_errors) => assert_no_violations(apply_errors.into_iter().flatten()),
-        Err(error) => {
-            // The same notice as `test_support::skip`, which would link Refrain's crates.
-            let required = std::env::var("TEST_REQUIRE").unwrap_or_default();
-            assert!(
-                !required.split(',').any(|tool| tool == "git"),
-                "git is required: {error}"
-            );
-            let _ = writeln!(
-                std::io::stderr(),
-                "SKIPPED (git): cannot check the patches: {error}"
-            );
-        }
+        Err(error) => skip_without_git(&error),
     }
+}
+
+/// Does the same as `test_support::skip`, which would make the lints link Refrain's crates.
+fn skip_without_git(error: &dyn Debug) {
+    let required = std::env::var("TEST_REQUIRE").unwrap_or_default();
+    let is_required = required.split(',').any(|tool| tool == "git");
+    assert!(!is_required, "git is required: {error:?}");
+    let _ = writeln!(std::io::stderr(), "SKIPPED (git): {error:?}");
 }

@@ -238,10 +238,7 @@ mod tests {
                 assert_eq!(matching, None);
                 assert!(conflicting.is_some());
             }
-            (matching, _) => crate::skip::skip(
-                "git",
-                &format!("cannot run git to check the patch: {matching:?}"),
-            ),
+            (matching, _) => crate::skip_without_git(&matching),
         }
     }
 }
