@@ -182,9 +182,9 @@ async fn floor_settings_token_and_link_calls_reach_server() {
         ..Default::default()
     };
     let preview = client.set_schema_floor(floor(2, true)).await.unwrap();
-    assert!(!preview.changed && preview.request_id.is_empty());
+    assert!(!preview.changed && preview.event_id.is_empty());
     let response = client.set_schema_floor(floor(2, false)).await.unwrap();
-    assert!(response.changed && !response.request_id.is_empty());
+    assert!(response.changed && !response.event_id.is_empty());
     let rejection = client.set_schema_floor(floor(1, false)).await.unwrap_err();
     assert_eq!(rejection.reason(), "WIDENS_ALLOW");
     assert!(client.services().await.unwrap().services.is_empty());

@@ -7,7 +7,8 @@ use refrain::{
     client::{Client, Outcome, identifier, reason},
     proto::v1::{
         AddRequest, EraseEvidenceRequest, LinkIdentifiersRequest, ProposeChangeRequest,
-        ReportSignalRequest, SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest,
+        ReportSignalRequest, SetPreferencesRequest, SetSchemaFloorRequest, Signal,
+        VerifyStampRequest, WatchRequest,
     },
     stamp::{Claims, Stamped},
 };
@@ -128,6 +129,19 @@ async fn retried_writes_reuse_request_id() {
         ids[11..],
         [proposed.request_id.clone(), proposed.request_id]
     );
+}
+
+#[tokio::test]
+async fn dry_run_has_no_request_id() {
+    let node = Fake::start();
+    for dry_run in [true, false] {
+        let request = SetSchemaFloorRequest {
+            dry_run,
+            ..Default::default()
+        };
+        let response = node.client().set_schema_floor(request).await.unwrap();
+        assert_eq!(response.request_id.is_empty(), dry_run);
+    }
 }
 
 #[tokio::test]

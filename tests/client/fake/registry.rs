@@ -36,10 +36,11 @@ impl RegistryService for Api {
         &self,
         request: Request<SetSchemaFloorRequest>,
     ) -> Reply<SetSchemaFloorResponse> {
-        let changed = !request.into_inner().dry_run;
+        let request = request.into_inner();
         self.response(|model| {
             Ok(SetSchemaFloorResponse {
-                changed,
+                changed: !request.dry_run,
+                request_id: request.request_id,
                 refused: model.services.clone(),
                 ..Default::default()
             })

@@ -206,6 +206,11 @@ impl PreferenceService for Api {
     async fn set_opt_in(&self, request: Request<SetOptInRequest>) -> Reply<SetOptInResponse> {
         let request = request.into_inner();
         self.response(|model| {
+            // `refrain probe` sends an opt-in without evidence, which must not use up a revision.
+            if request.evidence.is_none() {
+                let reason = "EVIDENCE_REQUIRED";
+                return Err(error_status(Code::InvalidArgument, reason, "not_applied"));
+            }
             if !request.list.is_empty() {
                 model.opt_in_lists.push(request.list);
             }
@@ -416,21 +421,6 @@ impl PreferenceService for Api {
         .await
     }
 
-    async fn get_tokens(&self, request: Request<GetTokensRequest>) -> Reply<GetTokensResponse> {
-        let request = request.into_inner();
-        self.response(|_| {
-            let tokens = request.identifiers.into_iter().zip(1..);
-            let tokens = tokens.map(|(subject, number): (Identifier, u32)| Identifier {
-                form: Some(identifier::Form::Token(format!("1:{number:032x}"))),
-                ..subject
-            });
-            Ok(GetTokensResponse {
-                tokens: tokens.collect(),
-            })
-        })
-        .await
-    }
-
     async fn list_events(&self, request: Request<ListEventsRequest>) -> Reply<ListEventsResponse> {
         let request = request.into_inner();
         self.response(|model| {
@@ -458,6 +448,7 @@ impl PreferenceService for Api {
     }
 
     not_implemented! {
+        get_tokens(GetTokensRequest) -> GetTokensResponse;
         read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
         list_imports(ListImportsRequest) -> ListImportsResponse;
         create_page_link(CreatePageLinkRequest) -> CreatePageLinkResponse;
