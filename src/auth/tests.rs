@@ -462,7 +462,7 @@ fn mixed_write_requires_opt_in_and_opt_out_permissions() {
             request_id: RequestId(uuid::Uuid::now_v7()),
             namespace: Namespace::default_namespace(),
             tokens: Vec::new(),
-            opt_out: names(opt_out),
+            denied: names(opt_out),
             opt_in: names(opt_in),
             signal: Signal::User,
             schema_version: 0,

@@ -117,8 +117,8 @@ async fn large_parent_opt_out_reaches_every_child() {
         add_child(&node, "default", child).await;
     }
     let purposes: Vec<_> = (0..64).map(|number| format!("p{number}")).collect();
-    for name in purposes.iter().cloned() {
-        let put = purpose_request(new_purpose(&name, false));
+    for name in &purposes {
+        let put = purpose_request(new_purpose(name, false));
         node.registry().put_purpose(put).await.expect("put");
     }
     let addresses = (0..16).map(|number| email(&format!("{number}@example.com")));

@@ -30,7 +30,7 @@ pub async fn opt_in(node: &Node, subject: u8) -> (SealedEvidence, Revision) {
     let encrypted = sealer.seal(&evidence, &random).unwrap();
     let mut change = opt_out(subject);
     if let Body::SetPreference(set) = &mut change.body {
-        set.opt_in = std::mem::take(&mut set.opt_out);
+        set.opt_in = std::mem::take(&mut set.denied);
         set.evidence = Some(encrypted.clone());
         let last = |state: &State| state.last_revision_of(&set.namespace, &set.tokens);
         set.if_last_revision = Some(node.consensus.with_state(last));

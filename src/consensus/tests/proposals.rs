@@ -34,7 +34,7 @@ pub fn opt_out(subject: u8) -> Proposal {
         request_id: request_id(),
         namespace: Namespace::default_namespace(),
         tokens: vec![token(subject)],
-        opt_out: vec![PurposeName::parse("analytics").unwrap()],
+        denied: vec![PurposeName::parse("analytics").unwrap()],
         opt_in: Vec::new(),
         signal: refrain_domain::Signal::User,
         schema_version: 0,

@@ -16,7 +16,7 @@ fn link(subject: u8, purposes: &[&str]) -> Proposal {
     Proposal {
         principal: Principal::parse("link").unwrap(),
         body: Body::SetPreference(SetPreference {
-            opt_out: purposes
+            denied: purposes
                 .iter()
                 .map(|name| PurposeName::parse(name).unwrap())
                 .collect(),

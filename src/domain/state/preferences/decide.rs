@@ -83,7 +83,7 @@ pub struct DecisionQuery<'a> {
     pub region: Option<Region>,
 }
 
-/// The result for one identifier. The variants are ordered from most to least restrictive.
+/// The result for one identifier.
 #[derive(Clone, Copy)]
 enum Finding<'a> {
     Denied(Denial<'a>),
@@ -100,12 +100,20 @@ impl Finding<'_> {
         match (self, next) {
             (Self::Denied(one), Self::Denied(next)) => Self::Denied(next.or_newer(Some(one))),
             (Self::OptedIn(one), Self::OptedIn(next)) => Self::OptedIn(newer(Some(one), next)),
-            (found @ Self::Denied(_), _) | (_, found @ Self::Denied(_)) => found,
-            (_, found @ Self::Unconfirmed(_)) | (found @ Self::Unconfirmed(_), _) => found,
-            (Self::DefaultDeny, _) | (_, Self::DefaultDeny) => Self::DefaultDeny,
-            (found @ Self::Overridden(_), _) | (_, found @ Self::Overridden(_)) => found,
-            (found @ Self::OptedIn(_), _) | (_, found @ Self::OptedIn(_)) => found,
-            (Self::DefaultAllow, Self::DefaultAllow) => Self::DefaultAllow,
+            (Self::Unconfirmed(_), Self::Unconfirmed(_)) => next,
+            _ if next.strictness() > self.strictness() => next,
+            _ => self,
+        }
+    }
+
+    fn strictness(self) -> u8 {
+        match self {
+            Self::Denied(_) => 5,
+            Self::Unconfirmed(_) => 4,
+            Self::DefaultDeny => 3,
+            Self::Overridden(_) => 2,
+            Self::OptedIn(_) => 1,
+            Self::DefaultAllow => 0,
         }
     }
 }
