@@ -11,12 +11,12 @@ use super::{
     support::Node,
 };
 
-/// Runs a command as `principal`, asserts its exit code, and returns stdout followed by stderr.
+/// Runs a command as `principal`, asserts its exit code, and returns stdout, or stderr on failure.
 async fn run_as(node: &Node, principal: &str, line: &str, code: i32) -> String {
     let mut command = command_for(node, line);
     let (status, stdout, stderr) = run(command.env("REFRAIN_TOKEN", principal)).await;
     assert_eq!(status, code, "{line}: {stdout}{stderr}");
-    stdout + &stderr
+    if code == 0 { stdout } else { stderr }
 }
 
 /// Runs a command that must succeed as `ada`.
@@ -81,6 +81,9 @@ async fn purpose_put_keeps_fields_without_flags() {
     let app = purpose(&node, "marketing.app").await;
     assert_eq!(app["description"], "pings");
     assert_eq!(app["default_deny"], true);
+    // A flag takes precedence over the existing value.
+    run_text(&node, "purpose put analytics --default-deny").await;
+    assert_eq!(purpose(&node, "analytics").await["default_deny"], true);
 }
 
 #[tokio::test]
@@ -272,6 +275,7 @@ async fn cluster_commands_manage_members() {
     let [two, three] = [&second, &third].map(|node| node.running.peer_address);
     let text = run_text(&node, &format!("cluster init --with {two} {three}")).await;
     assert_contains(&text, &[&two.to_string(), &three.to_string()]);
+    assert_eq!(text.lines().count(), 3, "{text}");
     run_as(&node, "ada", "cluster init", 77).await;
     run_text(
         &node,
