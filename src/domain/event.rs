@@ -60,7 +60,7 @@ pub struct EventToken {
     pub previous: Revision,
 }
 
-/// A reference from an event to an imported list. See [`Leaf`] for the fields.
+/// A reference from an event to an imported list. See `v1::Leaf` for the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListRef {
     pub name: ListName,
@@ -68,7 +68,7 @@ pub struct ListRef {
     pub number: u32,
 }
 
-/// The kind-specific payload of an event. See [`Leaf`] for the variants.
+/// The kind-specific payload of an event. See `v1::Leaf` for the variants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Detail {
     None,
@@ -95,7 +95,7 @@ pub enum Detail {
     EvidenceRead(Box<EvidenceRead>),
 }
 
-/// An accepted change. See [`Leaf`] for the fields.
+/// An accepted change. See `v1::Leaf` for the fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
     pub id: EventId,
