@@ -131,8 +131,11 @@ pub fn generate_key(file: &Path) -> Result<String, Failure> {
     options.write(true).create_new(true).mode(0o600);
     let write = || {
         let mut output = options.open(file)?;
-        output.write_all(text.as_bytes())?;
-        output.sync_all()
+        let written = output.write_all(text.as_bytes());
+        written.and_then(|()| output.sync_all()).inspect_err(|_| {
+            // An incomplete key would block the next attempt. The write error is the one to report.
+            let _ = std::fs::remove_file(file);
+        })
     };
     write().map_err(Failure::file("write", file))?;
     Ok(recipient)

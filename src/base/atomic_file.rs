@@ -95,6 +95,30 @@ pub fn write(path: &Path, mode: u32, contents: impl AsRef<[u8]>) -> io::Result<(
     file.finish()
 }
 
+/// Like [`write()`], for a path that the user chose. Follows a symbolic link and keeps the
+/// permissions of an existing file. Writes in place if the file cannot be replaced, because it is a
+/// device or a pipe, or because its directory is read-only.
+pub fn overwrite(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    let (target, permissions) = match fs::metadata(path) {
+        Ok(metadata) if metadata.is_file() => {
+            // Renaming would replace a read-only file.
+            File::options().append(true).open(path)?;
+            (fs::canonicalize(path)?, metadata.permissions())
+        }
+        Err(_) if !path.is_symlink() => return write(path, DEFAULT_MODE, contents),
+        _ => return fs::write(path, contents),
+    };
+    let mut output = match AtomicFile::create(&target, 0o600) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            return fs::write(path, contents);
+        }
+        created => created?,
+    };
+    output.file.set_permissions(permissions)?;
+    output.write_all(contents.as_ref())?;
+    output.finish()
+}
+
 /// Removes the temporary files and directories that a crash left in `dir`, for all final names that
 /// start with `name`, which must be short. No other process may be writing them.
 pub fn remove_temp_files(dir: &Path, name: &str) -> io::Result<()> {
@@ -147,6 +171,20 @@ mod tests {
         file.finish().unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
+
+    #[test]
+    fn overwrite_keeps_links_and_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, link) = (dir.path().join("file"), dir.path().join("link"));
+        write(&path, 0o640, "old").unwrap();
+        std::os::unix::fs::symlink(&path, &link).unwrap();
+        let old = File::open(&path).unwrap();
+        overwrite(&link, "new").unwrap();
+        assert_eq!(io::read_to_string(old).unwrap(), "old");
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert!(link.is_symlink());
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
     }
 
     #[test]

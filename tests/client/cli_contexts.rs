@@ -57,6 +57,20 @@ fn saved_context_supplies_endpoint_token_and_namespace() {
 }
 
 #[test]
+fn concurrent_updates_keep_every_context() {
+    let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
+    let run = |line: &str| run(home.path(), &node, line);
+    std::thread::scope(|scope| {
+        for name in 0..16 {
+            let line = format!("context set c{name} --endpoint {}", node.uri());
+            scope.spawn(move || assert_eq!(status(&run(&line)), 0));
+        }
+    });
+    let listed = json(&run("context list --output json").stdout);
+    assert_eq!(listed["contexts"].as_object().unwrap().len(), 16);
+}
+
+#[test]
 fn unreadable_contexts_file_fails_without_being_replaced() {
     let (home, node) = (tempfile::tempdir().unwrap(), Fake::start());
     // Create a directory in place of the file. Unlike file permissions, this makes the read fail

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Args;
-use refrain_base::limits::MAX_MAPPING_BYTES;
+use refrain_base::{atomic_file, limits::MAX_MAPPING_BYTES};
 use refrain_lists::{DateOrder, Mapping, Rule, parse_condition};
 use sha2::{Digest as _, Sha256};
 
@@ -104,7 +104,7 @@ impl MappingArgs {
         {
             return Err(Failure::usage("--save-mapping would overwrite the list"));
         }
-        std::fs::write(path, mapping.to_string()).map_err(Failure::file("write", path))
+        atomic_file::overwrite(path, mapping.to_string()).map_err(Failure::file("write", path))
     }
 
     /// Describes the settings in `mapping` for the resume file. An import can be resumed only if

@@ -8,6 +8,7 @@ use std::{
 };
 
 use refrain::client::ImportStep;
+use refrain_base::atomic_file;
 use refrain_lists::RejectedRow;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -154,14 +155,12 @@ impl ResumeFile {
     }
 
     pub fn create(path: &Path, header: &ResumeHeader) -> io::Result<Self> {
-        let (path, file) = (path.to_owned(), File::create(path)?);
-        let mut resume_file = Self {
-            path,
-            file,
+        atomic_file::overwrite(path, serde_json::to_string(header)? + "\n")?;
+        Ok(Self {
+            path: path.to_owned(),
+            file: OpenOptions::new().append(true).open(path)?,
             phone_country: header.phone_country.clone(),
-        };
-        resume_file.write(header)?;
-        Ok(resume_file)
+        })
     }
 
     /// Appends `value` as a line of JSON. A resume file consists of a header line followed by one

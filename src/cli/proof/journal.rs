@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use refrain::{proof::KnownKey, proto::v1::Receipt};
+use refrain_base::atomic_file;
 use refrain_formats::receipt;
 use serde_json::{Value, json};
 
@@ -67,7 +68,7 @@ fn document(receipt: &Receipt) -> Result<Value, Failure> {
 /// Writes a receipt to `path` as JSON and prints a confirmation.
 pub fn write(receipt: &Receipt, path: &Path, output: &Output) -> Result<(), Failure> {
     let text = format!("{:#}\n", document(receipt)?);
-    std::fs::write(path, text)
+    atomic_file::overwrite(path, text)
         .map_err(|error| Failure::other(format!("cannot write {}: {error}", path.display())))?;
     output.note(format_args!("wrote {}", path.display()));
     Ok(())

@@ -43,26 +43,27 @@ impl ContextCommand {
         let path = path().ok_or_else(|| {
             Failure::other("cannot locate the configuration directory; set HOME or XDG_CONFIG_HOME")
         })?;
-        let mut saved = SavedContexts::read(&path)?;
-        match self {
-            Self::List => return saved.show(output),
+        let saved = match self {
+            Self::List => SavedContexts::read(&path)?,
             Self::Set { name } => {
                 let context = Context::from_args(client)?;
-                saved.contexts.insert(name.clone(), context);
-                saved.current = Some(name);
+                SavedContexts::update(&path, |saved| {
+                    saved.contexts.insert(name.clone(), context);
+                    saved.current = Some(name);
+                    Ok(())
+                })?
             }
-            Self::Use { name } => {
-                if !saved.contexts.contains_key(&name) {
-                    return Err(unknown(&name));
-                }
+            Self::Use { name } => SavedContexts::update(&path, |saved| {
+                saved.contexts.get(&name).ok_or_else(|| unknown(&name))?;
                 saved.current = Some(name);
-            }
-            Self::Remove { name } => {
+                Ok(())
+            })?,
+            Self::Remove { name } => SavedContexts::update(&path, |saved| {
                 saved.contexts.remove(&name).ok_or_else(|| unknown(&name))?;
                 saved.current.take_if(|current| *current == name);
-            }
-        }
-        saved.write(&path)?;
+                Ok(())
+            })?,
+        };
         saved.show(output)
     }
 }

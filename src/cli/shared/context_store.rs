@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
 };
 
-use refrain_base::atomic_file::{self, DEFAULT_MODE};
+use refrain_base::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::Failure;
@@ -76,11 +77,22 @@ impl SavedContexts {
         })
     }
 
-    /// Replaces the file atomically.
-    pub fn write(&self, path: &Path) -> Result<(), Failure> {
-        let result = path.parent().map_or(Ok(()), fs::create_dir_all);
-        result
-            .and_then(|()| atomic_file::write(path, DEFAULT_MODE, serde_json::to_vec_pretty(self)?))
-            .map_err(|error| Failure::other(format!("cannot write {}: {error}", path.display())))
+    /// Applies `change` to the file. Concurrent updates run one after another.
+    pub fn update(
+        path: &Path,
+        change: impl FnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> Result<Self, Failure> {
+        let failed =
+            |error: io::Error| Failure::other(format!("cannot write {}: {error}", path.display()));
+        let dir = atomic_file::parent_dir(path);
+        let lock = fs::create_dir_all(dir).and_then(|()| File::open(dir));
+        let lock = lock.map_err(failed)?;
+        lock.lock().map_err(failed)?;
+        let mut saved = Self::read(path)?;
+        change(&mut saved)?;
+        let text = serde_json::to_vec_pretty(&saved).map_err(io::Error::from);
+        text.and_then(|text| atomic_file::overwrite(path, text))
+            .map_err(failed)?;
+        Ok(saved)
     }
 }

@@ -13,7 +13,7 @@ use refrain::proof::{
     tiles,
     tree::{consistency, extends, parts, range_root},
 };
-use refrain_base::atomic_file::{self, DEFAULT_MODE};
+use refrain_base::atomic_file;
 use refrain_base::limits;
 use serde_json::json;
 
@@ -61,7 +61,7 @@ fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failu
 
 /// Saves the checkpoint atomically, so that a failed write cannot corrupt the previous one.
 fn save(path: &Path, signed: &str) -> Result<(), Failure> {
-    atomic_file::write(path, DEFAULT_MODE, signed)
+    atomic_file::overwrite(path, signed)
         .map_err(Failure::file("write", path))
         .map_err(|failure| failure.with_status(exit::FAILED))
 }
