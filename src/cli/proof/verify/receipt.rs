@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use refrain::proof::VerifierKeys;
-use refrain_domain::{Change, Event};
+use refrain_domain::{Change, Event, Signal};
 use refrain_formats::{
     receipt::VerifiedReceipt,
     signed_file::{self, Attachments, DOSSIER_PAGE, VerifiedFile},
@@ -123,8 +123,12 @@ fn describe_event(event: &Event, kind: &str) -> String {
         let matching: Vec<String> = matching.map(|(purpose, _)| purpose.to_string()).collect();
         matching.join(", ")
     };
+    let denial = match event.signal {
+        Signal::Unconfirmed => "asked to opt in to (not yet confirmed)",
+        _ => "opted out of",
+    };
     let parts = [
-        ("opted out of", purposes_with(Change::OptOut)),
+        (denial, purposes_with(Change::OptOut)),
         ("opted in to", purposes_with(Change::OptIn)),
     ];
     let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
@@ -132,4 +136,21 @@ fn describe_event(event: &Event, kind: &str) -> String {
         .map(|(action, names)| format!("{action} {names}"))
         .collect();
     parts.join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain_domain::fixtures::StateHarness;
+
+    use super::*;
+
+    #[test]
+    fn unconfirmed_opt_in_is_not_described_as_an_opt_out() {
+        let mut harness = StateHarness::new();
+        harness.opt_out(&[1], &["sale"]).unwrap();
+        let mut event = harness.events.pop().unwrap();
+        assert_eq!(describe_event(&event, ""), "opted out of sale");
+        event.signal = Signal::Unconfirmed;
+        assert!(describe_event(&event, "").starts_with("asked to opt in to"));
+    }
 }
