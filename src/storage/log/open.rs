@@ -23,6 +23,8 @@ use crate::{
 
 /// Number of records read between two watchdog heartbeats.
 const RECORDS_PER_HEARTBEAT: usize = 64;
+/// Number of payload bytes verified between two watchdog heartbeats.
+const BYTES_PER_HEARTBEAT: usize = 4 << 20;
 
 /// A log that has been opened and verified.
 pub(super) struct OpenedLog {
@@ -32,9 +34,6 @@ pub(super) struct OpenedLog {
     pub tail_copy: TailCopy,
     pub ring: Option<Ring>,
     pub committed: CommittedFile,
-    /// The index below which purged records still have to be deleted from disk, or `None` if there
-    /// are no such records.
-    pub purging: Option<u64>,
 }
 
 /// Opens or creates the log in the data directory `dir`.
@@ -77,8 +76,12 @@ pub(super) fn open(
             let next = unsaved
                 .first()
                 .map_or(scan.view.next(), |entry| entry.index);
+            let scanned_bytes = database.bytes();
             finish_recovery(&dir, &database, next, &missing).map_err(io)?;
             save_replayed(&database, &unsaved, &mut scan.tail_copy, &options).map_err(io)?;
+            if scan.leftovers || database.bytes() != scanned_bytes {
+                purge_and_verify(&database, &scan.view, heartbeat).map_err(io)?;
+            }
             Ok((database, scan))
         })?
     };
@@ -104,10 +107,8 @@ pub(super) fn open(
         written.map_err(|error| OpenError::io(MARK_FILE, error))?;
     }
     scan.view.vote = vote;
-    let purged = ends.purged.filter(|_| scan.leftovers);
     Ok(OpenedLog {
         database,
-        purging: purged.map(|(_, index)| index + 1),
         view: scan.view,
         mark_file,
         tail_copy: mark.tail_copy,
@@ -278,6 +279,23 @@ fn save_replayed(
         packer.push(entry, &mut save)?;
     }
     packer.finish().map_or(Ok(()), save)
+}
+
+/// Finishes an interrupted purge, and then reads every entry back.
+///
+/// Damage can make sled forget part of a page split or merge. The tree still passes the scan, but
+/// the writes of recovery can then make entries unreachable.
+fn purge_and_verify(database: &Database, view: &View, heartbeat: &dyn Fn()) -> io::Result<()> {
+    let mut next = view.ends().purged.map_or(0, |(_, index)| index + 1);
+    while database.purge_some(next)? {
+        heartbeat();
+    }
+    while next < view.next() {
+        let page = database.read(&(next..view.next()), BYTES_PER_HEARTBEAT)?;
+        next += page.entries.len() as u64;
+        heartbeat();
+    }
+    Ok(())
 }
 
 fn map_sled_error(error: sled::Error) -> OpenError {

@@ -46,7 +46,6 @@ impl SledLog {
         writer.ring = opened.ring;
         writer.tail_copy = opened.tail_copy;
         writer.synced = synced;
-        writer.purging = opened.purging;
         let thread = thread::Builder::new().name("refrain-storage".to_owned());
         Ok(Self {
             shared,

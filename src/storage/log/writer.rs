@@ -47,7 +47,7 @@ pub(super) struct Writer {
     pub synced: Option<Position>,
     /// The index below which purged records still have to be deleted from disk, or `None` if there
     /// are no such records.
-    pub purging: Option<u64>,
+    purging: Option<u64>,
     /// Records to write with the next sync.
     batch: Vec<Record>,
     ops: VecDeque<Op>,

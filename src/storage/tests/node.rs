@@ -126,7 +126,8 @@ impl Node {
             probe: trace.map_or_else(Probe::default, Trace::probe),
             ..LogOptions::default()
         };
-        let fatal = Arc::new(|error: &std::io::Error| panic!("the log failed: {error}"));
+        // The failed call also returns the error, so the test fails and saves the disk state.
+        let fatal = Arc::new(|error: &std::io::Error| eprintln!("the log failed: {error}"));
         trace.inspect(|trace| trace.before_open());
         let log =
             open_when_unlocked(|| SledLog::open(Arc::clone(&files), root, &options, fatal.clone()));
