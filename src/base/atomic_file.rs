@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
-    os::unix::fs::OpenOptionsExt as _,
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -95,28 +95,36 @@ pub fn write(path: &Path, mode: u32, contents: impl AsRef<[u8]>) -> io::Result<(
     file.finish()
 }
 
-/// Like [`write()`], for a path that the user chose. Follows a symbolic link and keeps the
-/// permissions of an existing file. Writes in place if the file cannot be replaced, because it is a
-/// device or a pipe, or because its directory is read-only.
-pub fn overwrite(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
-    let (target, permissions) = match fs::metadata(path) {
-        Ok(metadata) if metadata.is_file() => {
-            // Renaming would replace a read-only file.
-            File::options().append(true).open(path)?;
-            (fs::canonicalize(path)?, metadata.permissions())
-        }
-        Err(_) if !path.is_symlink() => return write(path, DEFAULT_MODE, contents),
-        _ => return fs::write(path, contents),
+/// Like [`write()`], but follows symbolic links, and keeps the owner and mode of an existing file.
+pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
+    let Ok(old) = fs::metadata(path) else {
+        return write(path, DEFAULT_MODE, contents);
     };
-    let mut output = match AtomicFile::create(&target, 0o600) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            return fs::write(path, contents);
-        }
-        created => created?,
-    };
-    output.file.set_permissions(permissions)?;
-    output.write_all(contents.as_ref())?;
+    let mut output = AtomicFile::create(&fs::canonicalize(path)?, old.mode() & 0o777)?;
+    // Only root can give a file away, and some file systems have no owners or modes. The file is
+    // then no more accessible than the old one.
+    let _ = fchown(&output.file, Some(old.uid()), Some(old.gid()));
+    let _ = output.file.set_permissions(old.permissions());
+    output.write_all(contents)?;
     output.finish()
+}
+
+/// Writes a command's output file: with [`replace`] if it is an ordinary file, and otherwise in
+/// place. Examples are `/dev/stdout`, a pipe, a bind mount, and a file in a read-only directory.
+pub fn overwrite(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
+    use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+    let is_ordinary = fs::symlink_metadata(path).map_or(true, |old| {
+        old.is_file() && old.nlink() == 1 && !old.permissions().readonly()
+    });
+    match is_ordinary.then(|| replace(path, contents.as_ref())) {
+        Some(Err(error))
+            if ![PermissionDenied, ReadOnlyFilesystem, ResourceBusy].contains(&error.kind()) =>
+        {
+            Err(error)
+        }
+        Some(Ok(())) => Ok(()),
+        _ => fs::write(path, contents),
+    }
 }
 
 /// Removes the temporary files and directories that a crash left in `dir`, for all final names that
@@ -174,17 +182,25 @@ mod tests {
     }
 
     #[test]
-    fn overwrite_keeps_links_and_permissions() {
+    fn replace_keeps_links_and_permissions() {
         let dir = tempfile::tempdir().unwrap();
         let (path, link) = (dir.path().join("file"), dir.path().join("link"));
         write(&path, 0o640, "old").unwrap();
         std::os::unix::fs::symlink(&path, &link).unwrap();
         let old = File::open(&path).unwrap();
-        overwrite(&link, "new").unwrap();
+        replace(&link, b"new").unwrap();
         assert_eq!(io::read_to_string(old).unwrap(), "old");
         assert_eq!(fs::read(&path).unwrap(), b"new");
         assert!(link.is_symlink());
         assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o640);
+    }
+
+    #[test]
+    fn overwrite_writes_through_a_descriptor_path() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file));
+        overwrite(Path::new(&path), "new").unwrap();
+        assert_eq!(io::read_to_string(file.as_file()).unwrap(), "new");
     }
 
     #[test]

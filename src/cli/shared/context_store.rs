@@ -84,14 +84,14 @@ impl SavedContexts {
     ) -> Result<Self, Failure> {
         let failed =
             |error: io::Error| Failure::other(format!("cannot write {}: {error}", path.display()));
-        let dir = atomic_file::parent_dir(path);
-        let lock = fs::create_dir_all(dir).and_then(|()| File::open(dir));
+        let lock = fs::create_dir_all(atomic_file::parent_dir(path))
+            .and_then(|()| File::create(path.with_extension("lock")));
         let lock = lock.map_err(failed)?;
         lock.lock().map_err(failed)?;
         let mut saved = Self::read(path)?;
         change(&mut saved)?;
         let text = serde_json::to_vec_pretty(&saved).map_err(io::Error::from);
-        text.and_then(|text| atomic_file::overwrite(path, text))
+        text.and_then(|text| atomic_file::replace(path, &text))
             .map_err(failed)?;
         Ok(saved)
     }

@@ -61,7 +61,7 @@ fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failu
 
 /// Saves the checkpoint atomically, so that a failed write cannot corrupt the previous one.
 fn save(path: &Path, signed: &str) -> Result<(), Failure> {
-    atomic_file::overwrite(path, signed)
+    atomic_file::replace(path, signed.as_bytes())
         .map_err(Failure::file("write", path))
         .map_err(|failure| failure.with_status(exit::FAILED))
 }

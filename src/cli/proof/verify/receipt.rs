@@ -124,7 +124,7 @@ fn describe_event(event: &Event, kind: &str) -> String {
         matching.join(", ")
     };
     let denial = match event.signal {
-        Signal::Unconfirmed => "asked to opt in to (not yet confirmed)",
+        Signal::Unconfirmed => "asked to opt in to",
         _ => "opted out of",
     };
     let parts = [
@@ -151,6 +151,6 @@ mod tests {
         let mut event = harness.events.pop().unwrap();
         assert_eq!(describe_event(&event, ""), "opted out of sale");
         event.signal = Signal::Unconfirmed;
-        assert!(describe_event(&event, "").starts_with("asked to opt in to"));
+        assert_eq!(describe_event(&event, ""), "asked to opt in to sale");
     }
 }
