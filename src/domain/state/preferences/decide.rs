@@ -209,13 +209,15 @@ impl Evaluation<'_> {
             return Finding::Denied(denial);
         }
         let default_denies = self.denies_by_default(tokens);
-        // An override removes the opt-out but gives no consent, so a default of DENY still applies.
+        // An override removes the opt-out but gives no consent, so an unconfirmed opt-in or a
+        // default of DENY still applies.
         let suspended_by = self.override_in_use(&tokens[0], view);
-        match (
-            suspended_by,
-            view.deciding_record(&self.state.registry, self.id),
-        ) {
-            (None, Some(record)) if record.kind() == RecordKind::Unconfirmed => {
+        let record = match suspended_by {
+            Some(_) => view.unconfirmed(&self.state.registry, self.id),
+            None => view.deciding_record(&self.state.registry, self.id),
+        };
+        match (suspended_by, record) {
+            (_, Some(record)) if record.kind() == RecordKind::Unconfirmed => {
                 Finding::Unconfirmed(record)
             }
             (None, Some(record)) if self.is_consent(record, default_denies) => {

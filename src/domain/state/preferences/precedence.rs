@@ -189,11 +189,13 @@ impl<'a> RecordView<'a> {
         let opted_in = self.for_each_denying_record(registry, purpose, |record| {
             denying_record = Some(newer(denying_record, record));
         });
-        let unconfirmed = || {
-            let mut own = registry.path(purpose).filter_map(|step| self.own.at(step));
-            own.find(|own| own.kind() == RecordKind::Unconfirmed)
-        };
-        denying_record.or(opted_in).or_else(unconfirmed)
+        (denying_record.or(opted_in)).or_else(|| self.unconfirmed(registry, purpose))
+    }
+
+    /// Returns an unconfirmed opt-in to the purpose or to one of its ancestors.
+    pub(crate) fn unconfirmed(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
+        let mut own = registry.path(purpose).filter_map(|step| self.own.at(step));
+        own.find(|own| own.kind() == RecordKind::Unconfirmed)
     }
 
     /// Calls `visit` with each record that denies the purpose, and returns the newest valid opt-in.

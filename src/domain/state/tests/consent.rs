@@ -180,6 +180,20 @@ fn unconfirmed(harness: &mut StateHarness, numbers: &[u8]) -> SetPreference {
 }
 
 #[test]
+fn suspended_opt_out_does_not_hide_unconfirmed_opt_in() {
+    let mut harness = StateHarness::new();
+    let request = unconfirmed(&mut harness, &[1]);
+    harness.send(Body::SetPreference(request)).unwrap();
+    harness.opt_out(&[1], &["marketing"]).unwrap();
+    harness.opt_out(&[2], &["marketing"]).unwrap();
+    let change = ProposedChange::Override(terms(harness.now, 30, &["marketing"]));
+    let id = registry_event_id(&harness.propose("ann", change));
+    harness.approve("bob", id, ChangeKind::Override).unwrap();
+    assert_eq!(harness.reason(&[2], "marketing.email"), Reason::Overridden);
+    assert_eq!(harness.reason(&[1], "marketing.email"), Reason::Unconfirmed);
+}
+
+#[test]
 fn unconfirmed_opt_in_denies_only_without_prior_preference() {
     let mut harness = StateHarness::new();
     harness.opt_in(&[2], &["marketing"]).unwrap();
