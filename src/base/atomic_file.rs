@@ -113,6 +113,16 @@ pub fn replace(path: &Path, contents: &[u8]) -> io::Result<()> {
 /// place. Examples are `/dev/stdout`, a pipe, a bind mount, and a file in a read-only directory.
 pub fn overwrite(path: &Path, contents: impl AsRef<[u8]>) -> io::Result<()> {
     use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem, ResourceBusy};
+    if ["/dev/stdout", "/dev/stderr", "/dev/fd"]
+        .iter()
+        .any(|name| path.starts_with(name))
+    {
+        // Truncating would discard earlier output if the descriptor is redirected to a file.
+        return File::options()
+            .append(true)
+            .open(path)?
+            .write_all(contents.as_ref());
+    }
     let is_ordinary = fs::symlink_metadata(path).map_or(true, |old| {
         old.is_file() && old.nlink() == 1 && !old.permissions().readonly()
     });
@@ -196,11 +206,12 @@ mod tests {
     }
 
     #[test]
-    fn overwrite_writes_through_a_descriptor_path() {
+    fn overwrite_appends_to_a_descriptor_path() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file));
+        fs::write(&file, "old ").unwrap();
         overwrite(Path::new(&path), "new").unwrap();
-        assert_eq!(io::read_to_string(file.as_file()).unwrap(), "new");
+        assert_eq!(io::read_to_string(file.as_file()).unwrap(), "old new");
     }
 
     #[test]

@@ -232,6 +232,21 @@ fn interrupted_import_resumes_with_same_command() {
 }
 
 #[test]
+fn output_file_cannot_replace_list_on_standard_input() {
+    let (node, text) = (Fake::start(), csv_with_rows(1));
+    let csv = Csv::new(&text);
+    for flag in ["--report", "--save-mapping"] {
+        let mut command = refrain_command(&node);
+        command
+            .args(["import", "-", "--list", "a", flag])
+            .arg(csv.path());
+        command.stdin(std::fs::File::open(csv.path()).unwrap());
+        assert_eq!(status(&command.output().unwrap()), 64);
+        assert_eq!(std::fs::read_to_string(csv.path()).unwrap(), text);
+    }
+}
+
+#[test]
 fn invalid_import_id_is_usage_error() {
     let node = Fake::start();
     let csv = Csv::new(csv_with_rows(1));

@@ -94,6 +94,11 @@ async fn verify_accepts_valid_proofs_and_detects_tampering() {
     let every = [0, 1, 2].map(|index| fixture.client(index)).join(",");
     let output = expect(&verify("receipt.json --keys keys"), 0);
     assert!(output.contains("opted out of sale"), "{output}");
+    expect(&verify("receipt.json --keys keys --since keys"), 64);
+    expect(
+        &verify("--log http://127.0.0.1:1 --keys keys --save keys"),
+        64,
+    );
 
     // Tampering with the event, the proof or the checkpoint is detected.
     let original = std::fs::read_to_string(fixture.path("receipt.json")).unwrap();

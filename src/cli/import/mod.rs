@@ -148,7 +148,7 @@ impl ImportArgs {
             saved.region = None;
             saved.country_column.clone_from(&mapping.country_column);
         }
-        self.mapping.save(&saved, self.file())?;
+        self.mapping.save(&saved, self.input_path())?;
         bar.reset_eta();
         if self.dry_run {
             bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -223,6 +223,16 @@ impl ImportArgs {
         self.file.as_deref().unwrap_or(Path::new("-"))
     }
 
+    /// Returns a path of the list that also resolves to a file on standard input.
+    fn input_path(&self) -> &Path {
+        let file = self.file();
+        if file == Path::new("-") {
+            Path::new("/dev/stdin")
+        } else {
+            file
+        }
+    }
+
     /// Rejects a `--report` file that would overwrite the list or a mapping file.
     fn check_report_path(&self) -> Result<(), Failure> {
         let resolve = |path: &Path| canonical_path(path).ok();
@@ -232,7 +242,7 @@ impl ImportArgs {
         let mut others = self
             .mapping
             .paths()
-            .chain([self.file()])
+            .chain([self.input_path()])
             .filter_map(resolve);
         if (report.is_file() || !report.exists()) && others.any(|other| other == report) {
             let message = format!("{} is used more than once", report.display());

@@ -245,8 +245,8 @@ impl OptInArgs {
             let (path, purpose_list) = (&response.confirmation_path, purposes.join(", "));
             let status = if response.changed {
                 format!(
-                    "these purposes are denied until the person confirms the opt-in: \
-                    {purpose_list}"
+                    "purposes without an earlier preference are denied until the person confirms \
+                    the opt-in: {purpose_list}"
                 )
             } else {
                 format!(

@@ -84,8 +84,9 @@ impl SavedContexts {
     ) -> Result<Self, Failure> {
         let failed =
             |error: io::Error| Failure::other(format!("cannot write {}: {error}", path.display()));
+        let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let lock = fs::create_dir_all(atomic_file::parent_dir(path))
-            .and_then(|()| File::create(path.with_extension("lock")));
+            .and_then(|()| File::create(target.with_extension("lock")));
         let lock = lock.map_err(failed)?;
         lock.lock().map_err(failed)?;
         let mut saved = Self::read(path)?;

@@ -61,7 +61,12 @@ fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failu
 
 /// Saves the checkpoint atomically, so that a failed write cannot corrupt the previous one.
 fn save(path: &Path, signed: &str) -> Result<(), Failure> {
-    atomic_file::replace(path, signed.as_bytes())
+    let saved = if path.starts_with("/dev/stdout") {
+        atomic_file::overwrite(path, signed)
+    } else {
+        atomic_file::replace(path, signed.as_bytes())
+    };
+    saved
         .map_err(Failure::file("write", path))
         .map_err(|failure| failure.with_status(exit::FAILED))
 }

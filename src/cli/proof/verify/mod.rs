@@ -46,15 +46,25 @@ pub struct VerifyArgs {
 
     /// File containing an earlier checkpoint; verifies that the journal has only been appended to
     /// since that checkpoint
-    #[arg(long, value_name = "FILE", requires = "log")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "log",
+        conflicts_with = "receipt"
+    )]
     since: Option<PathBuf>,
 
     /// Save the verified checkpoint to this file for the next run; may be the same file as --since
-    #[arg(long, value_name = "FILE", requires = "log")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "log",
+        conflicts_with = "receipt"
+    )]
     save: Option<PathBuf>,
 
     /// Also download every event and recompute all hashes
-    #[arg(long, requires = "log")]
+    #[arg(long, requires = "log", conflicts_with = "receipt")]
     all: bool,
 }
 
@@ -91,6 +101,10 @@ impl VerifyArgs {
 
     pub async fn run(&self, client: &ClientArgs, output: &Output) -> CommandResult {
         let keys = self.keys()?;
+        let resolve = |path: &Option<PathBuf>| path.as_ref()?.canonicalize().ok();
+        if resolve(&self.save).is_some_and(|path| Some(path) == resolve(&self.keys)) {
+            return Err(Failure::usage("--save would overwrite the file of --keys"));
+        }
         match (&self.receipt, &self.log) {
             (_, Some(log)) => log::verify(self, log, &keys, client, output).await,
             (Some(path), None) => receipt::verify(path, &keys, output),
