@@ -46,7 +46,7 @@ pub use self::{
     cell::{csv_line, escape_formula},
     error::TableError,
     import::{Line, Remark, Table},
-    mapping::{Effect, Mapping, Rule, Words, parse_condition},
+    mapping::{Effect, Mapping, Rule, Words, parse_condition, words::opt_out_statuses},
     question::{Part, Question, ValueCount},
     scrub::{Person, RowFormat, ScrubReader, ScrubRow},
     source::{Cancellation, Input},

@@ -129,6 +129,12 @@ pub fn key(text: &str) -> String {
     key
 }
 
+/// Returns the status values that mean an opt-out, in lowercase ASCII without spaces.
+pub fn opt_out_statuses() -> impl Iterator<Item = &'static str> {
+    let entries = VOCABULARY.iter().filter(|(word, _)| word.is_opt_out());
+    entries.flat_map(|(_, keys)| keys.split_whitespace())
+}
+
 impl Word {
     pub fn is_opt_out(self) -> bool {
         matches!(self, Self::OptOut | Self::Ended)
