@@ -7,12 +7,13 @@ use std::{
     cell::{OnceCell, RefCell},
     collections::BTreeSet,
     convert::Infallible,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow};
 use futures::{StreamExt as _, stream};
 use refrain_client::{
-    Cause, Client,
+    Cause, Client, Error,
     gate::{Gate, GateOptions},
     identifier,
 };
@@ -20,11 +21,12 @@ use refrain_proto::v1::{CheckRequest, Reason};
 use tokio::{
     io::{AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
+    sync::watch,
     time::{Instant, sleep, timeout},
 };
 
-use self::protocol::Request;
 pub use self::rules::PostfixConfig;
+use self::{protocol::Request, rules::Candidate};
 use crate::{limits, status::Status};
 
 /// Continues with Postfix's other restrictions. `OK` would skip them.
@@ -36,6 +38,16 @@ const NO_DECISION: &str = "DEFER_IF_PERMIT 4.7.1 The recipient's opt-outs cannot
 const WRONG_STAGE: &str =
     "DEFER_IF_PERMIT 4.3.5 The opt-out check belongs in smtpd_recipient_restrictions";
 
+/// Delay between probes while the cluster is unavailable.
+const OUTAGE_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The gRPC status code of a rate limit.
+const RESOURCE_EXHAUSTED: i32 = 8;
+
+/// Returns whether the cluster is unavailable, as opposed to rejecting one request.
+fn is_outage(error: &Error) -> bool {
+    error.is_temporary() && i32::from(error.code()) != RESOURCE_EXHAUSTED
+}
+
 pub struct PolicyService<'a> {
     config: &'a PostfixConfig,
     client: &'a Client,
@@ -43,6 +55,8 @@ pub struct PolicyService<'a> {
     gate: OnceCell<Gate>,
     /// The purposes that a rule calls essential although the cluster does not.
     not_essential: RefCell<BTreeSet<&'a str>>,
+    /// Whether the cluster is unavailable. Only a probe clears it.
+    outage: watch::Sender<bool>,
 }
 
 impl<'a> PolicyService<'a> {
@@ -53,6 +67,7 @@ impl<'a> PolicyService<'a> {
             status,
             gate: OnceCell::new(),
             not_essential: RefCell::default(),
+            outage: watch::Sender::new(false),
         }
     }
 
@@ -63,6 +78,7 @@ impl<'a> PolicyService<'a> {
         // Requests wait in the listen backlog until the essential rules have been verified, or
         // until that has failed once.
         self.probe().await;
+        self.status.set_listening();
         (self.status).log(&format!("listening on {}", listener.local_addr()?));
         let accepted = stream::repeat(()).then(async |()| listener.accept().await);
         // At the limit, further connections wait in the listen backlog.
@@ -95,7 +111,9 @@ impl<'a> PolicyService<'a> {
         socket.set_nodelay(true)?;
         let mut socket = BufReader::new(socket);
         while let Some(request) = Request::read(&mut socket, self.config.idle_timeout).await? {
-            let response = format!("action={}\n\n", self.decide(&request).await);
+            let action = self.decide(&request).await;
+            self.count(action);
+            let response = format!("action={action}\n\n");
             timeout(
                 limits::POLICY_IO_TIMEOUT,
                 socket.write_all(response.as_bytes()),
@@ -105,14 +123,59 @@ impl<'a> PolicyService<'a> {
         Ok(())
     }
 
+    /// Counts an action that is not based on a decision.
+    fn count(&self, action: &str) {
+        let (reason, message) = match action {
+            INVALID => (
+                "invalid_address",
+                "recipients were rejected because the address is invalid",
+            ),
+            NO_DECISION => (
+                "no_decision",
+                "recipients were deferred because there was no decision",
+            ),
+            WRONG_STAGE => (
+                "wrong_stage",
+                "requests were deferred because they came at the wrong SMTP stage",
+            ),
+            _ => return,
+        };
+        self.status.skip(reason, 1, message);
+    }
+
+    /// Passes the mail if any of its possible purposes is allowed.
     async fn decide(&self, request: &Request) -> &'static str {
         if !request.is_about_recipient {
             return WRONG_STAGE;
         }
-        let (purpose, is_essential) = self.config.purpose_of(request);
-        if is_essential && !self.not_essential.borrow().contains(purpose) {
-            return PASS;
+        let is_exempt = |candidate: &Candidate<'_>| {
+            candidate.is_essential && !self.not_essential.borrow().contains(candidate.purpose)
+        };
+        let mut candidates = self.config.candidates(request);
+        // Essential mail must not wait for the check of another purpose.
+        candidates.sort_by_key(|candidate| (!is_exempt(candidate), candidate.is_guess));
+        let mut action = PASS;
+        for candidate in &candidates {
+            let result = if is_exempt(candidate) {
+                PASS
+            } else {
+                self.check(request, candidate.purpose).await
+            };
+            if result == PASS {
+                if candidate.is_guess {
+                    let message = "reinjected recipients passed because a rule has no `sender`";
+                    self.status.skip("rule_without_sender", 1, message);
+                }
+                return PASS;
+            }
+            if action != NO_DECISION {
+                action = result;
+            }
         }
+        action
+    }
+
+    async fn check(&self, request: &Request, purpose: &str) -> &'static str {
         let Some(recipient) = &request.recipient else {
             return INVALID;
         };
@@ -120,9 +183,18 @@ impl<'a> PolicyService<'a> {
             identifiers: vec![identifier::email(recipient)],
             ..self.request(purpose)
         };
-        let result = match self.gate.get() {
-            Some(gate) => gate.ask(check).await,
-            None => self.client.check(check).await,
+        let ask = async {
+            match self.gate.get() {
+                Some(gate) => gate.ask(check).await,
+                None => self.client.check(check).await,
+            }
+        };
+        // A waiting check occupies an `smtpd` process that essential mail may need. A gate's local
+        // decision is ready at the first poll, so it is used even during an outage.
+        let result = tokio::select! {
+            biased;
+            result = ask => result,
+            () = self.until_outage() => return NO_DECISION,
         };
         match result.map_err(|denied| denied.cause) {
             Ok(_) => PASS,
@@ -130,10 +202,19 @@ impl<'a> PolicyService<'a> {
             Err(Cause::Decided(_)) => NO_CONSENT,
             Err(Cause::Unanswered(error)) if error.reason() == "IDENTIFIER_INVALID" => INVALID,
             Err(Cause::Unanswered(error)) => {
+                if is_outage(&error) {
+                    self.outage.send_replace(true);
+                }
                 self.status.fail(&error.into());
                 NO_DECISION
             }
         }
+    }
+
+    async fn until_outage(&self) {
+        let mut outage = self.outage.subscribe();
+        // This cannot fail, because `self` owns the sender.
+        let _ = outage.wait_for(|is_down| *is_down).await;
     }
 
     fn request(&self, purpose: &str) -> CheckRequest {
@@ -147,7 +228,12 @@ impl<'a> PolicyService<'a> {
 
     async fn keep_probing(&self) -> Infallible {
         loop {
-            sleep(limits::REPORT_INTERVAL).await;
+            if timeout(limits::REPORT_INTERVAL, self.until_outage())
+                .await
+                .is_ok()
+            {
+                sleep(OUTAGE_PROBE_INTERVAL).await;
+            }
             self.probe().await;
         }
     }
@@ -168,14 +254,17 @@ impl<'a> PolicyService<'a> {
                 ..self.request(purpose)
             };
             let result = self.client.check(check).await;
-            let reason = match result.map_err(|denied| denied.cause) {
+            let result = result.map_err(|denied| denied.cause);
+            let is_down = matches!(&result, Err(Cause::Unanswered(error)) if is_outage(error));
+            self.outage.send_replace(is_down);
+            let reason = match result {
                 Ok(allowed) => allowed.answer().reason(),
                 Err(Cause::Decided(denial)) => denial.reason(),
                 Err(Cause::Unanswered(error)) if error.is_temporary() => return Err(error.into()),
                 Err(Cause::Unanswered(error)) => {
                     let is_unknown = error.reason() == "PURPOSE_UNKNOWN";
                     problem.get_or_insert(error.into());
-                    // Any other error says nothing about the purpose.
+                    // Other errors do not show whether the purpose is essential.
                     if !is_unknown {
                         continue;
                     }

@@ -19,6 +19,8 @@ pub struct Request {
     pub sender: String,
     pub sasl_username: String,
     pub server_port: Option<u16>,
+    /// Whether the mail was reinjected, so that its original login and port are unknown.
+    pub is_reinjected: bool,
 }
 
 impl Request {
@@ -63,6 +65,7 @@ impl Request {
                 b"sender" => request.sender = text(),
                 b"sasl_username" => request.sasl_username = text(),
                 b"server_port" => request.server_port = text().parse().ok(),
+                b"policy_context" => request.is_reinjected = value == b"reinjected",
                 _ => {}
             }
         }

@@ -12,11 +12,13 @@ use std::{
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use tempfile::TempDir;
-use test_support::{TEST_TIMEOUT, eventually, expect, free_port, skip};
+use test_support::{TEST_TIMEOUT, eventually, expect, free_port, script::shell_blocks, skip};
 
 const MASTER: &str = "/usr/lib/postfix/sbin/master";
 
-const SERVICES: &str = "cleanup unix n - n - 0 cleanup
+const SERVICES: &str = "pickup unix n - n 60 1 pickup
+local unix - n n - - local
+cleanup unix n - n - 0 cleanup
 qmgr unix n - n 300 1 qmgr
 rewrite unix - - n - - trivial-rewrite
 bounce unix - - n - 0 bounce
@@ -34,7 +36,7 @@ pub struct MailServer {
     master: Child,
     /// The recipients of each mail that reaches the sink.
     delivered: Receiver<Vec<String>>,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Drop for MailServer {
@@ -47,6 +49,26 @@ impl Drop for MailServer {
 impl MailServer {
     /// Starts Postfix, or returns `None` with a notice if it cannot run.
     pub async fn start(policy_port: u16) -> Option<Self> {
+        let check = format!("check_policy_service inet:127.0.0.1:{policy_port}");
+        Self::start_with(&format!(
+            "postconf 'smtpd_recipient_restrictions = {check}'"
+        ))
+        .await
+    }
+
+    /// Like `start`, but runs the shell commands in `setup` and then those in the guide.
+    pub async fn start_from_guide(policy_port: u16, setup: &str) -> Option<Self> {
+        let mut blocks = shell_blocks("guides/postfix.md");
+        blocks.retain(|block| block.contains("postconf"));
+        let commands = blocks.concat().replace("sudo postfix reload", "");
+        let commands = commands.replace("sudo ", "");
+        let commands = commands.replace(":7410", ":<policy>");
+        let commands = commands.replace(":10025", &format!(":{}", free_port()));
+        let commands = commands.replace("<policy>", &policy_port.to_string());
+        Self::start_with(&format!("{setup}\n{commands}")).await
+    }
+
+    async fn start_with(script: &str) -> Option<Self> {
         if !Path::new(MASTER).exists() || !geteuid().is_root() {
             skip("postfix", "needs root and Debian's postfix package");
             return None;
@@ -81,17 +103,16 @@ smtp_connection_cache_on_demand = no
 smtpd_peername_lookup = no
 smtpd_policy_service_try_limit = 2
 smtpd_policy_service_retry_delay = 1s
-smtpd_recipient_restrictions = check_policy_service inet:127.0.0.1:{policy_port}
 "
         );
         fs::write(config.join("main.cf"), main).unwrap();
         let services = format!("127.0.0.1:{port} inet n - n - - smtpd\n{SERVICES}");
         fs::write(config.join("master.cf"), services).unwrap();
-        // This creates the queue directories.
-        let mut check = Command::new("/usr/sbin/postfix");
-        expect(
-            &check.arg("-c").arg(&config).arg("check").output().unwrap(),
-            0,
+        // Postfix waits until a configuration file is a few seconds old. The check creates the
+        // queue directories.
+        shell(
+            &config,
+            &format!("{script}\ntouch -d '1 minute ago' $MAIL_CONFIG/*.cf\npostfix check"),
         );
         let mut master = Command::new(MASTER);
         let master = master.arg("-c").arg(&config).stdin(Stdio::null()).spawn();
@@ -99,7 +120,7 @@ smtpd_recipient_restrictions = check_policy_service inet:127.0.0.1:{policy_port}
             port,
             master: master.unwrap(),
             delivered,
-            _dir: dir,
+            dir,
         };
         eventually("Postfix listens", || async {
             TcpStream::connect(("127.0.0.1", port)).ok()
@@ -108,9 +129,35 @@ smtpd_recipient_restrictions = check_policy_service inet:127.0.0.1:{policy_port}
         Some(server)
     }
 
-    /// Submits a mail and returns the reply code for each recipient. Asserts that exactly the
-    /// accepted recipients reach the sink.
+    /// Submits a mail with the `sendmail` command.
+    pub fn sendmail(&self, from: &str, recipients: &str) {
+        let command = format!("echo Hello | sendmail -f '{from}' {recipients}");
+        shell(&self.dir.path().join("config"), &command);
+    }
+
+    /// Asserts that the next recipients to reach the sink are `expected`, in any order.
+    #[track_caller]
+    pub fn expect_delivered(&self, expected: &[&str]) {
+        let (mut expected, mut delivered) = (expected.to_vec(), Vec::<String>::new());
+        while delivered.len() < expected.len() {
+            delivered.extend(self.delivered.recv_timeout(TEST_TIMEOUT).unwrap());
+        }
+        expected.sort_unstable();
+        delivered.sort_unstable();
+        assert_eq!(delivered, expected);
+    }
+
+    /// Like `submit`, but asserts that exactly the accepted recipients reach the sink.
     pub fn send(&self, from: &str, recipients: &[&str]) -> Vec<u16> {
+        let codes = self.submit(from, recipients);
+        let replies = recipients.iter().zip(&codes);
+        let accepted = replies.filter_map(|(to, code)| (*code == 250).then_some(*to));
+        self.expect_delivered(&accepted.collect::<Vec<_>>());
+        codes
+    }
+
+    /// Submits a mail over SMTP and returns the reply code for each recipient.
+    pub fn submit(&self, from: &str, recipients: &[&str]) -> Vec<u16> {
         let socket = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let mut replies = BufReader::new(&socket).lines();
@@ -127,18 +174,25 @@ smtpd_recipient_restrictions = check_policy_service inet:127.0.0.1:{policy_port}
             .iter()
             .map(|to| command(&format!("RCPT TO:<{to}>")));
         let codes: Vec<u16> = codes.collect();
-        let accepted = recipients
-            .iter()
-            .zip(&codes)
-            .filter(|(_, code)| **code == 250);
-        let accepted: Vec<&str> = accepted.map(|(to, _)| *to).collect();
-        if !accepted.is_empty() {
+        if codes.contains(&250) {
             assert_eq!(command("DATA"), 354);
             assert_eq!(command("Subject: test\r\n\r\nHello\r\n."), 250);
-            assert_eq!(self.delivered.recv_timeout(TEST_TIMEOUT).unwrap(), accepted);
         }
         codes
     }
+}
+
+/// Runs a Bash script whose Postfix commands use the configuration directory `config`.
+fn shell(config: &Path, script: &str) {
+    let mut bash = Command::new("bash");
+    bash.args(["-ec", script]).env("MAIL_CONFIG", config);
+    expect(
+        &bash
+            .env("PATH", "/usr/sbin:/usr/bin:/bin")
+            .output()
+            .unwrap(),
+        0,
+    );
 }
 
 /// Serves one SMTP session of the sink.

@@ -3,6 +3,7 @@
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::TcpStream,
+    time::{Duration, Instant},
 };
 
 use refrain::node::auth::Permission;
@@ -67,6 +68,92 @@ async fn postfix_rejects_opted_out_recipient_and_defers_without_a_decision() {
     assert_eq!(server.send(NEWS, &[ADA]), [451]);
     connector.start();
     recovers().await;
+}
+
+/// Starts Postfix as in the guide, with a policy service and a node on which Ada has opted out.
+async fn start_from_guide(setup: &str) -> Option<(MailServer, Cluster, Connector)> {
+    let cluster = Cluster::start(1, &[]).await;
+    cli(&cluster.nodes[0], "opt-out --email ada@example.com --all");
+    let rules = format!(
+        "postfix.mail.rules = [
+            {{ sender = '{RESET}', purpose = 'service.account', essential = true }},
+        ]"
+    );
+    let (connector, address) = start_service(&cluster.nodes, &rules).await;
+    let port = address.rsplit_once(':').unwrap().1.parse().unwrap();
+    let server = MailServer::start_from_guide(port, setup).await?;
+    Some((server, cluster, connector))
+}
+
+#[tokio::test]
+async fn many_opted_out_recipients_do_not_abort_the_mail() {
+    let Some((server, _cluster, _connector)) = start_from_guide("").await else {
+        return;
+    };
+    let mut recipients = vec![ADA; 1_000];
+    recipients.push(GRACE);
+    let codes = server.send(NEWS, &recipients);
+    assert_eq!(codes[..1_000], [554; 1_000]);
+    assert_eq!(codes[1_000], 250);
+}
+
+#[tokio::test]
+async fn client_without_login_cannot_detect_opt_outs() {
+    // Relay control alone would accept Grace, because her domain is a relay destination.
+    let setup = "postconf mynetworks=127.0.0.2 relay_domains=example.com";
+    let Some((server, _cluster, _connector)) = start_from_guide(setup).await else {
+        return;
+    };
+    assert_eq!(server.send(NEWS, &[ADA, GRACE]), [554, 554]);
+}
+
+#[tokio::test]
+async fn sendmail_and_rewritten_recipients_are_checked() {
+    let setup = "postconf mydestination=mail.shop.example \
+        'alias_maps = inline:{staff=ada@example.com}' \
+        'virtual_alias_maps = inline:{virtual@example.com=ada@example.com}' \
+        'recipient_canonical_maps = inline:{old@example.com=ada@example.com}' \
+        'recipient_bcc_maps = inline:{team@example.com=ada@example.com}'";
+    let Some((server, _cluster, _connector)) = start_from_guide(setup).await else {
+        return;
+    };
+    // The bounce to the sender shows that the second check has rejected Ada.
+    for to in [
+        "staff@mail.shop.example",
+        "virtual@example.com",
+        "old@example.com",
+    ] {
+        assert_eq!(server.submit(NEWS, &[to]), [250]);
+        server.expect_delivered(&[NEWS]);
+        assert_eq!(server.submit("reset+42@shop.example", &[to]), [250]);
+        server.expect_delivered(&[ADA]);
+    }
+    // Postfix sends no bounce for a BCC recipient.
+    assert_eq!(server.send(NEWS, &["team@example.com"]), [250]);
+    server.sendmail(NEWS, "ada@example.com grace@example.com");
+    server.expect_delivered(&[GRACE, NEWS]);
+    server.sendmail(RESET, ADA);
+    server.expect_delivered(&[ADA]);
+    // A bounce reaches a sender who has opted out.
+    server.sendmail(ADA, "old@example.com");
+    server.expect_delivered(&[ADA]);
+}
+
+#[tokio::test]
+async fn known_outage_defers_immediately_and_passes_essential_mail() {
+    let Some((server, mut cluster, connector)) = start_from_guide("").await else {
+        return;
+    };
+    cluster.nodes[0].kill();
+    connector.until_logged("error").await;
+    let started = Instant::now();
+    assert_eq!(server.send(NEWS, &[GRACE; 30]), [450; 30]);
+    // Waiting for each check's timeout would add up to 60 seconds.
+    assert!(started.elapsed() < Duration::from_secs(20));
+    assert_eq!(server.send(RESET, &[ADA]), [250]);
+    cluster.nodes[0].restart().await;
+    connector.until_logged("recovered").await;
+    assert_eq!(server.send(NEWS, &[ADA, GRACE]), [554, 250]);
 }
 
 /// Sends a policy request for `recipient`.
