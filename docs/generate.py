@@ -322,7 +322,10 @@ def metric_definitions(source: str) -> Iterator[tuple[str, str, list[str], str]]
         yield row[1], "gauge", [], row[2]
     # Calls of `MetricsPage` methods. The help text and the labels may be in preceding variables.
     calls = list(re.finditer(rf'page\.(gauge|counter|info)(s?)\(\s*"(\w+)",\s*(?:{STRING}|help),\s*"?(\w*)', source))
-    require(len(calls) == len(re.findall(r'page\.\w+\(\s*"', source)), "cannot parse every metric")
+    labeled = list(re.finditer(rf'(?s)page\.labeled_gauges\(\s*"(\w+)",\s*{STRING},.*?labels = \[(.*?)\];', source))
+    require(len(calls) + len(labeled) == len(re.findall(r'page\.\w+\(\s*"', source)), "cannot parse every metric")
+    for call in labeled:
+        yield call[1], "gauge", re.findall(r'\("(\w+)", ', call[3]), call[2]
     for call in calls:
         before = source[: call.start()].rpartition("\nfn ")[2]
         labels = re.findall(r'\("(\w+)", ', before) if call[1] == "info" else [call[5]] if call[2] else []

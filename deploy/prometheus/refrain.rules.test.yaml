@@ -103,6 +103,49 @@ tests:
         exp_samples:
           - {labels: '{alertname="RefrainConnectorUnhealthy",connector="crm"}', value: 1}
 
+  - name: skipped count appears or grows
+    interval: 1m
+    input_series:
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="appears",reason="invalid"}', values: '_x70 1x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="grows",reason="invalid"}', values: '5x70 6x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="resets",reason="invalid"}', values: '9x70 0 2x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="returns",reason="invalid"}', values: '9x60 stale _x8 2x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="shrinks",reason="invalid"}', values: '5x70 4x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="steady",reason="invalid"}', values: '5x150'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="b",connector="steady",reason="invalid"}', values: '_x70 5x80'}
+      - {series: 'refrain_connector_skipped{job="refrain",instance="a",connector="zero",reason="invalid"}', values: '_x70 0x80'}
+    promql_expr_test:
+      - expr: count by (connector) (ALERTS{alertname="RefrainConnectorSkipped",alertstate="firing"})
+        eval_time: 65m
+        exp_samples: []
+      - expr: count by (connector) (ALERTS{alertname="RefrainConnectorSkipped",alertstate="firing"})
+        eval_time: 75m
+        exp_samples:
+          - {labels: '{connector="appears"}', value: 1}
+          - {labels: '{connector="grows"}', value: 1}
+          - {labels: '{connector="resets"}', value: 1}
+          - {labels: '{connector="returns"}', value: 1}
+      - expr: count by (connector) (ALERTS{alertname="RefrainConnectorSkipped",alertstate="firing"})
+        eval_time: 140m
+        exp_samples: []
+
+  - name: text reply waits for three days
+    interval: 1m
+    input_series:
+      - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x10'}
+      - {series: 'refrain_ready{job="refrain",instance="b"}', values: '0x10'}
+      - {series: 'refrain_connector_review_wait_seconds{job="refrain",instance="a",connector="sms"}', values: '258900+60x10'}
+      - {series: 'refrain_connector_review_wait_seconds{job="refrain",instance="a",connector="reviewed"}', values: '0x10'}
+      - {series: 'refrain_connector_review_wait_seconds{job="refrain",instance="b",connector="reviewed"}', values: '300000x10'}
+    promql_expr_test:
+      - expr: count by (connector) (ALERTS{alertname="RefrainConnectorReviewOverdue",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (connector) (ALERTS{alertname="RefrainConnectorReviewOverdue",alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{connector="sms"}', value: 1}
+
   - name: node is running but not ready
     interval: 15s
     input_series:

@@ -214,6 +214,31 @@ groups:
           summary: The connector {{ $labels.connector }} is failing, lagging or down
           description: Its target may be stale, or may block everyone. Run `refrain sync status`.
 
+      - alert: RefrainConnectorSkipped
+        # The first part finds growth, also after a restart has reset the count. The second finds a
+        # reason that was absent at some time in the last hour, since a new series has no growth.
+        expr: >-
+          max by (connector, reason) (refrain_connector_skipped{job="refrain"})
+          > min_over_time(
+          (max by (connector, reason) (refrain_connector_skipped{job="refrain"}))[1h:1m])
+          or (max by (connector, reason) (refrain_connector_skipped{job="refrain"}) > 0
+          unless count_over_time(
+          (max by (connector, reason) (refrain_connector_skipped{job="refrain"}))[1h:1m]) >= 60)
+        labels: {severity: warning}
+        annotations:
+          summary: The connector {{ $labels.connector }} has skipped items ({{ $labels.reason }})
+          description: Opt-outs may be missing. Run `refrain sync status` for the next step.
+
+      - alert: RefrainConnectorReviewOverdue
+        # A node that is cut off has outdated reports, so ignore the nodes that are not ready.
+        expr: >-
+          max by (connector) (refrain_connector_review_wait_seconds{job="refrain"}
+          and on (instance) refrain_ready{job="refrain"} == 1) >= 3 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A text reply to {{ $labels.connector }} has waited three days for a review
+          description: It may be an opt-out. Run `refrain sync review {{ $labels.connector }}`.
+
       - alert: RefrainViolations
         expr: >-
           max by (job, kind) (refrain_violations{job="refrain"})

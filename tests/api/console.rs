@@ -25,7 +25,7 @@ use super::{
 };
 
 /// All pages in the navigation menu.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "/console/reports",
     "/console/lists",
     "/console/namespaces",
@@ -35,6 +35,7 @@ const PAGES: [&str; 12] = [
     "/console/overrides",
     "/console/purposes",
     "/console/services",
+    "/console/connectors",
     "/console/anomalies",
     "/console/audit",
     "/console/cluster",

@@ -14,6 +14,7 @@ mod client;
 mod cluster;
 mod consent;
 mod console;
+mod console_connectors;
 mod console_documents;
 mod console_lists;
 mod decision;

@@ -34,6 +34,7 @@ PAGES = [
     "/reports",
     "/reports/compliance",
     "/services",
+    "/connectors",
     "/anomalies",
     "/audit",
     "/approvals",

@@ -197,6 +197,29 @@ fn add_connectors(page: &mut MetricsPage, connectors: &[v1::Connector]) {
         "connector",
         values(|_, status| Some(count(status.to_review))),
     );
+    page.gauges(
+        "connector_review_wait_seconds",
+        "Time for which the oldest text message has been waiting for a manual review",
+        "connector",
+        values(|_, status| Some(count(status.review_wait_ms) / 1_000.0)),
+    );
+    let statuses = connectors
+        .iter()
+        .filter_map(|connector| connector.status.as_ref());
+    page.labeled_gauges(
+        "connector_skipped",
+        "Number of items that the connector has skipped, dropped or could not verify. Events are \
+         counted since the connector started",
+        statuses.flat_map(|status| {
+            status.skipped.iter().map(move |skipped| {
+                let labels = [
+                    ("connector", status.name.clone()),
+                    ("reason", skipped.reason.clone()),
+                ];
+                (labels, count(skipped.count))
+            })
+        }),
+    );
 }
 
 fn flag(flag: bool) -> f64 {

@@ -62,9 +62,22 @@ impl MetricsPage {
         label: &'static str,
         values: impl IntoIterator<Item = (String, f64)>,
     ) {
-        let gauges = Family::<[(&'static str, String); 1], Number>::default();
-        for (value, number) in values {
-            gauges.get_or_create(&[(label, value)]).set(number);
+        let series = values
+            .into_iter()
+            .map(|(value, number)| ([(label, value)], number));
+        self.labeled_gauges(name, help, series);
+    }
+
+    /// Adds a gauge with one series for each set of labels.
+    pub fn labeled_gauges<const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = ([(&'static str, String); N], f64)>,
+    ) {
+        let gauges = Family::<[(&'static str, String); N], Number>::default();
+        for (labels, number) in series {
+            gauges.get_or_create(&labels).set(number);
         }
         self.0.register(name, help, gauges);
     }

@@ -3,12 +3,12 @@
 
 use axum::response::Response;
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::status::Failure;
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels::{self, group_digits, pluralize};
 use refrain_proto::v1::{
-    Connector, Event, GetStatisticsRequest, GetStatisticsResponse, ListConnectorsRequest, Override,
-    OverrideState, ServiceScore, StatusResponse,
+    Connector, Event, GetStatisticsRequest, GetStatisticsResponse, Override, OverrideState,
+    ServiceScore, StatusResponse,
 };
 
 use super::{
@@ -16,9 +16,10 @@ use super::{
     chart::Trend,
     cluster,
     components::{
-        DAY, NavItem, Notice, capitalize, empty_state, error_notice, figure, if_permitted, names,
-        time, with_code_spans, with_query,
+        DAY, NavItem, Notice, capitalize, error_notice, figure, if_permitted, names, time,
+        with_code_spans, with_query,
     },
+    connectors,
     icons::Icon,
     overrides, person, reports, services,
     visitor::Visitor,
@@ -37,8 +38,6 @@ pub const NAV_ITEM: NavItem = NavItem {
         "GET /admin/v1/violations",
     ],
 };
-
-const CONNECTORS: CallPolicy = CallPolicy::of("SyncService/ListConnectors");
 
 /// Maximum number of services, and of connectors, that are listed by name.
 const MAX_NAMED: usize = 5;
@@ -76,14 +75,6 @@ fn loaded<T>(result: Result<T, Failure>, failure: &mut Option<Failure>) -> Optio
     })
 }
 
-async fn connectors(visitor: &Visitor) -> Result<Vec<Connector>, Failure> {
-    let call = visitor.call(CONNECTORS)?;
-    let response = visitor.web.list_connectors(call, ListConnectorsRequest {});
-    let mut connectors = response.await?.connectors;
-    connectors.sort_by_key(|connector| connector.healthy);
-    Ok(connectors)
-}
-
 impl Overview {
     /// Loads all parts concurrently. If one fails, the others are still shown, because the alarms
     /// in particular may explain the failure.
@@ -94,7 +85,7 @@ impl Overview {
         };
         let (status, connectors, pending, overrides, scores, anomalies, statistics) = tokio::join!(
             cluster::status(visitor),
-            connectors(visitor),
+            connectors::list(visitor),
             approvals::list_pending(visitor),
             overrides::list_decided(visitor),
             services::scores(visitor),
@@ -216,13 +207,14 @@ impl Overview {
             };
             items.push(item(true, text, overrides::NAV_ITEM.path, "View overrides"));
         }
-        let connectors = self.connectors.iter().flatten();
-        let unhealthy = connectors.filter(|connector| !connector.healthy).count() as u64;
-        if unhealthy > 0 {
-            let text = html! {
-                (pluralize(unhealthy, "connector")) " may not be enforcing recent opt-outs."
-            };
-            items.push(item(true, text, "#connectors", "View connectors"));
+        let reports = self.connectors.as_deref().unwrap_or_default();
+        for text in connector_problems(reports) {
+            items.push(item(
+                true,
+                text,
+                connectors::NAV_ITEM.path,
+                "View connectors",
+            ));
         }
         if self.pending > 0 {
             let text = html! { (pluralize(self.pending as u64, "proposal")) " awaiting approval." };
@@ -246,6 +238,24 @@ impl Overview {
         }
         items
     }
+}
+
+fn connector_problems(reports: &[Connector]) -> Vec<Markup> {
+    let mut problems = Vec::new();
+    let unhealthy = reports.iter().filter(|report| !report.healthy).count() as u64;
+    if unhealthy > 0 {
+        problems.push(html! {
+            (pluralize(unhealthy, "connector")) " may not be enforcing recent opt-outs."
+        });
+    }
+    let mut statuses = reports.iter().filter_map(|report| report.status.as_ref());
+    if statuses.any(connectors::is_review_overdue) {
+        problems.push(html! {
+            "A text reply that may be an opt-out has waited at least "
+            (pluralize(connectors::REVIEW_DAYS, "day")) " for a review."
+        });
+    }
+    problems
 }
 
 fn figures(statistics: &GetStatisticsResponse) -> Markup {
@@ -301,10 +311,12 @@ fn connector_health(connectors: &[Connector]) -> Markup {
     let shown = unhealthy.max(MAX_NAMED);
     html! {
         section aria-labelledby="connectors" {
-            h2 #connectors { "Connectors" }
+            div.heading {
+                h2 #connectors { "Connectors" }
+                a href=(connectors::NAV_ITEM.path) { "Details" }
+            }
             @if connectors.is_empty() {
-                (empty_state(Icon::SERVICES, "No connectors yet", &with_code_spans("Run `refrain \
-                    sync` to enforce opt-outs in a database, a mail server or an email provider.")))
+                (connectors::placeholder())
             } @else {
                 ul.health {
                     @for connector in connectors.iter().take(shown) {
@@ -316,9 +328,7 @@ fn connector_health(connectors: &[Connector]) -> Markup {
                                     small.more { (with_code_spans(&status.error)) }
                                 }
                             }
-                            @if connector.healthy { span.yes { "In sync" } }
-                            @else if status.error.is_empty() { span.no { "Behind" } }
-                            @else { span.no { "Failing" } }
+                            (connectors::health_badge(connector.healthy, &status))
                         }
                     }
                     @if connectors.len() > shown {

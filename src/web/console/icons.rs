@@ -13,6 +13,7 @@ impl Icon {
     pub const CHART: Self = Self("M3 3v14h14M7.5 13.5v-4M11.5 13.5v-8M15.5 13.5v-5");
     pub const SERVICES: Self =
         Self("M3 3h5.5v5.5H3zM11.5 3H17v5.5h-5.5zM3 11.5h5.5V17H3zM11.5 11.5H17V17h-5.5z");
+    pub const PLUG: Self = Self("M7.5 2.5V6M12.5 2.5V6M5 6h10v3a5 5 0 01-10 0zM10 14v3.5");
     pub const PULSE: Self = Self("M2 10h3.5L8 4l4 12 2.5-6H18");
     pub const CLOCK: Self = Self("M10 3a7 7 0 100 14 7 7 0 000-14zM10 6.5V10l2.5 2");
     pub const CHECK: Self = Self("M10 3a7 7 0 100 14 7 7 0 000-14zM7 10l2 2.3 4-4.5");

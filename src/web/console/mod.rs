@@ -12,6 +12,7 @@ mod changes;
 mod chart;
 mod cluster;
 mod components;
+mod connectors;
 mod events;
 mod filters;
 mod home;
@@ -60,6 +61,7 @@ const MENU: [(&str, &[(&NavItem, Icon)]); 4] = [
         &[
             (&reports::NAV_ITEM, Icon::CHART),
             (&services::NAV_ITEM, Icon::SERVICES),
+            (&connectors::NAV_ITEM, Icon::PLUG),
             (&anomalies::NAV_ITEM, Icon::PULSE),
             (&audit::NAV_ITEM, Icon::CLOCK),
         ],
@@ -115,6 +117,7 @@ pub fn routes() -> Router<WebState> {
             get(purposes::show).post(purposes::submit),
         )
         .route(services::NAV_ITEM.path, get(services::show))
+        .route(connectors::NAV_ITEM.path, get(connectors::show))
         .route(anomalies::NAV_ITEM.path, get(anomalies::show))
         .route(audit::NAV_ITEM.path, get(audit::show))
         .route(EXPORT_PATH, get(audit::export).post(audit::export))

@@ -1,0 +1,141 @@
+//! The Connectors page: the health, backlog and skipped items of each connector.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission::{Cluster, Watch};
+use refrain_formats::labels::{group_digits, pluralize};
+use refrain_proto::v1::{Connector, ConnectorStatus, ListConnectorsRequest};
+
+use super::{
+    components::{NavItem, Notice, empty_state, number, table, time, with_code_spans},
+    icons::Icon,
+    visitor::Visitor,
+};
+
+pub const NAV_ITEM: NavItem = NavItem {
+    path: "/console/connectors",
+    name: "Connectors",
+    permissions: &[Watch, Cluster],
+    equivalents: &[
+        "refrain sync status",
+        "refrain.v1.SyncService/ListConnectors",
+    ],
+};
+
+const LIST: CallPolicy = CallPolicy::of("SyncService/ListConnectors");
+
+/// The wait after which the review of a text reply is overdue. The alert rule has the same limit.
+pub const REVIEW_DAYS: u64 = 3;
+
+pub async fn show(visitor: Visitor) -> Response {
+    let content = list(&visitor).await.map(|connectors| {
+        html! {
+            h1 { "Connectors" }
+            p.soft {
+                "Connectors enforce opt-outs in other systems."
+                @if !visitor.has_global_permission(Cluster) {
+                    " You can see only the connectors that report as " code { (visitor.name()) } "."
+                }
+            }
+            @if connectors.is_empty() { section { (placeholder()) } }
+            @for connector in &connectors {
+                @if let Some(status) = &connector.status { (details(connector, status)) }
+            }
+        }
+    });
+    visitor.page(&NAV_ITEM, &Notice::None, content)
+}
+
+/// Returns the connectors that the visitor may see, the unhealthy ones first.
+pub async fn list(visitor: &Visitor) -> Result<Vec<Connector>, Failure> {
+    let call = visitor.call(LIST)?;
+    let response = visitor.web.list_connectors(call, ListConnectorsRequest {});
+    let mut connectors = response.await?.connectors;
+    connectors.sort_by_key(|connector| connector.healthy);
+    Ok(connectors)
+}
+
+pub fn is_review_overdue(status: &ConnectorStatus) -> bool {
+    status.review_wait_ms >= REVIEW_DAYS * 24 * 60 * 60 * 1_000
+}
+
+pub fn placeholder() -> Markup {
+    let next_step = with_code_spans(
+        "Run `refrain sync` to enforce opt-outs in a database, a mail server or an email provider.",
+    );
+    empty_state(Icon::PLUG, "No connectors yet", &next_step)
+}
+
+pub fn health_badge(healthy: bool, status: &ConnectorStatus) -> Markup {
+    html! {
+        @if healthy { span.yes { "In sync" } }
+        @else if status.error.is_empty() { span.no { "Behind" } }
+        @else { span.no { "Failing" } }
+    }
+}
+
+fn details(connector: &Connector, status: &ConnectorStatus) -> Markup {
+    let skipped = status.skipped.iter().map(|skipped| {
+        vec![
+            html! { code { (skipped.reason) } },
+            html! { (group_digits(skipped.count)) " " (with_code_spans(&skipped.message)) },
+        ]
+    });
+    html! {
+        section {
+            div.heading {
+                h2 { (status.name) " " small { (status.kind) } }
+                (health_badge(connector.healthy, status))
+            }
+            @if !status.error.is_empty() { div.notice.bad { (with_code_spans(&status.error)) } }
+            dl {
+                dt { "Lag" }
+                dd {
+                    @if let Some(lag_ms) = status.lag_ms {
+                        (duration(lag_ms)) " " small { "limit: " (duration(status.max_lag_ms)) }
+                    } @else { "Not caught up yet" }
+                }
+                dt { "Last report" } dd { (time(connector.reported_at.as_ref())) }
+                dt { "Last full run" }
+                dd {
+                    @if status.last_full_run_at.is_none() { "None" }
+                    (time(status.last_full_run_at.as_ref()))
+                }
+                dt { "Identifiers" }
+                dd {
+                    (number(status.identifiers))
+                    @if status.invalid_identifiers > 0 {
+                        " " small { (group_digits(status.invalid_identifiers)) " invalid" }
+                    }
+                }
+                dt { "Pending" }
+                dd { (number(status.pending)) " " small { "waiting to be suppressed" } }
+                dt { "Drift" }
+                dd { (number(status.drift)) " " small { "suppressed, but allowed by Refrain" } }
+                dt { "Replies to review" }
+                dd {
+                    (number(status.to_review))
+                    @if status.to_review > 0 {
+                        " " small { "oldest has waited " (duration(status.review_wait_ms)) }
+                    }
+                    @if is_review_overdue(status) { " " span.warn { "Overdue" } }
+                }
+            }
+            @if !status.skipped.is_empty() {
+                @let label = format!("Items skipped by {}", status.name);
+                (table(&label, &["Skipped", "Details"], skipped))
+            }
+        }
+    }
+}
+
+/// Formats a duration in one unit, rounded down.
+fn duration(milliseconds: u64) -> String {
+    match milliseconds / 1_000 {
+        seconds @ 0..120 => pluralize(seconds, "second"),
+        seconds @ 120..7_200 => pluralize(seconds / 60, "minute"),
+        seconds @ 7_200..172_800 => pluralize(seconds / 3_600, "hour"),
+        seconds => pluralize(seconds / 86_400, "day"),
+    }
+}

@@ -1,0 +1,119 @@
+//! Connector reports in the console and in the metrics.
+
+use refrain::{
+    node::auth::Permission,
+    proto::v1::{
+        ConnectorStatus, ReportConnectorRequest, SkippedItems,
+        sync_service_client::SyncServiceClient,
+    },
+};
+use test_support::{assert_contains, builders::with_token, http::send};
+
+use super::{
+    console::Browser,
+    principals::{grant, with_principals},
+    support::Node,
+};
+
+const PAGE: &str = "/console/connectors";
+const THREE_DAYS_MS: u64 = 3 * 24 * 60 * 60 * 1_000;
+
+async fn start() -> Node {
+    let principals = [
+        ("root", &Permission::ALL[..]),
+        ("sync", &[Permission::Watch][..]),
+        ("other", &[Permission::Watch][..]),
+        ("mailer", &[Permission::Check][..]),
+    ];
+    let principals = principals
+        .map(|(name, permissions)| (name.to_owned(), vec![grant(permissions, None, None)]));
+    with_principals(principals).await
+}
+
+/// Reports the connector `shop-texts` as the principal `sync`.
+async fn report(node: &Node, error: &str, review_wait_ms: u64) {
+    let status = Some(ConnectorStatus {
+        name: "shop-texts".to_owned(),
+        kind: "twilio".to_owned(),
+        lag_ms: Some(0),
+        max_lag_ms: 600_000,
+        identifiers: 12_345,
+        error: error.to_owned(),
+        to_review: 2,
+        review_wait_ms,
+        skipped: vec![SkippedItems {
+            reason: "invalid_address".to_owned(),
+            count: 1_200,
+            message: "events had <b>no</b> address; see `<i>`".to_owned(),
+        }],
+        ..Default::default()
+    });
+    let request = with_token("sync", ReportConnectorRequest { status });
+    let mut client = SyncServiceClient::new(node.channel.clone());
+    client.report_connector(request).await.expect("report");
+}
+
+#[tokio::test]
+async fn page_shows_report_with_escaped_messages() {
+    let node = start().await;
+    let root = Browser::signed_in(&node, "root").await;
+    root.get(PAGE).await.assert_contains("No connectors yet");
+    report(&node, "<script>alert(1)</script>", THREE_DAYS_MS).await;
+    let expected = [
+        "shop-texts",
+        "twilio",
+        "Failing",
+        "&lt;script&gt;alert(1)&lt;/script&gt;",
+        "12,345",
+        "oldest has waited 3 days",
+        "Overdue",
+        "<code>invalid_address</code>",
+        "1,200 events had &lt;b&gt;no&lt;/b&gt; address; see <code>&lt;i&gt;</code>",
+    ];
+    assert_contains(&root.get(PAGE).await.body, &expected);
+}
+
+#[tokio::test]
+async fn page_hides_connectors_of_other_principals() {
+    let node = start().await;
+    report(&node, "", 0).await;
+    for (name, status, is_visible) in [
+        ("sync", 200, true),
+        ("other", 200, false),
+        ("mailer", 403, false),
+    ] {
+        let page = Browser::signed_in(&node, name).await.get(PAGE).await;
+        assert_eq!(page.status, status, "{name}");
+        assert_eq!(page.body.contains("shop-texts"), is_visible, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn overview_links_to_unhealthy_connector_and_overdue_review() {
+    let node = start().await;
+    let root = Browser::signed_in(&node, "root").await;
+    let link = format!("<a href=\"{PAGE}\">View connectors</a>");
+    for (error, wait_ms, links) in [
+        ("", THREE_DAYS_MS - 1, 0),
+        ("", THREE_DAYS_MS, 1),
+        ("timeout", 0, 1),
+        ("timeout", THREE_DAYS_MS, 2),
+    ] {
+        report(&node, error, wait_ms).await;
+        let page = root.get("/console").await.body;
+        assert_eq!(page.matches(&link).count(), links, "{error:?}, {wait_ms}");
+    }
+}
+
+#[tokio::test]
+async fn metrics_include_skipped_items_and_review_wait() {
+    let node = start().await;
+    report(&node, "", 90_000).await;
+    let headers = [("authorization", "Bearer root")];
+    let page = send(&node, "GET", "/metrics", &headers, "").await;
+    let expected = [
+        r#"refrain_connector_skipped{connector="shop-texts",reason="invalid_address"} 1200"#,
+        r#"refrain_connector_review_wait_seconds{connector="shop-texts"} 90"#,
+    ];
+    assert_contains(&page.body, &expected);
+}
