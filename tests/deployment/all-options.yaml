@@ -36,6 +36,12 @@ sync:
   enabled: true
   existingSecret: connectors
   extraPermissions: [gate]
+  extraVolumes: [{name: extra, secret: {secretName: connectors, defaultMode: 288}}]
+  extraVolumeMounts: [{name: extra, mountPath: /etc/extra, readOnly: true}]
+  extraEnv: [{name: AWS_REGION, value: eu-west-1}]
+  serviceAccount:
+    create: true
+    annotations: {eks.amazonaws.com/role-arn: "arn:aws:iam::111122223333:role/refrain-sync"}
   config:
     webhook:
       shop:

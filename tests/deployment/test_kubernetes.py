@@ -206,6 +206,14 @@ def test_all_options(deployment):
     )
     assert deployment.cli("check", "--email", "bob@example.com", "--purpose", "marketing.email").returncode == 3
     wait_until(lambda: '"shop"' in deployment.cli("sync", "status").stdout)
+    plane.kubectl("-n", namespace, "rollout", "status", "statefulset/refrain-sync", "--timeout=2m")
+    wait_until(lambda: probe(f"http://{kubelet.addresses[connector]}:7412/healthz")[0] == 200)
+    pod = plane.get("-n", namespace, "pod", "refrain-sync-0")["spec"]
+    account = plane.get("-n", namespace, "serviceaccount", pod["serviceAccountName"])
+    assert "eks.amazonaws.com/role-arn" in account["metadata"]["annotations"]
+    (container,) = pod["containers"]
+    assert {"name": "AWS_REGION", "value": "eu-west-1"} in container["env"]
+    assert "/etc/extra" in [mount["mountPath"] for mount in container["volumeMounts"]]
 
     verify = ["backup", "verify", kubelet.claim(namespace, "backups") / "refrain", "--key", directory / "backup.key"]
     wait_until(lambda: attempt(deployment.refrain, *verify).returncode == 0)

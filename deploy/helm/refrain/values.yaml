@@ -106,10 +106,23 @@ backup:
 # Runs `refrain sync`.
 sync:
   enabled: false
-  # The keys of refrain-sync.toml, except for `cluster`, `state_dir` and `webhooks.listen`.
+  # The keys of refrain-sync.toml, except for `cluster`, `state_dir` and `webhooks.listen`. The
+  # probes use `health.listen`, which defaults to 0.0.0.0:7412.
   config: {}
   # A Secret with the connectors' credentials. It is mounted at /etc/refrain/secrets.
   existingSecret: ""
+  # Further volumes, such as a claim with an audience file that exceeds a Secret's limit of 1 MiB.
+  extraVolumes: []
+  extraVolumeMounts: []
+  # Further environment variables, in the format of a container's `env`.
+  extraEnv: []
+  # The pod's service account, such as one with an IAM role for Amazon SES.
+  serviceAccount:
+    create: false
+    # Default: the StatefulSet's name with `create`, and otherwise the namespace's default account.
+    name: ""
+    # Requires `create`.
+    annotations: {}
   # Such as `gate`, in addition to check, import and watch.
   extraPermissions: []
   # Cannot be changed later.

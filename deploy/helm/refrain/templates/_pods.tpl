@@ -34,7 +34,7 @@ securityContext:
 
 {{/*
 The spec of a pod that calls the nodes. It receives the CA certificate and only its own token. Takes
-a map of root, principal and args, and optionally resources, mounts, volumes, and container for
+a map of root, principal and args, and optionally resources, env, mounts, volumes, and container for
 other container fields.
 */}}
 {{- define "refrain.clientPod" -}}
@@ -47,6 +47,9 @@ containers:
         value: {{ include "refrain.endpoints" .root }}
       - name: REFRAIN_CA_FILE
         value: /etc/refrain/client/ca.crt
+      {{- with .env }}
+      {{- toYaml . | nindent 6 }}
+      {{- end }}
     {{- with .container }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

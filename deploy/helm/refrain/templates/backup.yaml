@@ -22,7 +22,7 @@ metadata:
 spec:
   serviceName: {{ include "refrain.name" . }}-backup
   replicas: 1
-  # Lets an update replace a pod that is failing.
+  # Lets an update replace a pod that is failing. On early Kubernetes 1.35 releases, delete the pod.
   podManagementPolicy: Parallel
   selector:
     matchLabels:

@@ -24,6 +24,7 @@ spec:
   replicas: {{ .Values.replicas }}
   # No pod is ready until the cluster has formed. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # With Parallel, some Kubernetes versions ignore this during updates.
   minReadySeconds: 10
   selector:
     matchLabels:

@@ -1,7 +1,31 @@
+{{- /*
+Takes the health listener's address. No probe uses /healthz, because one unhealthy connector must
+not restart the others or cut off their webhooks.
+*/}}
+{{- define "refrain.syncProbes" -}}
+ports:
+  - {name: health, containerPort: {{ splitList ":" . | last | int }}}
+# Loading a large state can take a minute.
+startupProbe:
+  httpGet: {path: /livez, port: health, scheme: HTTP}
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 150
+livenessProbe:
+  httpGet: {path: /livez, port: health, scheme: HTTP}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+readinessProbe:
+  httpGet: {path: /readyz, port: health, scheme: HTTP}
+  periodSeconds: 3
+  timeoutSeconds: 5
+{{- end }}
 {{- if .Values.sync.enabled }}
 {{- $sync := .Values.sync }}
 {{- $name := printf "%s-sync" (include "refrain.name" .) }}
 {{- $config := set (deepCopy $sync.config) "state_dir" "/state/refrain" }}
+{{- $_ := set $config "health" (mergeOverwrite (dict "listen" "0.0.0.0:7412") ($config.health | default dict)) }}
 {{- if $sync.ingress.enabled }}
 {{- $webhooks := dict "allow_plaintext" true "public_url" (printf "https://%s" $sync.ingress.host) }}
 {{- $_ := set $config "webhooks" (mergeOverwrite $webhooks ($config.webhooks | default dict) (dict "listen" "0.0.0.0:7411")) }}
@@ -11,6 +35,22 @@
 {{- with $sync.existingSecret }}
 {{- $mounts = append $mounts (dict "name" "secrets" "mountPath" "/etc/refrain/secrets" "readOnly" true) }}
 {{- $volumes = append $volumes (dict "name" "secrets" "secret" (dict "secretName" . "defaultMode" 288)) }}
+{{- end }}
+{{- /* With `helm upgrade --reuse-values`, these values may be missing. */}}
+{{- $mounts = concat $mounts ($sync.extraVolumeMounts | default list) }}
+{{- $volumes = concat $volumes ($sync.extraVolumes | default list) }}
+{{- $account := $sync.serviceAccount | default dict }}
+{{- $accountName := $account.name | default (ternary $name "" (not (empty $account.create))) }}
+{{- if $account.create }}
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ quote $accountName }}
+  {{- omit (include "refrain.metadata" (list . "sync" "-sync") | fromYaml) "name" | toYaml | nindent 2 }}
+  annotations: {{ toJson ($account.annotations | default dict) }}
+---
+{{- else if $account.annotations }}
+{{- fail "sync.serviceAccount.annotations requires sync.serviceAccount.create" }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
@@ -27,7 +67,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: 1
-  # Lets an update replace a pod that is failing.
+  # Lets an update replace a pod that is failing. On early Kubernetes 1.35 releases, delete the pod.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -39,7 +79,11 @@ spec:
       annotations:
         checksum/config: {{ toJson $config | sha256sum }}
     spec:
+      {{- with $accountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       {{- include "refrain.clientPod" (dict "root" . "principal" "sync" "resources" $sync.resources "mounts" $mounts "volumes" $volumes
+        "env" $sync.extraEnv "container" (include "refrain.syncProbes" $config.health.listen | fromYaml)
         "args" (list "sync" "--config=/etc/refrain/config/refrain-sync.toml")) | nindent 6 }}
   volumeClaimTemplates:
     - metadata:
