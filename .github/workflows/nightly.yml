@@ -14,7 +14,7 @@ jobs:
     outputs:
       sections: ${{ steps.list.outputs.sections }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - id: list
@@ -31,7 +31,7 @@ jobs:
       matrix:
         section: ${{ fromJSON(needs.list.outputs.sections) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The upgrade tests build earlier commits.
           fetch-depth: 0
