@@ -55,7 +55,7 @@ pub fn authorize(
     }
 }
 
-fn requirements(body: &Body) -> Requirements<'_> {
+pub fn requirements(body: &Body) -> Requirements<'_> {
     use Permission::{Cluster, Erase, Import, OptIn, OptOut, Registry};
     let requirement = match body {
         Body::SetPreference(set) => {

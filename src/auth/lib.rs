@@ -22,7 +22,8 @@ mod tests;
 
 pub use self::{
     authorization::{
-        AuthorizationError, authorize, change, configure, floor, key_export, purpose, settings,
+        AuthorizationError, authorize, change, configure, floor, key_export, purpose, requirements,
+        settings,
     },
     bearer::Bearer,
     caller::{Caller, PermissionDenied},

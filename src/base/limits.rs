@@ -475,3 +475,7 @@ pub const MAX_CONNECTORS: usize = 1_024;
 pub const MAX_CONNECTORS_PER_PRINCIPAL: usize = 128;
 /// Maximum length of the error in a connector's report, in bytes. Longer errors are truncated.
 pub const MAX_CONNECTOR_ERROR_BYTES: usize = 512;
+/// Maximum number of reasons for skipped items in a connector's report. Further ones are dropped.
+pub const MAX_SKIP_REASONS: usize = 8;
+/// Maximum length of the message for skipped items, in bytes. Longer messages are truncated.
+pub const MAX_SKIP_MESSAGE_BYTES: usize = 224;

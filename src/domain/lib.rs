@@ -86,9 +86,9 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, PartialReplica, PeopleCounts,
-    Preferences, Reason, RestoreError, Rewind, SharedTable, StampKey, State, StoredPreference,
-    Verdict, linkable_identifiers,
+    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, OptOutOrigin, PartialReplica,
+    PeopleCounts, Preferences, Reason, RestoreError, Rewind, SharedTable, StampKey, State,
+    StoredPreference, Verdict, linkable_identifiers,
 };
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};

@@ -1,17 +1,20 @@
 //! `SyncService`: audience checks, appended opt-outs and the connectors' reports.
 
-use refrain_auth::{AccessScope, Permission, Requirement};
+use std::collections::BTreeSet;
+
+use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_domain::{
-    AppendRows, Body, CheckPlan, CommandOutcome, DecisionQuery, IdentifierType, ImportRow,
-    PurposeName, Rejection, ServiceName, SubjectToken, Token,
+    AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId, IdentifierType,
+    ImportRow, Millis, Namespace, PurposeName, Reason, Rejection, ServiceName, State, SubjectToken,
+    Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 use refrain_storage::Pacer;
 
 use crate::{
     Api, Call,
-    convert::{self, RawIdentifiers},
+    convert::{self, Converter, RawIdentifiers},
     limits,
     status::{Failure, Input},
 };
@@ -31,12 +34,22 @@ impl Api {
         let purpose = PurposeName::parse(&request.purpose)?;
         let service = ServiceName::parse(&request.service)?;
         let region = convert::region(&request.region)?;
-        let need = Requirement::within(Permission::Check, &namespace, AccessScope::One(&purpose));
+        let check = Requirement::within(Permission::Check, &namespace, AccessScope::One(&purpose));
+        let watch = Requirement::over(Permission::Watch, Some(&namespace));
+        let need = Requirements::from(check).and(request.explain.then_some(watch));
 
         // The identifiers are converted and checked on a clone, so that the call can yield.
         let read = self.read(&call, need, |state, at| Ok((state.clone(), at)));
-        let (state, at) = read.await?;
+        let (mut state, at) = read.await?;
         let converter = self.converter(state.token_settings(&namespace));
+        self.assume(
+            &call,
+            &converter,
+            (&mut state, at),
+            &namespace,
+            request.assumed,
+        )
+        .await?;
         let parent = converter.settings.parent.as_ref();
         let placeholder = [SubjectToken {
             above: parent.map(|(index, _)| {
@@ -69,7 +82,11 @@ impl Api {
         let (plan, mut pacer) = (plan?, Pacer::start());
         let mut results = Vec::with_capacity(identifiers.len());
         for identifier in identifiers.chunks(1) {
-            results.push(decide(&plan, &converter.tokens(identifier)));
+            results.push(decide(
+                &plan,
+                &converter.tokens(identifier),
+                request.explain,
+            ));
             pacer.pace().await;
         }
         Ok(v1::CheckAudienceResponse {
@@ -78,6 +95,51 @@ impl Api {
             cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
             parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
         })
+    }
+
+    /// Appends opt-outs to a private copy of the state.
+    async fn assume(
+        &self,
+        call: &Call,
+        converter: &Converter<'_>,
+        (state, at): (&mut State, Millis),
+        namespace: &Namespace,
+        appends: Vec<v1::AppendOptOutsRequest>,
+    ) -> Result<(), Failure> {
+        let count = appends.iter().map(|append| append.rows.len().max(1)).sum();
+        match count {
+            0 => return Ok(()),
+            1..=limits::MAX_IMPORT_CHUNK_ROWS => call.charge_items(count)?,
+            _ => return Err(Rejection::ImportChunkTooLarge.into()),
+        }
+        let mut pacer = Pacer::start();
+        for append in appends {
+            let list = convert::optional_list(&append.list)?.ok_or(Rejection::ListInvalid)?;
+            for row in append.rows {
+                pacer.pace().await;
+                let row = super::import::convert_row(converter, row).await;
+                let body = Body::AppendRows(AppendRows {
+                    namespace: namespace.clone(),
+                    list: list.clone(),
+                    rows: vec![row?],
+                    keep_times: append.keep_times,
+                });
+                (self.authority()).authorize(&call.caller, &refrain_auth::requirements(&body))?;
+                let applied = state.apply(&Command {
+                    received_at: at,
+                    event_id: EventId::new(at, [0; 10]).derive(state.revision()),
+                    principal: call.caller.principal().clone(),
+                    body,
+                    settings_digest: None,
+                });
+                if let CommandOutcome::Import { refusals, .. } = applied.reply?
+                    && let Some((_, rejection)) = refusals.into_iter().next()
+                {
+                    return Err(rejection.into());
+                }
+            }
+        }
+        Ok(())
     }
 
     pub async fn append_opt_outs(
@@ -149,10 +211,17 @@ impl Api {
         if !is_valid(&status.name) || !is_valid(&status.kind) {
             return Err(Input::ConnectorInvalid.into());
         }
-        let mut fitting = (0..=limits::MAX_CONNECTOR_ERROR_BYTES).rev();
-        let end = fitting.find(|end| status.error.is_char_boundary(*end));
-        status.error.truncate(end.unwrap_or(0));
-        status.error.shrink_to_fit();
+        truncate(&mut status.error, limits::MAX_CONNECTOR_ERROR_BYTES);
+        status.skipped.truncate(limits::MAX_SKIP_REASONS);
+        status.skipped.shrink_to_fit();
+        let mut reasons = BTreeSet::new();
+        for skipped in &mut status.skipped {
+            // Reasons become metric labels. They have the same syntax as identifier types.
+            if !IdentifierType::parse(&skipped.reason).is_ok_and(|name| reasons.insert(name)) {
+                return Err(Input::ConnectorInvalid.into());
+            }
+            truncate(&mut skipped.message, limits::MAX_SKIP_MESSAGE_BYTES);
+        }
         match self.authority().report_connector(&call.caller, status)? {
             Ok(()) => Ok(v1::ReportConnectorResponse {}),
             Err(ConnectorError::NameTaken) => Err(Input::ConnectorNameTaken.into()),
@@ -181,8 +250,18 @@ impl Api {
     }
 }
 
+fn truncate(text: &mut String, max_bytes: usize) {
+    let end = (0..=max_bytes).rfind(|end| text.is_char_boundary(*end));
+    text.truncate(end.unwrap_or(0));
+    text.shrink_to_fit();
+}
+
 /// Decides for one identifier. An invalid identifier is denied without a reason.
-fn decide(plan: &CheckPlan<'_>, tokens: &Result<Vec<SubjectToken>, Rejection>) -> AudienceDecision {
+fn decide(
+    plan: &CheckPlan<'_>,
+    tokens: &Result<Vec<SubjectToken>, Rejection>,
+    explain: bool,
+) -> AudienceDecision {
     let tokens = tokens.as_deref().unwrap_or_default();
     let Ok(verdict) = plan.decide(tokens) else {
         return AudienceDecision {
@@ -198,7 +277,19 @@ fn decide(plan: &CheckPlan<'_>, tokens: &Result<Vec<SubjectToken>, Rejection>) -
     let remaining = |until: refrain_domain::Millis| until.0.saturating_sub(verdict.evaluated_at.0);
     let mut response = CheckResponse::default();
     verdict.fill_response(&mut response);
+    let is_explained = explain && verdict.reason == Reason::OptedOut;
+    let origin = is_explained.then(|| plan.origin(tokens)).flatten();
+    let person = tokens
+        .first()
+        .filter(|_| explain)
+        .map(|own| plan.person(own));
     AudienceDecision {
+        origin: origin.map(|origin| v1::OptOutOrigin {
+            since_revision: origin.since,
+            direct: origin.is_direct,
+            lists: origin.lists.iter().map(ToString::to_string).collect(),
+        }),
+        person: person.map_or_else(Vec::new, |token| token.bytes.to_vec()),
         decision: response.decision,
         reason: response.reason,
         tokens: bytes,

@@ -36,7 +36,8 @@ failures! {
               pages file");
         ConnectorInvalid "CONNECTOR_INVALID"
             ("the connector's name and kind must each have 1 to {} characters from a-z, A-Z, 0-9, \
-              `.`, `_` and `-`", limits::MAX_SERVICE_BYTES);
+              `.`, `_` and `-`, and the reasons in `skipped` must be distinct lowercase words",
+              limits::MAX_SERVICE_BYTES);
         ConnectorNameTaken "CONNECTOR_NAME_TAKEN"
             ("another principal has reported a connector with this name; choose another name, or \
               remove that connector");

@@ -61,8 +61,8 @@ pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    CheckPlan, DecisionQuery, LinkBackfill, PeopleCounts, Preferences, Reason, StoredPreference,
-    Verdict, linkable_identifiers,
+    CheckPlan, DecisionQuery, LinkBackfill, OptOutOrigin, PeopleCounts, Preferences, Reason,
+    StoredPreference, Verdict, linkable_identifiers,
 };
 pub use rewind::Rewind;
 pub use shares::SharedTable;

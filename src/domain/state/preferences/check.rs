@@ -4,9 +4,25 @@ use super::super::State;
 use super::super::registry::NamespaceId;
 use super::decide::{DecisionQuery, Verdict};
 use crate::{
-    ids::Revision, names::Namespace, purpose::Purpose, registry::PurposeId, rejection::Rejection,
-    token::SubjectToken, validate::check_tokens,
+    ids::Revision,
+    names::{ListName, Namespace},
+    purpose::Purpose,
+    registry::PurposeId,
+    rejection::Rejection,
+    token::{SubjectToken, Token},
+    validate::check_tokens,
 };
+
+/// The origin of the opt-outs that deny a purpose for one identifier.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OptOutOrigin<'a> {
+    /// The oldest of the revisions at which the stated preferences and each list denied it.
+    pub since: Revision,
+    /// Whether the purpose is denied even without any list.
+    pub is_direct: bool,
+    /// The lists that each deny the purpose, unless `is_direct` is set.
+    pub lists: Vec<&'a ListName>,
+}
 
 /// A validated query that can be repeated for other subjects.
 pub struct CheckPlan<'a> {
@@ -23,6 +39,54 @@ impl CheckPlan<'_> {
         check_tokens(tokens)?;
         self.state.check_parent_tokens(self.namespace, tokens)?;
         Ok(self.verdict(tokens))
+    }
+
+    /// Returns the origin of an identifier's opt-outs, or `None` if it has not opted out.
+    pub fn origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
+        let (state, namespaces) = (self.state, &self.state.namespaces);
+        let parent = namespaces.parent(self.namespace);
+        // Returns the revision of the oldest opt-out, ignoring all lists but one.
+        let denied_since = |list: Option<NamespaceId>| {
+            let owner = |id| {
+                if Some(id) == list {
+                    namespaces.owner(id)
+                } else {
+                    id
+                }
+            };
+            let merged = state.records.merge(self.namespace, parent, owner, tokens);
+            let view = merged.view(state.evaluation_time(self.query.at));
+            let mut since = None;
+            state.for_each_denial(view, self.id, &|_, record| record.opts_out(), |denial| {
+                since = since.into_iter().chain([denial.record.revision()]).min();
+            });
+            since
+        };
+        let direct = denied_since(None);
+        let in_parent = tokens.iter().filter_map(|own| own.in_parent(parent?.0));
+        let all_tokens = tokens.iter().cloned().chain(in_parent);
+        let partitions = all_tokens.flat_map(|subject| state.records.of_token(subject.token));
+        let lists = partitions
+            .filter_map(|(id, _)| Some((&namespaces.list_info(id)?.name, denied_since(Some(id))?)));
+        let (mut lists, revisions): (Vec<_>, Vec<_>) = lists.unzip();
+        lists.retain(|_| direct.is_none());
+        lists.sort_unstable();
+        lists.dedup();
+        Some(OptOutOrigin {
+            since: revisions.into_iter().chain(direct).min()?,
+            is_direct: direct.is_some(),
+            lists,
+        })
+    }
+
+    /// Returns the smallest token among the identifiers that are linked to `subject`.
+    pub fn person(&self, subject: &SubjectToken) -> Token {
+        let identifier = self.state.identifier(self.namespace, subject);
+        let linked = identifier.map_or_else(Vec::new, |one| self.state.person(one));
+        let tokens = linked.iter().map(|other| other.key.token());
+        tokens
+            .min_by_key(|token| token.bytes)
+            .unwrap_or(subject.token)
     }
 
     fn verdict(&self, tokens: &[SubjectToken]) -> Verdict {

@@ -38,7 +38,7 @@ mod table;
 
 pub use census::PeopleCounts;
 pub use change::SubjectChange;
-pub use check::CheckPlan;
+pub use check::{CheckPlan, OptOutOrigin};
 pub use decide::{DecisionQuery, Reason, Verdict};
 pub use links::linkable_identifiers;
 pub use lists::ListRow;
