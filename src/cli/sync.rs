@@ -1,12 +1,17 @@
 //! Arguments and output of `refrain sync`.
 
 use std::{
+    cell::RefCell,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use clap::{Args, Subcommand};
-use refrain::proto::v1::{Connector, ConnectorStatus};
+use refrain::{
+    client::Client,
+    proto::v1::{Connector, ConnectorStatus},
+};
+use refrain_domain::escaped;
 use refrain_sync::{Action, Change, Config, Counts, Difference, Summary};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +41,8 @@ pub struct SyncArgs {
     )]
     config: PathBuf,
 
-    /// Bring each table and provider up to date once, then exit
+    /// Bring each table and provider up to date once, then exit; exits with 2 if opt-outs remain
+    /// unenforced
     #[arg(long, conflicts_with = "dry_run")]
     once: bool,
 
@@ -59,7 +65,7 @@ enum SyncCommand {
         /// Connector name; optional if the file has only one database connector
         name: Option<String>,
     },
-    /// Show each connector's lag, last full run and errors
+    /// Show each connector's lag, last full run, errors and skipped items
     ///
     /// Exits with 2 if a connector is unhealthy.
     Status,
@@ -74,13 +80,35 @@ enum SyncCommand {
     },
     /// List the IDs of text messages that may be opt-outs
     ///
-    /// Look each message up at the provider, and record an opt-out if it is one.
+    /// Likely opt-outs come first, followed by unrecognized replies. Look each message up at the
+    /// provider, and record an opt-out if it is one.
     Review {
         /// Connector name
         name: String,
-        /// Remove this message from the list
-        #[arg(long, value_name = "ID")]
-        dismiss: Option<String>,
+        /// Remove these messages from the list
+        #[arg(long, value_name = "ID", num_args = 1, value_delimiter = ',')]
+        dismiss: Vec<String>,
+    },
+    /// List the addresses that Refrain allows but a provider still suppresses
+    ///
+    /// These are mostly people who opted in again. Lift their suppressions at the provider.
+    Drift {
+        /// Connector name
+        name: String,
+    },
+    /// Take a throwaway address through a round trip with a provider
+    ///
+    /// The address is opted out in Refrain and suppressed at the provider, for real and
+    /// permanently. A connector without an audience waits for you to opt out at the provider.
+    Test {
+        /// Connector name
+        name: String,
+        /// An email address or phone number of your own that you no longer need
+        #[arg(long)]
+        address: String,
+        /// Seconds to wait for the opt-out to appear at the provider
+        #[arg(long, value_name = "SECONDS", default_value_t = 120)]
+        wait: u32,
     },
     /// Remove a decommissioned connector from the status and the metrics
     Remove {
@@ -112,8 +140,10 @@ impl SyncArgs {
             return run_offline(command, &load()?, &output);
         }
         // `status` and `remove` also work without a configuration file.
-        let has_file = self.command.is_none()
-            || self.config != Path::new(DEFAULT_CONFIG)
+        let has_file = !matches!(
+            self.command,
+            Some(SyncCommand::Status | SyncCommand::Remove { .. })
+        ) || self.config != Path::new(DEFAULT_CONFIG)
             || self.config.exists();
         let config = has_file.then(load).transpose()?;
         let is_explicit = on_command_line("endpoint") || on_command_line("context");
@@ -131,6 +161,20 @@ impl SyncArgs {
         let session = Session::new(flags, output)?;
         match (&self.command, config) {
             (None, Some(config)) => self.run_connectors(&config, &session).await,
+            (Some(SyncCommand::Drift { name }), Some(config)) => {
+                drift(select(config, name)?, &session).await
+            }
+            (
+                Some(SyncCommand::Test {
+                    name,
+                    address,
+                    wait,
+                }),
+                Some(config),
+            ) => {
+                let wait = Duration::from_secs((*wait).into());
+                round_trip(select(config, name)?, (address, wait), &session).await
+            }
             (Some(SyncCommand::Remove { name }), _) => {
                 if !session.client.remove_connector(name).await? {
                     return Err(Failure::data(format!("no connector is named `{name}`")));
@@ -142,8 +186,7 @@ impl SyncArgs {
     }
 
     async fn run_connectors(&self, config: &Config, session: &Session) -> CommandResult {
-        let builder = session.flags.long_lived_builder()?;
-        let client = builder.service("refrain-sync").build()?;
+        let client = connect(session)?;
         let show = |name: &str, difference: &Difference<'_>| {
             if !self.show_identifiers {
                 return Ok(());
@@ -159,6 +202,7 @@ impl SyncArgs {
                         Action::Import => "import",
                         Action::Suppress => "suppress",
                         Action::Drift => "drift",
+                        Action::Withhold => "withhold",
                     };
                     (*key, json!({ "action": action }))
                 }
@@ -183,17 +227,16 @@ impl SyncArgs {
             let result = refrain_sync::run(config, &client, print_stderr, &stop).await;
             result.map(|()| Vec::new())
         };
-        let summaries =
-            summaries.map_err(
-                |error| match error.downcast_ref::<refrain::client::Error>() {
-                    Some(cause) => Failure::from(cause.clone()),
-                    None => Failure::other(format!("{error:#}")),
-                },
-            )?;
+        let summaries = summaries.map_err(|error| failure(&error))?;
         for summary in &summaries {
             self.show_summary(summary, &session.output)?;
         }
-        Ok(exit::OK)
+        let is_enforced = summaries.iter().all(|one| one.status.error.is_empty());
+        Ok(if is_enforced || self.dry_run {
+            exit::OK
+        } else {
+            exit::ALARM
+        })
     }
 
     fn show_summary(&self, summary: &Summary, output: &Output) -> CommandResult {
@@ -231,6 +274,12 @@ impl SyncArgs {
         };
         json["connector"] = status.name.as_str().into();
         json["identifiers"] = status.identifiers.into();
+        json["error"] = status.error.as_str().into();
+        let skipped = status
+            .skipped
+            .iter()
+            .map(|items| (items.reason.clone(), items.count.into()));
+        json["skipped"] = skipped.collect::<serde_json::Map<_, _>>().into();
         json["invalid"] = status.invalid_identifiers.into();
         let text = format!(
             "{}: {} identifiers ({} invalid); {changes}",
@@ -240,6 +289,62 @@ impl SyncArgs {
         );
         output.show(text, json)
     }
+}
+
+fn connect(session: &Session) -> Result<Client, Failure> {
+    let builder = session.flags.long_lived_builder()?;
+    Ok(builder.service("refrain-sync").build()?)
+}
+
+fn failure(error: &anyhow::Error) -> Failure {
+    match error.downcast_ref::<refrain::client::Error>() {
+        Some(cause) => Failure::from(cause.clone()),
+        None => Failure::other(format!("{error:#}")),
+    }
+}
+
+fn select(mut config: Config, name: &str) -> Result<Config, Failure> {
+    let selected = config.select(name);
+    selected
+        .map(|()| config)
+        .map_err(|error| Failure::usage(error.to_string()))
+}
+
+async fn drift(config: Config, session: &Session) -> CommandResult {
+    let addresses = RefCell::new(Vec::new());
+    let collect = |_: &str, difference: &Difference<'_>| {
+        if let Difference::Provider(key, Action::Drift) = difference {
+            addresses.borrow_mut().push(key.value.clone());
+        }
+        Ok(())
+    };
+    let client = connect(session)?;
+    let run = refrain_sync::dry_run(&config, &client, print_stderr, &collect);
+    run.await.map_err(|error| failure(&error))?;
+    let addresses = addresses.take();
+    if addresses.is_empty() && session.output.format == Format::Table {
+        print_stderr("No address has drifted.");
+        return Ok(exit::OK);
+    }
+    let lines: Vec<_> = addresses
+        .iter()
+        .map(|address| escaped(address).to_string())
+        .collect();
+    (session.output).show(lines.join("\n"), json!({ "addresses": addresses }))
+}
+
+async fn round_trip(config: Config, test: (&str, Duration), session: &Session) -> CommandResult {
+    let report = |step: &str, result: &str| {
+        let json = json!({ "step": step, "result": result });
+        let shown = session.output.show(format_args!("{step}: {result}"), json);
+        shown
+            .map(drop)
+            .map_err(|failure| anyhow::anyhow!(failure.text()))
+    };
+    let client = connect(session)?;
+    let run = refrain_sync::round_trip(&config, &client, print_stderr, test, &report);
+    run.await.map_err(|error| failure(&error))?;
+    Ok(exit::OK)
 }
 
 /// Runs a subcommand that needs no cluster.
@@ -259,22 +364,38 @@ fn run_offline(command: &SyncCommand, config: &Config, output: &Output) -> Comma
         }
         SyncCommand::Review { name, dismiss } => {
             let directory = config.state_dir(name).map_err(usage)?;
-            if let Some(id) = dismiss {
-                if !directory.dismiss(id).map_err(failed)? {
-                    return Err(Failure::data(format!("`{id}` is not on the review list")));
+            let mut unknown = Vec::new();
+            for id in dismiss {
+                if directory.dismiss(id).map_err(failed)? {
+                    output.show(format_args!("Dismissed {id}."), json!({ "dismissed": id }))?;
+                } else {
+                    unknown.push(id.as_str());
                 }
-                return output.show(format_args!("Dismissed {id}."), json!({ "dismissed": id }));
             }
-            let ids = directory.to_review().map_err(failed)?;
-            if ids.is_empty() && output.format == Format::Table {
-                print_stderr("No messages to review.");
+            if !unknown.is_empty() {
+                let ids = unknown.join("`, `");
+                return Err(Failure::data(format!("`{ids}` is not on the review list")));
+            } else if !dismiss.is_empty() {
                 return Ok(exit::OK);
             }
-            output.show(ids.join("\n"), json!({ "messages": ids }))
+            let [likely, unrecognized] = directory.to_review().map_err(failed)?;
+            let ids = [&*likely, &unrecognized].concat();
+            if output.format == Format::Table {
+                if ids.is_empty() {
+                    print_stderr("No messages to review.");
+                    return Ok(exit::OK);
+                }
+                let (likely, others) = (likely.len(), unrecognized.len());
+                print_stderr(&format!(
+                    "{likely} likely opt-outs, then {others} other replies:"
+                ));
+            }
+            output.show(
+                ids.join("\n"),
+                json!({ "messages": ids, "unrecognized": unrecognized }),
+            )
         }
-        SyncCommand::Status | SyncCommand::Remove { .. } => {
-            Err(Failure::usage("this command needs a cluster"))
-        }
+        _ => Err(Failure::usage("this command needs a cluster")),
     }
 }
 
@@ -284,6 +405,13 @@ fn healthy(status: &ConnectorStatus) -> String {
         (status.pending, "pending"),
         (status.drift, "drifted"),
         (status.to_review, "to review"),
+        (
+            status
+                .skipped
+                .iter()
+                .fold(0, |sum: u64, items| sum.saturating_add(items.count)),
+            "skipped",
+        ),
     ];
     let counts = counts.into_iter().filter(|(count, _)| *count > 0);
     counts.fold("ok".to_owned(), |text, (count, label)| {
@@ -296,7 +424,7 @@ async fn status(session: &Session) -> CommandResult {
     let rows: Vec<(&Connector, &ConnectorStatus)> = (response.connectors.iter())
         .filter_map(|connector| Some((connector, connector.status.as_ref()?)))
         .collect();
-    let text = if rows.is_empty() {
+    let mut text = if rows.is_empty() {
         "No connector has reported.".to_owned()
     } else {
         session.output.paint.table(
@@ -327,6 +455,20 @@ async fn status(session: &Session) -> CommandResult {
             ],
         )
     };
+    for (_, status) in &rows {
+        for items in &status.skipped {
+            let (name, count) = (&status.name, group_digits(items.count));
+            let message = escaped(&items.message);
+            text = format!("{text}\n{name}: {count} {message} ({})", items.reason);
+        }
+        if status.to_review > 0 {
+            let wait = format_duration(Duration::from_millis(status.review_wait_ms));
+            text = format!(
+                "{text}\n{}: a reply has waited {wait} for a review",
+                status.name
+            );
+        }
+    }
     session.output.show(text, json(&response))?;
     let is_healthy = rows.iter().all(|(connector, _)| connector.healthy);
     Ok(if is_healthy { exit::OK } else { exit::ALARM })

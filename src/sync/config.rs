@@ -20,7 +20,7 @@ use crate::{
         config::{ProviderConfig, Section},
         operator::StateDir,
     },
-    webhooks::WebhooksConfig,
+    webhooks::{HealthConfig, WebhooksConfig},
 };
 
 /// Leaves room for the suffixes of table names within the 63 bytes that Postgres allows.
@@ -32,6 +32,7 @@ pub struct Config {
     pub(crate) postfix: BTreeMap<String, PostfixConfig>,
     pub(crate) providers: Vec<(String, ProviderConfig)>,
     pub(crate) webhooks: Option<WebhooksConfig>,
+    pub(crate) health: Option<HealthConfig>,
     state_dir: PathBuf,
 }
 
@@ -43,6 +44,7 @@ struct File {
     cluster: ClusterConfig,
     state_dir: Option<PathBuf>,
     webhooks: Option<WebhooksConfig>,
+    health: Option<HealthConfig>,
     postgres: BTreeMap<String, PostgresConfig>,
     postfix: BTreeMap<String, PostfixConfig>,
     ses: Sections<Ses>,
@@ -82,6 +84,7 @@ impl File {
             postfix: self.postfix,
             providers: providers.into_iter().flatten().collect(),
             webhooks: self.webhooks,
+            health: self.health,
             state_dir: directory.join(self.state_dir.unwrap_or("refrain-sync-state".into())),
         }
     }
@@ -188,6 +191,14 @@ impl Config {
             "no provider connector is named `{name}`"
         );
         Ok(StateDir(self.state_dir.join(name)))
+    }
+
+    /// Removes all connectors but one provider connector.
+    pub fn select(&mut self, name: &str) -> Result<()> {
+        self.state_dir(name)?;
+        self.providers.retain(|(other, _)| other == name);
+        self.postgres.clear();
+        Ok(())
     }
 
     /// Returns the SQL script that prepares the database of a Postgres connector. The name may be

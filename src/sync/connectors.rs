@@ -1,6 +1,9 @@
 //! Runs the connectors of a configuration file.
 
-use std::{collections::BTreeMap, rc::Rc, time::SystemTime};
+use std::{
+    rc::Rc,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{
@@ -16,10 +19,10 @@ use crate::{
     Config, Log, limits,
     mirror::{Mirror, Settings},
     postfix::PolicyService,
-    postgres::{PostgresConfig, Table},
+    postgres::{PostgresConfig, Source, Table},
     status::Status,
     target::{Batches, Change, Key, Stored, Target},
-    two_way::{Action, Connector, Preview},
+    two_way::{Action, Connector, Preview, Siblings},
     webhooks,
 };
 
@@ -56,20 +59,17 @@ pub async fn run(
     stop: &CancellationToken,
 ) -> Result<()> {
     let providers = open_providers(config, client, log, None)?;
+    let new_status = |name, kind, max_lag| Rc::new(Status::new(name, kind, max_lag, log));
+    let mut statuses: Vec<_> = providers.iter().map(|one| Rc::clone(&one.status)).collect();
     let mut connectors: Vec<LocalBoxFuture<'_, Result<()>>> = Vec::new();
     for provider in &providers {
-        connectors.push(
-            stop.run_until_cancelled(provider.run())
-                .map(|_| Ok(()))
-                .boxed_local(),
-        );
-    }
-    if let Some(webhooks) = &config.webhooks {
-        let serve = stop.run_until_cancelled(webhooks::serve(webhooks, &providers, log));
-        connectors.push(serve.map(|result| result.unwrap_or(Ok(()))).boxed_local());
+        let run = stop.run_until_cancelled(provider.run());
+        connectors.push(run.map(|_| Ok(())).boxed_local());
     }
     for (name, postfix) in &config.postfix {
-        let status = Status::new(name, "postfix", limits::POLICY_MAX_LAG, log);
+        let status = new_status(name, "postfix", limits::POLICY_MAX_LAG);
+        status.set_starting();
+        statuses.push(Rc::clone(&status));
         let connector = async move {
             let service = PolicyService::new(postfix, client, &status);
             let result = tokio::select! {
@@ -83,7 +83,8 @@ pub async fn run(
         connectors.push(connector.boxed_local());
     }
     for (name, postgres) in &config.postgres {
-        let status = Status::new(name, "postgres", postgres.freshness, log);
+        let status = new_status(name, "postgres", postgres.freshness);
+        statuses.push(Rc::clone(&status));
         let connector = async move {
             let retry = async {
                 loop {
@@ -102,7 +103,15 @@ pub async fn run(
         };
         connectors.push(connector.boxed_local());
     }
-    try_join_all(connectors).await.map(drop)
+    let listeners = [
+        (config.webhooks.as_ref())
+            .map(|hooks| webhooks::serve(hooks, &providers, &statuses, log).boxed_local()),
+        (config.health.as_ref())
+            .map(|health| webhooks::serve_health(health, &statuses, log).boxed_local()),
+    ];
+    let listeners = try_join_all(listeners.into_iter().flatten());
+    let listeners = stop.run_until_cancelled(listeners).map(Option::transpose);
+    tokio::try_join!(try_join_all(connectors), listeners).map(drop)
 }
 
 fn open_providers<'a>(
@@ -111,19 +120,16 @@ fn open_providers<'a>(
     log: Log,
     dry_run: Option<Show<'a>>,
 ) -> Result<Vec<Connector<'a>>> {
-    let mut locks = BTreeMap::new();
+    let mut siblings = Siblings::new(config.providers.iter().map(|(_, provider)| provider));
     let open = config.providers.iter().map(|(name, provider)| {
         let preview = dry_run.map(|show| -> Preview<'a> {
             Box::new(move |key, action| show(name, &Difference::Provider(key, action)))
         });
+        let directory = config.state_dir(name)?;
         let connector = Connector::open(
             (name, provider),
-            config.state_dir(name)?,
-            Rc::clone(
-                locks
-                    .entry((provider.kind, &provider.profile.account))
-                    .or_default(),
-            ),
+            directory,
+            &mut siblings,
             client,
             log,
             preview,
@@ -133,34 +139,51 @@ fn open_providers<'a>(
     open.collect()
 }
 
+/// Takes an address through a round trip with each provider, and passes the name and the result of
+/// each step to `report`. It needs no lock, so the connector may be running.
+pub async fn round_trip(
+    config: &Config,
+    client: &Client,
+    log: Log,
+    (address, wait): (&str, Duration),
+    report: &dyn Fn(&str, &str) -> Result<()>,
+) -> Result<()> {
+    for provider in open_providers(config, client, log, Some(&|_, _| Ok(())))? {
+        Box::pin(provider.round_trip(address, wait, report)).await?;
+    }
+    Ok(())
+}
+
 /// Mirrors a table until an error occurs. Returns at once if another connector is writing it.
 async fn mirror_table(
     name: &str,
     config: &PostgresConfig,
     client: &Client,
-    status: &Status,
+    status: &Rc<Status>,
 ) -> Result<()> {
     let mut table = Table::open(name, config).await?;
     let is_locked = table.lock().await?;
     status.set_standby(!is_locked);
-    if is_locked {
-        mirror(config, client, status, false, &mut table).await?;
+    if !is_locked {
+        return Ok(());
     }
-    Ok(())
+    let source = table.source(client, status);
+    config.audit(name, status).await;
+    tokio::select! {
+        result = mirror(&source, false, &mut table) => result,
+        never = config.keep_auditing(name, status) => match never {},
+    }
 }
 
-async fn mirror(
-    config: &PostgresConfig,
-    client: &Client,
-    status: &Status,
-    once: bool,
-    target: &mut impl Target,
-) -> Result<()> {
+async fn mirror(source: &Rc<Source>, once: bool, target: &mut impl Target) -> Result<()> {
+    let (config, additions) = (&source.config, || source.additions());
     let settings = Settings {
-        client,
-        status,
+        client: &source.client,
+        status: &source.status,
         request: config.request(),
-        audience: &|| config.audience(),
+        audience: &|| source.audience(),
+        additions: (config.poll_column.is_some() && !once).then_some(&additions),
+        reports_all: false,
         refresh: config.refresh,
         full_run: config.full_run,
         once,
@@ -203,19 +226,21 @@ async fn run_each(
     let mut summaries = Vec::new();
     for (name, postgres) in &config.postgres {
         let run = async {
-            let status = Status::new(name, "postgres", postgres.freshness, log);
+            let status = Rc::new(Status::new(name, "postgres", postgres.freshness, log));
             let mut table = Table::open(name, postgres).await?;
             ensure!(
                 dry_run.is_some() || table.lock().await?,
                 "another connector is writing this table"
             );
+            let source = table.source(client, &status);
             let mut counting = Counting {
                 name,
                 target: table,
                 dry_run,
                 counts: [0; 3],
             };
-            mirror(postgres, client, &status, true, &mut counting).await?;
+            mirror(&source, true, &mut counting).await?;
+            postgres.audit(name, &status).await;
             let [allowed, denied, removed] = counting.counts;
             Ok(Summary {
                 status: status.report(),
@@ -228,9 +253,23 @@ async fn run_each(
         };
         summaries.push(run.await.with_context(|| name.clone())?);
     }
+    // All imports come first, so that one run carries them to every other provider.
+    let (mut providers, mut failure) = (Vec::new(), None);
+    let mut fail = |name: &str, error: anyhow::Error| match failure {
+        None => failure = Some(error.context(name.to_owned())),
+        Some(_) => log(&format!("{name}: error: {error:#}")),
+    };
     for provider in open_providers(config, client, log, dry_run)? {
-        let totals = Box::pin(provider.run_once()).await;
-        let totals = totals.with_context(|| provider.name.to_owned())?;
+        match Box::pin(provider.import_once()).await {
+            Ok(()) => providers.push(provider),
+            Err(error) => fail(provider.name, error),
+        }
+    }
+    for provider in providers {
+        let totals = Box::pin(provider.write_once()).await;
+        let Ok(totals) = totals.map_err(|error| fail(provider.name, error)) else {
+            continue;
+        };
         summaries.push(Summary {
             status: provider.status.report(),
             counts: Counts::Provider {
@@ -239,7 +278,7 @@ async fn run_each(
             },
         });
     }
-    Ok(summaries)
+    failure.map_or(Ok(summaries), Err)
 }
 
 /// Counts the changes to a target, and withholds them in a dry run.
@@ -268,6 +307,10 @@ impl<T: Target> Target for Counting<'_, T> {
             }
             None => self.target.write(changes).await,
         }
+    }
+
+    async fn finish_run(&mut self) -> Result<()> {
+        self.target.finish_run().await
     }
 
     async fn now(&mut self) -> Result<SystemTime> {

@@ -21,7 +21,7 @@ mod webhooks;
 
 pub use self::{
     config::{ClusterConfig, Config},
-    connectors::{Counts, Difference, Summary, dry_run, run, run_once},
+    connectors::{Counts, Difference, Summary, dry_run, round_trip, run, run_once},
     provider::twilio::twilio_signature,
     status::Log,
     target::{Change, Key, Outcome, Stored},

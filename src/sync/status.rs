@@ -4,7 +4,7 @@ use std::{cell::RefCell, collections::BTreeMap, convert::Infallible, time::Durat
 
 use refrain_base::clock::{Clock as _, SystemClock};
 use refrain_client::Client;
-use refrain_proto::v1::ConnectorStatus;
+use refrain_proto::v1::{ConnectorStatus, SkippedItems};
 use tokio::time::{Instant, sleep};
 
 use crate::limits;
@@ -21,11 +21,14 @@ struct State {
     report: ConnectorStatus,
     /// The current error of each activity.
     errors: BTreeMap<&'static str, String>,
+    skipped: BTreeMap<&'static str, SkippedItems>,
     warned_at: Option<Instant>,
     verified_at: Option<Instant>,
     /// The time since which changes have been waiting to be written.
     backlog_since: Option<Instant>,
     is_standby: bool,
+    /// Whether the connector's listener has yet to accept requests.
+    is_starting: bool,
 }
 
 impl Status {
@@ -39,6 +42,8 @@ impl Status {
         let state = RefCell::new(State {
             report,
             errors: BTreeMap::new(),
+            skipped: BTreeMap::new(),
+            is_starting: false,
             warned_at: None,
             verified_at: None,
             backlog_since: None,
@@ -85,24 +90,70 @@ impl Status {
         }
     }
 
-    /// Counts an error that does not affect the connector's health. Anyone can cause one, so the
-    /// log has a rate limit.
-    pub fn warn(&self, message: &str) {
+    /// Counts events that were skipped, without affecting the connector's health. `message` follows
+    /// the count in a sentence. Anyone can cause some of them, so the log has a rate limit.
+    pub fn skip(&self, reason: &'static str, count: usize, message: &str) {
+        if count == 0 {
+            return;
+        }
         let mut state = self.state.borrow_mut();
+        let total = state.skipped.get(reason).map_or(0, |items| items.count) + count as u64;
+        state
+            .skipped
+            .insert(reason, skipped(reason, total, message));
         state.report.errors += 1;
         if (state.warned_at).is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL) {
             state.warned_at = Some(Instant::now());
             drop(state);
-            self.log(&format!("warning: {message}"));
+            self.log(&format!("warning: {total} {message}"));
         }
     }
 
-    /// Sets the numbers of pending writes, drifted addresses and messages to review.
-    pub fn set_counts(&self, counts: [usize; 3], backlog_since: Option<Instant>) {
+    /// Like [`Self::skip`], but sets the current number of items. Logs only the first ones.
+    pub fn set_skipped(&self, reason: &'static str, count: usize, message: &str) {
+        let mut state = self.state.borrow_mut();
+        let is_new = state.skipped.remove(reason).is_none();
+        if count > 0 {
+            state
+                .skipped
+                .insert(reason, skipped(reason, count as u64, message));
+            drop(state);
+            if is_new {
+                self.log(&format!("warning: {count} {message}"));
+            }
+        }
+    }
+
+    /// Sets the numbers of pending writes and drifted addresses.
+    pub fn set_counts(&self, pending: usize, drift: usize, backlog_since: Option<Instant>) {
         let state = &mut *self.state.borrow_mut();
-        let report = &mut state.report;
-        [report.pending, report.drift, report.to_review] = counts.map(|count| count as u64);
+        (state.report.pending, state.report.drift) = (pending as u64, drift as u64);
         state.backlog_since = backlog_since;
+    }
+
+    /// Sets the number of messages to review, and the time for which the oldest has waited.
+    pub fn set_review(&self, count: usize, wait: Duration) {
+        let report = &mut self.state.borrow_mut().report;
+        (report.to_review, report.review_wait_ms) = (count as u64, millis(wait));
+    }
+
+    /// Makes the process unready until [`Self::set_listening`] is called.
+    pub fn set_starting(&self) {
+        self.state.borrow_mut().is_starting = true;
+    }
+
+    pub fn set_listening(&self) {
+        self.state.borrow_mut().is_starting = false;
+    }
+
+    pub fn is_ready(&self) -> bool {
+        !self.state.borrow().is_starting
+    }
+
+    pub fn is_healthy(&self) -> bool {
+        let report = self.report();
+        let is_current = report.lag_ms.is_some_and(|lag| lag <= report.max_lag_ms);
+        self.state.borrow().is_standby || is_current && report.error.is_empty()
     }
 
     /// Records that the target reflects the cluster's state at time `at`.
@@ -120,6 +171,9 @@ impl Status {
     }
 
     pub fn finish_run(&self, is_full: bool, identifiers: u64, invalid: u64) {
+        let message = "identifiers in the audience are invalid and cannot be checked";
+        let count = usize::try_from(invalid).unwrap_or(usize::MAX);
+        self.set_skipped("invalid_identifier", count, message);
         let report = &mut self.state.borrow_mut().report;
         (report.identifiers, report.invalid_identifiers) = (identifiers, invalid);
         if is_full {
@@ -134,6 +188,7 @@ impl Status {
         ConnectorStatus {
             lag_ms: state.verified_at.map(|at| millis(oldest(at).elapsed())),
             error: errors.join("; "),
+            skipped: state.skipped.values().cloned().collect(),
             ..state.report.clone()
         }
     }
@@ -152,6 +207,25 @@ impl Status {
             }
             is_failing = result.is_err();
         }
+    }
+}
+
+fn skipped(reason: &str, count: u64, message: &str) -> SkippedItems {
+    SkippedItems {
+        reason: reason.to_owned(),
+        count,
+        message: message.to_owned(),
+    }
+}
+
+/// Joins the first few names, for a message of limited length.
+pub fn abridge(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut names = names.into_iter();
+    let first = names.by_ref().take(4).map(|name| name.as_ref().to_owned());
+    let first = first.collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
     }
 }
 

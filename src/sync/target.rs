@@ -13,7 +13,7 @@ pub type Batches<T> = LocalBoxStream<'static, Result<Vec<T>>>;
 
 /// An identifier, spelled exactly as in the audience. It has no `Debug` implementation, so that it
 /// cannot reach a log by accident.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Key {
     pub kind: String,
     pub value: String,
@@ -82,6 +82,11 @@ pub(crate) trait Target {
 
     /// Applies changes, at most one per key.
     async fn write(&mut self, changes: &[Change]) -> Result<()>;
+
+    /// Notes that every identifier of the last audience that was read has an entry.
+    async fn finish_run(&mut self) -> Result<()> {
+        Ok(())
+    }
 
     /// Reads the clock against which the target measures freshness.
     async fn now(&mut self) -> Result<SystemTime>;

@@ -1,6 +1,6 @@
-//! The HTTP listener that passes webhook requests to the provider connectors.
+//! The HTTP listeners, which pass webhook requests to the provider connectors and answer probes.
 
-use std::{convert::Infallible, net::SocketAddr, path::PathBuf};
+use std::{convert::Infallible, net::SocketAddr, path::PathBuf, rc::Rc};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     Log, limits,
     provider::webhook::{Rejection, Request, Response},
+    status::Status,
     two_way::Connector,
 };
 
@@ -53,8 +54,43 @@ impl WebhooksConfig {
     }
 }
 
-/// Serves webhooks. Fails only if the listener cannot start.
-pub async fn serve(config: &WebhooksConfig, connectors: &[Connector<'_>], log: Log) -> Result<()> {
+/// The listener for health probes alone.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct HealthConfig {
+    listen: SocketAddr,
+}
+
+/// Serves health probes. Fails only if the listener cannot start.
+pub async fn serve_health(config: &HealthConfig, statuses: &[Rc<Status>], log: Log) -> Result<()> {
+    let respond = async |request: http::Request<Incoming>| {
+        let response = health(request.uri().path(), statuses);
+        response.unwrap_or_else(|| Response::text(404, "not found"))
+    };
+    listen("health", config.listen, None, log, respond).await
+}
+
+fn health(path: &str, statuses: &[Rc<Status>]) -> Option<Response> {
+    let is_ok = match path {
+        "/livez" => true,
+        "/readyz" => statuses.iter().all(|status| status.is_ready()),
+        "/healthz" => statuses.iter().all(|status| status.is_healthy()),
+        _ => return None,
+    };
+    Some(if is_ok {
+        Response::text(200, "ok")
+    } else {
+        Response::text(503, "not ok")
+    })
+}
+
+/// Serves webhooks and health probes. Fails only if the listener cannot start.
+pub async fn serve(
+    config: &WebhooksConfig,
+    connectors: &[Connector<'_>],
+    statuses: &[Rc<Status>],
+    log: Log,
+) -> Result<()> {
     let files = config.cert_file.clone().zip(config.key_file.clone());
     let certificate = files.map(|(certificate, key)| {
         Certificate::load(Files {
@@ -63,19 +99,42 @@ pub async fn serve(config: &WebhooksConfig, connectors: &[Connector<'_>], log: L
             client_authorities: None,
         })
     });
-    let (certificate, address) = (certificate.transpose()?, config.listen);
+    let respond = async |request| handle(config, connectors, statuses, request).await;
+    listen(
+        "webhooks",
+        config.listen,
+        certificate.transpose()?,
+        log,
+        respond,
+    )
+    .await
+}
+
+async fn listen(
+    name: &str,
+    address: SocketAddr,
+    certificate: Option<Certificate>,
+    log: Log,
+    respond: impl AsyncFn(http::Request<Incoming>) -> Response,
+) -> Result<()> {
     let listener = Listener::tcp(address).await;
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
-    log(&format!("webhooks: listening on {}", listener.address));
+    log(&format!("{name}: listening on {}", listener.address));
     let incoming = Door::for_clients(certificate.clone(), false).let_in(listener.incoming());
     let accept = incoming.for_each_concurrent(limits::MAX_WEBHOOK_CONNECTIONS, async |accepted| {
         // A failed connection is the client's concern, and anyone can cause one.
         let Ok(connection) = accepted else { return };
         let service = service_fn(async |request| {
-            let response = handle(config, connectors, request).await;
-            let builder = http::Response::builder().status(response.status);
-            let builder = builder.header("content-type", response.content_type);
-            builder.body(Full::new(response.body))
+            let Response {
+                status,
+                headers,
+                body,
+            } = respond(request).await;
+            let mut response = http::Response::builder()
+                .status(status)
+                .body(Full::new(body))?;
+            *response.headers_mut() = headers;
+            Ok::<_, http::Error>(response)
         });
         let mut builder = http1::Builder::new();
         let served = (builder.keep_alive(false).max_buf_size(64 << 10))
@@ -100,20 +159,23 @@ async fn keep_reloading(certificate: Option<Certificate>, log: Log) -> Infallibl
 async fn handle(
     config: &WebhooksConfig,
     connectors: &[Connector<'_>],
+    statuses: &[Rc<Status>],
     request: http::Request<Incoming>,
 ) -> Response {
     let (head, body) = request.into_parts();
     let body = read_body(body).await;
     let name = head.uri.path().trim_matches('/');
     let Some(connector) = connectors.iter().find(|connector| connector.name == name) else {
-        return Response::text(404, "no connector has this name");
+        let response = health(head.uri.path(), statuses);
+        return response.unwrap_or_else(|| Response::text(404, "no connector has this name"));
     };
     let is_probe = [Method::GET, Method::HEAD].contains(&head.method);
     if head.method != Method::POST && !(is_probe && connector.config.profile.accepts_probes) {
         return Response::text(405, "webhooks must use POST");
     }
     let reject = |status, reason: &str| {
-        (connector.status).warn(&format!("rejected a webhook: {reason}"));
+        let message = format!("webhook requests were rejected, the last because {reason}");
+        connector.status.skip("rejected_webhook", 1, &message);
         Response::text(status, reason)
     };
     let body = match body {

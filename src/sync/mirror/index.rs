@@ -80,6 +80,11 @@ impl Index {
         }
     }
 
+    pub fn value(&self, id: MemberId) -> &str {
+        let text = key_text(&self.arena, &self.members, id);
+        text.split_once(SEPARATOR).unwrap_or_default().1
+    }
+
     pub fn add_token(&mut self, token: TokenPrefix, id: MemberId) {
         let entry = self.by_token.entry(
             token_hash(token),

@@ -12,13 +12,14 @@
 mod feed;
 mod index;
 mod run;
+mod spellings;
 
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
-use futures::{FutureExt as _, future::join_all};
+use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
-use refrain_client::{Client, identifier};
+use refrain_client::Client;
 use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, CheckAudienceResponse, Decision};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -42,6 +43,10 @@ pub struct Settings<'a> {
     /// The check request, without identifiers.
     pub request: CheckAudienceRequest,
     pub audience: &'a dyn Fn() -> Batches<Key>,
+    /// Opens an endless stream of identifiers that have joined the audience since the last run.
+    pub additions: Option<&'a dyn Fn() -> Batches<Key>>,
+    /// Whether the target also receives the decisions that a new check has left unchanged.
+    pub reports_all: bool,
     /// The pause between runs, which look for new and removed identifiers.
     pub refresh: Duration,
     /// The interval between full runs, which also verify every entry of the target.
@@ -78,6 +83,7 @@ pub struct Mirror<'a, T> {
     next_expiry: u32,
     barrier: Option<Barrier>,
     run: Run,
+    additions: Batches<Key>,
 }
 
 impl<'a, T: Target> Mirror<'a, T> {
@@ -105,6 +111,8 @@ impl<'a, T: Target> Mirror<'a, T> {
             next_expiry: u32::MAX,
             barrier: None,
             run: Run::new(),
+            additions: (settings.additions)
+                .map_or_else(|| stream::pending().boxed_local(), |open| open()),
         };
         // The parent may have changed between the node's reading of it and the start revision.
         let again = client.check_audience(request.clone()).await?;
@@ -130,16 +138,18 @@ impl<'a, T: Target> Mirror<'a, T> {
                 tick = Instant::now() + limits::RENEWAL_INTERVAL;
             }
             if !self.drain_queue().await? {
-                self.abandon_stalled_run()?;
                 sleep(limits::RENEWAL_INTERVAL).await;
                 continue;
             }
             if self.renew().await? && self.settings.once {
                 return Ok(Stop::Current);
             }
+            let is_scanned = self.run.full_run_at.is_some();
             tokio::select! {
-                // The run comes first, because the feed is also read at the top of the loop.
+                // The feed comes last, because it is also read at the top of the loop.
                 biased;
+                // Until the target has been read, an identifier's entry may exist unseen.
+                Some(keys) = self.additions.next(), if is_scanned => self.add_new_keys(&keys?)?,
                 input = self.run.next() => self.advance_run(input).await?,
                 effect = self.feed.next() => if !self.absorb(effect?) {
                     return Ok(Stop::Invalidated);
@@ -231,11 +241,7 @@ impl<'a, T: Target> Mirror<'a, T> {
     async fn check(&self, batches: &[&[MemberId]]) -> Result<Vec<Option<CheckAudienceResponse>>> {
         let calls = batches.iter().map(|batch| {
             let keys = batch.iter().map(|id| self.index.key(*id));
-            let identifiers = keys.map(|key| identifier::value(key.kind, key.value));
-            self.settings.client.check_audience(CheckAudienceRequest {
-                identifiers: identifiers.collect(),
-                ..self.settings.request.clone()
-            })
+            spellings::check(self.settings, keys.collect())
         });
         let results = join_all(calls).await;
         // A rate limit can reject some batches of every step, which only slows the mirror down.
@@ -266,7 +272,11 @@ impl<'a, T: Target> Mirror<'a, T> {
         while !self.queue.is_empty() {
             let count = self.queue.len().min(limits::STEP_IDENTIFIERS);
             let ids: Vec<_> = self.queue.drain(..count).collect();
-            let batches: Vec<_> = ids.chunks(MAX_BATCH_ITEMS).collect();
+            let has_uuid = ids
+                .iter()
+                .any(|id| spellings::is_uuid(self.index.value(*id)));
+            let size = MAX_BATCH_ITEMS / if has_uuid { spellings::MAX } else { 1 };
+            let batches: Vec<_> = ids.chunks(size).collect();
             let (sent_at, mut changes) = (Instant::now(), Vec::new());
             let responses = self.check(&batches).await?;
             for (batch, response) in batches.into_iter().zip(&responses) {
@@ -302,7 +312,7 @@ impl<'a, T: Target> Mirror<'a, T> {
         let member = self.index.member(id);
         (member.is_queued, member.expires) = (false, expires);
         let before = std::mem::replace(&mut member.stored, Stored::Is(outcome));
-        (before != Stored::Is(outcome)).then(|| Change {
+        (before != Stored::Is(outcome) || self.settings.reports_all).then(|| Change {
             key: self.index.key(id),
             before,
             after: Some(outcome),

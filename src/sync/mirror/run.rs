@@ -103,16 +103,6 @@ impl<T: Target> Mirror<'_, T> {
         Ok(())
     }
 
-    /// Ends a run that has been waiting for the cluster, because its open read keeps a database
-    /// from vacuuming and blocks schema changes.
-    pub(super) fn abandon_stalled_run(&mut self) -> Result<()> {
-        let is_reading = matches!(self.run.phase, Phase::Target(_) | Phase::Audience(_));
-        if is_reading && self.run.advanced_at.elapsed() > limits::STALLED_RUN {
-            return self.abandon_run(anyhow!("the run was abandoned because checks are failing"));
-        }
-        Ok(())
-    }
-
     fn abandon_run(&mut self, error: anyhow::Error) -> Result<()> {
         (self.run.phase, self.run.has_failed) = (Phase::Idle, true);
         self.run.start = Instant::now() + limits::RUN_RETRY_DELAY.min(self.settings.refresh);
@@ -170,6 +160,22 @@ impl<T: Target> Mirror<'_, T> {
         Ok(())
     }
 
+    /// Adds identifiers between or during runs.
+    pub(super) fn add_new_keys(&mut self, keys: &[Key]) -> Result<()> {
+        // A run that is reading the audience may have passed these rows.
+        let is_seen = matches!(self.run.phase, Phase::Audience(_) | Phase::Removal(_));
+        for key in keys.iter().filter(|key| key.is_storable()) {
+            let (id, _) = self.index.insert(key)?;
+            let member = self.index.member(id);
+            let is_unchecked = is_seen && self.run.is_full && !member.is_seen;
+            member.is_seen |= is_seen;
+            if !std::mem::replace(&mut member.is_live, true) || is_unchecked {
+                self.enqueue(id);
+            }
+        }
+        Ok(())
+    }
+
     fn show_progress(&mut self, noun: &str, count: usize) {
         self.run.read += count as u64;
         if self.run.logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
@@ -199,6 +205,7 @@ impl<T: Target> Mirror<'_, T> {
             }
         }
         self.target.write(&changes).await?;
+        self.target.finish_run().await?;
         self.finish_run()
     }
 
@@ -213,6 +220,12 @@ impl<T: Target> Mirror<'_, T> {
         }
         let status = self.settings.status;
         status.finish_run(self.run.is_full, live + self.run.unstorable, invalid);
+        let message = "audience has no valid identifier, so no opt-out is enforced";
+        status.set_skipped(
+            "empty_audience",
+            usize::from(live + self.run.unstorable == invalid),
+            message,
+        );
         if self.run.full_run_at.is_none() {
             let seconds = self.run.start.elapsed().as_secs_f64();
             status.log(&format!("checked {live} identifiers in {seconds:.1} s"));

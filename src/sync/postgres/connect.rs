@@ -1,4 +1,4 @@
-//! Connections to Postgres: TLS, streamed queries, and errors that contain no data.
+//! Connections to Postgres: TLS, session settings, and errors that contain no data.
 
 use std::{
     fs, io,
@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow};
-use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
+use futures::{FutureExt as _, future::BoxFuture};
 use refrain_net::tls::Trust;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_postgres::{
-    Client, Config, Error, NoTls, Row, Socket,
+    Client, Config, Error, NoTls, Socket,
     config::{Host, SslMode},
     error::SqlState,
     tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream},
@@ -26,10 +26,7 @@ use tokio_postgres::{
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::{
-    limits,
-    target::{Batches, Key},
-};
+use crate::limits;
 
 /// The SQLSTATE classes whose messages describe the server or the session instead of a value.
 const SAFE_ERROR_CLASSES: [&str; 7] = ["08", "25", "28", "3D", "53", "55", "57"];
@@ -44,6 +41,24 @@ pub struct Database {
 pub struct Connection {
     pub client: Client,
     _task: AbortOnDropHandle<Result<(), Error>>,
+}
+
+impl Connection {
+    /// Replaces the defaults of the role and the database with those for a read-only session.
+    async fn override_defaults(&self) -> Result<(), Error> {
+        let timeout = format!(
+            "SET statement_timeout = {}",
+            limits::READ_TIMEOUT.as_millis()
+        );
+        self.client.batch_execute(&timeout).await?;
+        // Older versions lack some of these settings.
+        let settings = "SELECT set_config(name, value, false) FROM (VALUES ('lock_timeout', '0'), \
+            ('idle_session_timeout', '0'), ('transaction_timeout', '0'), ('row_security', 'on'), \
+            ('default_transaction_isolation', 'read committed'), ('jit', 'off'), \
+            ('default_transaction_read_only', 'on'), ('DateStyle', 'ISO') \
+            ) AS settings (name, value) WHERE current_setting(name, true) IS NOT NULL";
+        self.client.batch_execute(settings).await
+    }
 }
 
 impl Database {
@@ -98,57 +113,16 @@ impl Database {
                 let (client, connection) = connected.map_err(describe)?;
                 (client, tokio::spawn(connection))
             };
-            Ok(Connection {
+            let connection = Connection {
                 client,
                 _task: AbortOnDropHandle::new(task),
-            })
+            };
+            connection.override_defaults().await.map_err(describe)?;
+            Ok(connection)
         };
         bounded(connect)
             .await
             .context("cannot connect to the database")
-    }
-
-    /// Reads identifiers from a query that returns one text column for each of `kinds`.
-    pub fn read_keys(self, query: String, kinds: Vec<String>) -> Batches<Key> {
-        self.read(query, move |row, keys| {
-            for (column, kind) in kinds.iter().enumerate() {
-                let value: Option<String> = row.try_get(column)?;
-                let (kind, value) = (kind.clone(), value.filter(|value| !value.is_empty()));
-                keys.extend(value.map(|value| Key { kind, value }));
-            }
-            Ok(())
-        })
-    }
-
-    /// Runs a read-only query on a new connection, and converts its rows with `convert`.
-    pub fn read<T: Send + 'static>(
-        self,
-        query: String,
-        convert: impl Fn(&Row, &mut Vec<T>) -> Result<(), Error> + Send + 'static,
-    ) -> Batches<T> {
-        let start = async move {
-            let connection = self.connect().await?;
-            let client = &connection.client;
-            client
-                .batch_execute("BEGIN READ ONLY")
-                .await
-                .map_err(redact)?;
-            let statement = client.prepare(&query).await.map_err(describe)?;
-            let rows = client
-                .query_raw(&statement, [""; 0])
-                .await
-                .map_err(redact)?;
-            anyhow::Ok(rows.chunks(limits::STEP_IDENTIFIERS).map(move |rows| {
-                // The stream owns the connection.
-                let _ = &connection;
-                let mut batch = Vec::with_capacity(rows.len());
-                for row in rows {
-                    convert(&row.map_err(redact)?, &mut batch).map_err(redact)?;
-                }
-                Ok(batch)
-            }))
-        };
-        stream::once(start).try_flatten().boxed_local()
     }
 }
 

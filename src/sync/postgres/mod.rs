@@ -1,6 +1,11 @@
 //! The Postgres connector, which mirrors decisions into a table.
 
+mod audit;
+mod bitmap;
 mod connect;
+mod link;
+mod read;
+mod source;
 mod sql;
 mod table;
 
@@ -11,17 +16,13 @@ use refrain_domain::{IdentifierType, Namespace, PurposeName};
 use refrain_proto::v1::CheckAudienceRequest;
 use serde::Deserialize;
 
-pub use self::{connect::Database, table::Table};
-use crate::{
-    audience,
-    setting::{default_namespace, duration, seconds},
-    target::{Batches, Key},
-};
+pub use self::{connect::Database, source::Source, table::Table};
+use crate::setting::{default_namespace, duration, seconds};
 
 /// Leaves time for a few renewals.
 const MIN_FRESHNESS: Duration = Duration::from_secs(2);
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PostgresConfig {
     url: String,
@@ -49,6 +50,21 @@ pub struct PostgresConfig {
     /// The roles to which the row security policy applies.
     #[serde(default)]
     restricted_roles: Vec<String>,
+    /// The tables whose rows the policy hides along with the rows that they reference.
+    #[serde(default)]
+    related_tables: Vec<String>,
+    /// The relations and roles that the audit accepts.
+    #[serde(default)]
+    exempt: Vec<String>,
+    /// The columns whose data type and identifier type the audit accepts.
+    #[serde(default)]
+    verified_columns: Vec<String>,
+    #[serde(default)]
+    link_identifiers: bool,
+    /// A column that increases with each new or changed row.
+    pub poll_column: Option<String>,
+    #[serde(default)]
+    when_stale: WhenStale,
     #[serde(default = "seconds::<60>", deserialize_with = "duration")]
     pub freshness: Duration,
     #[serde(default = "seconds::<60>", deserialize_with = "duration")]
@@ -57,13 +73,36 @@ pub struct PostgresConfig {
     pub full_run: Duration,
 }
 
+/// The result of a statement that starts while the decisions are stale.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum WhenStale {
+    #[default]
+    Error,
+    /// Every row counts as opted out.
+    Hide,
+}
+
 fn default_view_column() -> String {
     "opted_out".to_owned()
 }
 
 impl PostgresConfig {
     pub fn validate(&self) -> Result<()> {
-        self.database().user()?;
+        let user = self.database().user()?;
+        ensure!(
+            (self.restricted_roles.iter()).all(|role| role != "public" && *role != user),
+            "`restricted_roles` must not include `public` or the connector's role, because the \
+             connector must read every row; name a group role instead"
+        );
+        ensure!(
+            self.related_tables.is_empty() || !self.restricted_roles.is_empty(),
+            "`related_tables` needs `restricted_roles`"
+        );
+        ensure!(
+            self.file.is_none() || self.poll_column.is_none() && !self.link_identifiers,
+            "`poll_column` and `link_identifiers` cannot be used with `file`"
+        );
         Namespace::parse(&self.namespace).context("`namespace`")?;
         PurposeName::parse(&self.purpose).context("`purpose`")?;
         ensure!(
@@ -98,12 +137,26 @@ impl PostgresConfig {
         }
     }
 
-    pub fn audience(&self) -> Batches<Key> {
-        if let Some(path) = &self.file {
-            return audience::read_file(path);
-        }
-        let kinds = self.columns.values().cloned().collect();
-        self.database().read_keys(self.audience_query(), kinds)
+    /// Describes the settings that the setup script depends on, other than the scope.
+    fn layout(&self) -> String {
+        let layout = serde_json::json!({
+            "script": 2,
+            "table": self.table,
+            "columns": self.columns,
+            "whole_table": self.is_whole_table(),
+            "readers": self.readers,
+            "view_column": self.view_column,
+            "restricted_roles": self.restricted_roles,
+            "related_tables": self.related_tables,
+            "poll_column": self.poll_column,
+            "raises": self.when_stale == WhenStale::Error,
+        });
+        layout.to_string()
+    }
+
+    /// Returns whether the audience consists of all rows of the table.
+    fn is_whole_table(&self) -> bool {
+        self.query.is_none() && self.file.is_none()
     }
 
     /// Describes the question that the stored decisions answer.

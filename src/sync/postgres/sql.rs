@@ -1,11 +1,10 @@
-//! Generates the setup script and the audience query. Only names from the configuration file are
+//! Fills in the setup script and builds the audience query. Only names from the configuration file are
 //! interpolated; identifiers are always bound parameters or `COPY` data.
-
-use std::fmt::Write as _;
 
 use anyhow::Result;
 
-use super::PostgresConfig;
+use super::{PostgresConfig, WhenStale};
+use crate::limits::MAX_BITMAP_KEYS;
 
 /// Returns the qualified name of one of a connector's tables or views.
 pub fn relation(connector: &str, suffix: &str) -> String {
@@ -19,7 +18,7 @@ pub fn relation(connector: &str, suffix: &str) -> String {
     format!("{schema}.{}", quote(&format!("{connector}{suffix}")))
 }
 
-fn quote(name: &str) -> String {
+pub fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -31,226 +30,167 @@ fn literal(text: &str) -> String {
     )
 }
 
-/// Wraps PL/pgSQL statements in a `DO` block, with a quoting tag that they do not contain.
-fn do_block(body: &str) -> String {
-    let mut tag = "$do$".to_owned();
-    while body.contains(&tag) {
-        tag.insert(1, '_');
-    }
-    format!("DO {tag} BEGIN\n  {body}\nEND {tag};")
+fn join<T: AsRef<str>>(
+    items: impl IntoIterator<Item = T>,
+    convert: impl Fn(&str) -> String,
+) -> String {
+    let items = items.into_iter().map(|item| convert(item.as_ref()));
+    items.collect::<Vec<_>>().join(", ")
 }
 
-fn quote_all<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let names: Vec<_> = names.into_iter().map(|name| quote(name)).collect();
-    names.join(", ")
+/// Quotes a table name that may include its schema.
+fn quote_table(name: &str) -> String {
+    match name.split_once('.') {
+        Some((schema, table)) => format!("{}.{}", quote(schema), quote(table)),
+        None => quote(name),
+    }
+}
+
+/// Replaces each `{name}` in a template with its value, and `{$}` with a dollar-quoting tag that no
+/// value contains.
+fn fill(template: &str, values: &[(&str, String)]) -> String {
+    let mut tag = "$do$".to_owned();
+    while values.iter().any(|(_, value)| value.contains(&tag)) {
+        tag.insert(1, '_');
+    }
+    let mut parts = template.split('{');
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |text, part| {
+        let (name, rest) = part.split_once('}').unwrap_or_default();
+        let value = values.iter().find(|(other, _)| *other == name);
+        text + value.map_or(&tag, |(_, value)| value) + rest
+    })
 }
 
 impl PostgresConfig {
-    /// Returns the quoted schema, if there is one, and the quoted table name with that schema.
-    fn source(&self) -> (Option<String>, String) {
-        match self.table.split_once('.') {
-            Some((schema, table)) => (
-                Some(quote(schema)),
-                format!("{}.{}", quote(schema), quote(table)),
-            ),
-            None => (None, quote(&self.table)),
-        }
+    /// Returns the select list of the identifier columns.
+    pub(super) fn identifier_columns(&self) -> String {
+        join(self.columns.keys(), |name| quote(name) + "::text")
     }
 
-    pub(super) fn audience_query(&self) -> String {
-        let columns = self.columns.keys().map(|name| quote(name) + "::text");
-        let columns = columns.collect::<Vec<_>>().join(", ");
-        let from = match &self.query {
-            Some(query) => format!("({}\n) AS audience", query.trim().trim_end_matches(';')),
-            None => self.source().1,
-        };
-        format!("SELECT {columns} FROM {from}")
+    /// Returns the quoted table, or the audience query with the alias `source`.
+    pub(super) fn audience_source(&self) -> String {
+        match &self.query {
+            Some(query) => format!("({}\n) AS source", query.trim().trim_end_matches(';')),
+            None => quote_table(&self.table),
+        }
     }
 
     /// Returns a condition that is true if a row has an identifier and all of them are allowed.
-    fn allowed_condition(&self, name: &str, source: &str) -> String {
-        let allowed = relation(name, "_allowed");
+    /// `is_allowed` builds the lookup from the identifier's type and value.
+    fn condition(&self, is_allowed: impl Fn(String, &str) -> String) -> String {
         let (mut present, mut conditions) = (Vec::new(), Vec::new());
         for (column, kind) in &self.columns {
-            let value = format!("{source}.{}::text COLLATE \"C\"", quote(column));
+            let (table, column) = (quote_table(&self.table), quote(column));
+            let value = format!("{table}.{column}::text COLLATE \"C\"");
             present.push(format!("coalesce({value}, '') <> ''"));
-            conditions.push(format!(
-                "(coalesce({value}, '') = '' OR EXISTS (\n    SELECT FROM {allowed} AS \
-                 refrain_allowed\n    WHERE refrain_allowed.identifier_type = {}\n      AND \
-                 refrain_allowed.identifier = {value}))",
-                literal(kind)
-            ));
+            let lookup = is_allowed(literal(kind), &value);
+            conditions.push(format!("(coalesce({value}, '') = '' OR {lookup})"));
         }
         format!(
-            "({})\n  AND {}",
+            "({})\n    AND {}",
             present.join(" OR "),
-            conditions.join("\n  AND ")
+            conditions.join("\n    AND ")
+        )
+    }
+
+    /// Returns the condition that prefers the [bitmap](super::bitmap), as a template for `format()`
+    /// whose argument is the key column.
+    fn bitmap_condition(&self, name: &str) -> String {
+        let escape = |text: String| text.replace('%', "%%");
+        let allows = relation(name, "_allows");
+        let lookups = escape(self.condition(|kind, value| format!("{allows}({kind}, {value})")));
+        let table = escape(quote_table(&self.table));
+        let [source, first, last, horizon, future, bits] =
+            ["source", "first", "last", "horizon", "future", "bits"]
+                .map(|field| format!("(SELECT {field} FROM {})", relation(name, "_bitmap")));
+        format!(
+            "CASE WHEN {table}.tableoid = {source}
+      AND {table}.%1$I BETWEEN {first} AND {last}
+      AND (xidsend({table}.xmin) < {horizon}
+        OR xidsend({table}.xmin) > {future})
+    THEN get_bit({bits}, {table}.%1$I - {first}) = 1
+    ELSE {lookups} END"
         )
     }
 
     pub fn sql(&self, name: &str) -> Result<String> {
-        let user = self.database().user()?;
-        let (role, (schema, source)) = (quote(&user), self.source());
-        let [view, decisions, status, allowed] =
-            ["", "_decisions", "_status", "_allowed"].map(|suffix| relation(name, suffix));
-        let (scope, columns) = (literal(&self.scope()), quote_all(self.columns.keys()));
-        let condition = self.allowed_condition(name, &source);
-        let freshness = self.freshness.as_secs();
-        let create_role = do_block(&format!(
-            "IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = {}) THEN\n    CREATE ROLE {role} \
-             LOGIN;\n  END IF;",
-            literal(&user)
-        ));
-        let mut sql = format!(
-            r#"-- Sets up the Refrain connector "{name}". Requires PostgreSQL 15 or later.
--- Run this script again after changing the connector's configuration. It revokes no grants.
-BEGIN;
-SET LOCAL client_min_messages = warning;
--- Queries would queue behind this script while it waits for a lock.
-SET LOCAL lock_timeout = '5s';
-
-{create_role}
-
-CREATE SCHEMA IF NOT EXISTS refrain_internal;
-
-CREATE TABLE IF NOT EXISTS {decisions} (
-  identifier_type text COLLATE "C" NOT NULL,
-  identifier text COLLATE "C" NOT NULL,
-  allowed boolean NOT NULL,
-  reason text NOT NULL,
-  PRIMARY KEY (identifier, identifier_type)
-);
-
-CREATE TABLE IF NOT EXISTS {status} (
-  singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
-  scope text NOT NULL,
-  writer uuid,
-  revision bigint,
-  fresh_until timestamptz NOT NULL DEFAULT '-infinity'
-);
-
--- Decisions for another namespace, purpose or region expire at once.
-DELETE FROM {status} WHERE scope <> {scope};
-INSERT INTO {status} (scope) VALUES ({scope}) ON CONFLICT DO NOTHING;
-UPDATE {status}
-SET fresh_until = least(fresh_until, clock_timestamp() + interval '{freshness} seconds');
-
--- The allowed identifiers. Empty unless the decisions are fresh.
-CREATE OR REPLACE VIEW {allowed} WITH (security_barrier) AS
-SELECT identifier_type, identifier FROM {decisions}
-WHERE allowed AND (SELECT fresh_until > clock_timestamp() FROM {status});
-
--- The connector's privileges.
-GRANT USAGE ON SCHEMA refrain_internal TO {role};
-GRANT SELECT, INSERT, UPDATE, DELETE ON {decisions} TO {role};
-GRANT SELECT, UPDATE (writer, revision, fresh_until) ON {status} TO {role};
-"#
-        );
+        let (user, source) = (self.database().user()?, quote_table(&self.table));
+        let [view, allowed, bitmap] = ["", "_allowed", "_bitmap"].map(|one| relation(name, one));
+        let condition = self.condition(|kind, value| {
+            format!(
+                "EXISTS (\n      SELECT FROM {allowed} AS refrain_allowed\n      WHERE \
+                 refrain_allowed.identifier_type = {kind}\n        AND \
+                 refrain_allowed.identifier = {value})"
+            )
+        });
+        let related: Vec<_> = self
+            .related_tables
+            .iter()
+            .map(|name| quote_table(name))
+            .collect();
+        // The connector locks the status before the other tables, as the script must.
+        let internal = ["_status", "_allowed", "_bitmap"].map(|suffix| relation(name, suffix));
+        let locked = [&source]
+            .into_iter()
+            .chain(&related)
+            .chain(&internal)
+            .chain([&view]);
+        let columns = self.columns.keys();
+        let columns = columns.chain(self.poll_column.iter().filter(|_| self.is_whole_table()));
+        let mut grants = String::new();
+        if let Some((schema, _)) = self.table.split_once('.').filter(|_| self.file.is_none()) {
+            grants = format!(
+                "GRANT USAGE ON SCHEMA {} TO {};\n",
+                quote(schema),
+                quote(&user)
+            );
+        }
         if self.query.is_some() {
-            writeln!(
-                sql,
-                "-- Also grant any other columns that the audience query reads."
-            )?;
+            grants += "-- Also grant any other columns that the audience query reads.\n";
         }
-        if self.file.is_none() {
-            if let Some(schema) = schema {
-                writeln!(sql, "GRANT USAGE ON SCHEMA {schema} TO {role};")?;
-            }
-            writeln!(sql, "GRANT SELECT ({columns}) ON {source} TO {role};")?;
-        }
-        if self.readers.is_empty() {
-            writeln!(sql, "\nDROP VIEW IF EXISTS {view};")?;
-        } else {
-            let (column, readers) = (quote(&self.view_column), quote_all(&self.readers));
-            writeln!(
-                sql,
-                "
--- The table with a column for the decision. Readers need their own access to the table.
-CREATE SCHEMA IF NOT EXISTS refrain;
-CREATE OR REPLACE VIEW {view} WITH (security_invoker) AS
-SELECT NOT (
-  {condition}
-) AS {column}, {source}.*
-FROM {source};
-GRANT USAGE ON SCHEMA refrain TO {readers};
-GRANT SELECT ON {view}, {allowed} TO {readers};"
-            )?;
-        }
-        Ok(sql + &self.row_security(name, &role, &condition)? + "\nCOMMIT;")
-    }
-
-    /// Returns the statements that replace the connector's row security policies.
-    fn row_security(&self, name: &str, role: &str, condition: &str) -> Result<String> {
-        let source = self.source().1;
-        let table = format!("{}::regclass", literal(&source));
-        // Connector names contain no colon, so two connectors never share a policy name.
-        let [policy, guard, audience_policy] =
-            ["", ":guard", ":audience"].map(|suffix| quote(&format!("refrain:{name}{suffix}")));
-        let mut sql = format!(
-            "
-DROP POLICY IF EXISTS {policy} ON {source};
-DROP POLICY IF EXISTS {guard} ON {source};
-DROP POLICY IF EXISTS {audience_policy} ON {source};
-"
+        let mut values = vec![
+            ("name", name.to_owned()),
+            ("role", quote(&user)),
+            ("role_name", literal(&user)),
+            ("scope", literal(&self.scope())),
+            ("layout", literal(&self.layout())),
+            ("freshness", self.freshness.as_secs().to_string()),
+            ("raises", (self.when_stale == WhenStale::Error).to_string()),
+            ("reads_table", self.file.is_none().to_string()),
+            ("is_whole_table", self.is_whole_table().to_string()),
+            // The table may grow before the script is applied again.
+            ("max_keys", (MAX_BITMAP_KEYS / 4 * 3).to_string()),
+            ("locked", join(locked, literal)),
+            ("related", join(&related, literal)),
+            ("restricted_names", join(&self.restricted_roles, literal)),
+            ("readers", literal(&join(&self.readers, quote))),
+            ("granted", literal(&format!("{allowed}, {bitmap}"))),
+            ("columns", join(columns, quote)),
+            ("condition", literal(&condition)),
+            ("bitmap_condition", literal(&self.bitmap_condition(name))),
+            ("view_name", literal(&view)),
+            ("view_column", literal(&self.view_column)),
+            ("source_name", literal(&source)),
+            ("source", source),
+            ("view", view),
+            ("grants", grants),
+        ];
+        let internal = [
+            "decisions",
+            "status",
+            "chunks",
+            "allowed",
+            "bitmap",
+            "stale",
+            "allows",
+        ];
+        values.extend(internal.map(|suffix| (suffix, relation(name, &format!("_{suffix}")))));
+        let template = concat!(
+            include_str!("script/tables.sql"),
+            "{grants}",
+            include_str!("script/rules.sql")
         );
-        if self.file.is_none() {
-            writeln!(
-                sql,
-                "CREATE POLICY {audience_policy} ON {source} FOR SELECT TO {role} USING (true);"
-            )?;
-        }
-        if self.restricted_roles.is_empty() {
-            let disable = do_block(&format!(
-                "IF ARRAY(SELECT polname::text FROM pg_policy WHERE polrelid = {table}
-      AND polname NOT LIKE 'refrain:%:audience') = '{{refrain_unrestricted}}' THEN
-    DROP POLICY refrain_unrestricted ON {source};
-    ALTER TABLE {source} DISABLE ROW LEVEL SECURITY;
-  END IF;"
-            ));
-            writeln!(
-                sql,
-                "-- Disables row security if this script enabled it and no policy needs it.\n{disable}"
-            )?;
-            return Ok(sql);
-        }
-        let enable = do_block(&format!(
-            "IF NOT (SELECT relrowsecurity FROM pg_class WHERE oid = {table}) THEN
-    ALTER TABLE {source} ENABLE ROW LEVEL SECURITY;
-    DROP POLICY IF EXISTS refrain_unrestricted ON {source};
-    CREATE POLICY refrain_unrestricted ON {source} USING (true);
-  END IF;"
-        ));
-        let roles = self.restricted_roles.iter().map(|role| literal(role));
-        let check_children = do_block(&format!(
-            "DECLARE exposed record; BEGIN
-    FOR exposed IN WITH RECURSIVE children (child) AS (
-      SELECT inhrelid FROM pg_inherits WHERE inhparent = {table}
-      UNION SELECT inhrelid FROM pg_inherits JOIN children ON inhparent = child
-    ) SELECT reader, child::regclass FROM children, unnest(ARRAY[{}]) AS reader
-    WHERE has_any_column_privilege(reader, child, 'SELECT') LOOP
-      RAISE 'revoke the access of % to %, which bypasses the policy', exposed.reader, exposed.child;
-    END LOOP;
-  END;",
-            roles.collect::<Vec<_>>().join(", ")
-        ));
-        writeln!(
-            sql,
-            "-- Policies do not apply to queries that name a partition or a child table.
-{check_children}
--- Enables row security. The policy refrain_unrestricted preserves the access of other
--- roles. Drop it before you add a permissive policy, which would otherwise have no effect.
-{enable}
-GRANT SELECT ON {allowed} TO {roles};
-CREATE POLICY {policy} ON {source} AS RESTRICTIVE FOR SELECT TO {roles} USING (
-  {condition}
-);
--- Hides all rows if a DROP ... CASCADE removes the policy above.
-CREATE POLICY {guard} ON {source} AS RESTRICTIVE FOR SELECT TO {roles} USING (
-  EXISTS (SELECT FROM pg_catalog.pg_policy WHERE polrelid = {table} AND polname = 'refrain:{name}')
-);",
-            allowed = relation(name, "_allowed"),
-            roles = quote_all(&self.restricted_roles),
-        )?;
-        Ok(sql)
+        Ok(fill(template.trim_end(), &values))
     }
 }

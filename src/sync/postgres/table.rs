@@ -4,25 +4,31 @@
 //! verifies it in every transaction, which fences off a former writer even behind a connection
 //! pooler.
 
-use std::{pin::pin, time::SystemTime};
+use std::{cell::RefCell, pin::pin, rc::Rc, time::SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use tokio_postgres::{Error, binary_copy::BinaryCopyInWriter, types::Type};
+use async_stream::try_stream;
+use futures::TryStreamExt as _;
+use refrain_client::Client;
+use tokio_postgres::{Error, Transaction, binary_copy::BinaryCopyInWriter, types::Type};
 
 use super::{
-    PostgresConfig,
+    PostgresConfig, Source,
+    bitmap::{Bitmap, Header},
     connect::{Connection, bounded, describe, redact},
+    link::Linker,
     sql::relation,
 };
 use crate::{
     limits,
+    status::Status,
     target::{Batches, Change, Key, Outcome, Stored, Target},
 };
 
 /// The first key of the advisory lock. The second is the table's OID.
 const LOCK_CLASS: i32 = 0x7265_6672;
 
-const SETUP_HINT: &str = "apply the output of `refrain sync sql` to the database";
+pub const SETUP_HINT: &str = "apply the output of `refrain sync sql` to the database";
 const FENCED: &str = "another connector or the setup script has taken over the table";
 
 pub struct Table<'a> {
@@ -30,7 +36,12 @@ pub struct Table<'a> {
     connection: Connection,
     decisions: String,
     status: String,
+    chunks: String,
+    /// The writer's ID. Empty in a dry run.
     writer: String,
+    bitmap: Rc<RefCell<Bitmap>>,
+    /// Whether the database may contain a bitmap of this writer.
+    has_bitmap: bool,
 }
 
 impl<'a> Table<'a> {
@@ -40,7 +51,10 @@ impl<'a> Table<'a> {
             connection: config.database().connect().await?,
             decisions: relation(name, "_decisions"),
             status: relation(name, "_status"),
+            chunks: relation(name, "_chunks"),
             writer: String::new(),
+            bitmap: Rc::default(),
+            has_bitmap: false,
         };
         let (client, timeout) = (
             &table.connection.client,
@@ -50,7 +64,8 @@ impl<'a> Table<'a> {
             // The server ends the session of a connector that hangs, which releases the lock.
             let settings = format!(
                 "SET statement_timeout = {timeout}; SET idle_session_timeout = {timeout}; SET \
-                 idle_in_transaction_session_timeout = {timeout}"
+                 idle_in_transaction_session_timeout = {timeout}; SET \
+                 default_transaction_read_only = off"
             );
             client.batch_execute(&settings).await.map_err(describe)?;
             let query = format!("SELECT scope FROM {}", table.status);
@@ -91,17 +106,73 @@ impl<'a> Table<'a> {
         .await
     }
 
-    /// Applies the changes in one transaction. Returns `false` if this writer was fenced off.
-    async fn apply(&mut self, changes: &[Change]) -> Result<bool, Error> {
-        let (decisions, transaction) =
-            (&self.decisions, self.connection.client.transaction().await?);
-        let fence = format!(
-            "SELECT FROM {} WHERE writer::text = $1 FOR UPDATE",
-            self.status
-        );
-        if transaction.execute(&fence, &[&self.writer]).await? != 1 {
+    /// Returns the reader of the audience. It writes only if this table is locked.
+    pub fn source(&self, client: &Client, status: &Rc<Status>) -> Rc<Source> {
+        let is_writer = !self.writer.is_empty();
+        Rc::new(Source {
+            config: self.config.clone(),
+            client: client.clone(),
+            status: Rc::clone(status),
+            status_table: self.status.clone(),
+            linker: (is_writer && self.config.link_identifiers).then(Linker::default),
+            bitmap: is_writer.then(|| Rc::clone(&self.bitmap)),
+        })
+    }
+
+    /// Stores the bitmap of the last run. Returns `false` if this writer was fenced off.
+    async fn publish(&mut self) -> Result<bool, Error> {
+        let published = self.bitmap.borrow_mut().publish();
+        if published.is_none() && !self.has_bitmap {
+            return Ok(true);
+        }
+        let (status, transaction) = (&self.status, self.connection.client.transaction().await?);
+        if !is_writer(&transaction, status, &self.writer).await? {
             return Ok(false);
         }
+        let clear = format!("UPDATE {status} SET bitmap_writer = NULL");
+        transaction.execute(&clear, &[]).await?;
+        self.has_bitmap = published.is_some();
+        if let Some((header, chunks)) = published {
+            let trim = format!(
+                "DELETE FROM {} WHERE chunk NOT BETWEEN $1 AND $2",
+                self.chunks
+            );
+            let [first, last] = header.chunks();
+            transaction.execute(&trim, &[&first, &last]).await?;
+            chunks.store(&transaction, &self.chunks).await?;
+            // The script may have been applied, or the table swapped, during the run.
+            let update = format!(
+                "UPDATE {status} SET bitmap_writer = writer, bitmap_table = $1, \
+                 bitmap_horizon = $2::text::xid8, bitmap_first = $3, bitmap_last = $4 \
+                 WHERE key_column = $5 AND layout = $6 AND to_regclass($7)::oid = $1"
+            );
+            let (layout, table) = (self.config.layout(), self.config.audience_source());
+            let Header {
+                key_column,
+                table_oid,
+                horizon,
+                first,
+                last,
+            } = &header;
+            transaction
+                .execute(
+                    &update,
+                    &[table_oid, horizon, first, last, key_column, &layout, &table],
+                )
+                .await?;
+        }
+        transaction.commit().await.map(|()| true)
+    }
+
+    /// Applies the changes in one transaction. Returns `false` if this writer was fenced off.
+    async fn apply(&mut self, changes: &[Change]) -> Result<bool, Error> {
+        let chunks = self.bitmap.borrow_mut().apply(changes);
+        let (decisions, transaction) =
+            (&self.decisions, self.connection.client.transaction().await?);
+        if !is_writer(&transaction, &self.status, &self.writer).await? {
+            return Ok(false);
+        }
+        chunks.store(&transaction, &self.chunks).await?;
         let (mut added, mut updated, mut removed) = (Vec::new(), Vec::new(), Vec::new());
         for Change { key, before, after } in changes {
             match (before, after) {
@@ -152,6 +223,16 @@ impl<'a> Table<'a> {
     }
 }
 
+/// Locks the status row, if it still names `writer`.
+async fn is_writer(
+    transaction: &Transaction<'_>,
+    status: &str,
+    writer: &str,
+) -> Result<bool, Error> {
+    let fence = format!("SELECT FROM {status} WHERE writer::text = $1 FOR UPDATE");
+    Ok(transaction.execute(&fence, &[&writer]).await? == 1)
+}
+
 fn split<'a>(keys: impl Iterator<Item = &'a Key>) -> (Vec<&'a str>, Vec<&'a str>) {
     keys.map(|key| (key.kind.as_str(), key.value.as_str()))
         .unzip()
@@ -159,17 +240,34 @@ fn split<'a>(keys: impl Iterator<Item = &'a Key>) -> (Vec<&'a str>, Vec<&'a str>
 
 impl Target for Table<'_> {
     fn scan(&self) -> Batches<(Key, Stored)> {
-        let columns = "identifier_type, identifier, allowed, reason";
-        let query = format!("SELECT {columns} FROM {}", self.decisions);
-        self.config.database().read(query, |row, entries| {
-            let (kind, value) = (row.try_get(0)?, row.try_get(1)?);
-            let outcome = Outcome::parse(row.try_get(2)?, row.try_get(3)?);
-            entries.push((
-                Key { kind, value },
-                outcome.map_or(Stored::Unknown, Stored::Is),
-            ));
-            Ok(())
+        let columns = "identifier_type, identifier, allowed, reason".to_owned();
+        let (database, table) = (self.config.database(), self.decisions.clone());
+        let bitmap = Rc::clone(&self.bitmap);
+        Box::pin(try_stream! {
+            let mut pages = database.connect().await?.read_table(columns, table);
+            while let Some(rows) = pages.try_next().await? {
+                let mut entries = Vec::with_capacity(rows.len());
+                for row in rows {
+                    let key = Key { kind: row.try_get(0)?, value: row.try_get(1)? };
+                    let outcome = Outcome::parse(row.try_get(2)?, row.try_get(3)?);
+                    // The mirror writes a decision again if this read is outdated.
+                    if !outcome.is_some_and(|outcome| outcome.allowed) {
+                        bitmap.borrow_mut().deny(&key);
+                    }
+                    entries.push((key, outcome.map_or(Stored::Unknown, Stored::Is)));
+                }
+                yield entries;
+            }
         })
+    }
+
+    async fn finish_run(&mut self) -> Result<()> {
+        let is_writer = bounded(async { self.publish().await.map_err(describe) });
+        ensure!(
+            is_writer.await.context("cannot write the row bitmap")?,
+            FENCED
+        );
+        Ok(())
     }
 
     async fn write(&mut self, changes: &[Change]) -> Result<()> {

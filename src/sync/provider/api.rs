@@ -13,15 +13,23 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderValue, Method};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use refrain_net::{http as net, tls::Trust};
 use reqwest::{Client, Request, Url};
 use serde_json::Value;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use super::{event::now, sigv4, webhook::Response};
+use super::{
+    aws,
+    event::now,
+    rate_limit::{RateLimiter, requested_pause},
+    sigv4,
+    webhook::Response,
+};
 use crate::{limits, status::Status};
+
+pub const NOT_FOUND: &str = "the provider returned HTTP 404; check the connector's settings";
 
 /// Every character that RFC 3986 does not call unreserved.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -40,8 +48,7 @@ pub enum Auth {
     Header(&'static str),
     Aws {
         region: String,
-        key_id: String,
-        session_token_file: Option<PathBuf>,
+        source: aws::Source,
     },
 }
 
@@ -55,31 +62,51 @@ pub struct Settings {
     pub interval: Duration,
 }
 
+/// A handle to the provider's API. Clones share the connections and the rate limit.
+#[derive(Clone)]
 pub struct Api {
-    settings: Settings,
-    status: Rc<Status>,
+    settings: Rc<Settings>,
+    pub status: Rc<Status>,
+    pub limiter: Rc<RateLimiter>,
     /// The client for loopback hosts, which ignores proxy variables.
     direct: Client,
     remote: Client,
-    next_request_at: Cell<Instant>,
+    is_urgent: bool,
+    /// The time of this handle's first request.
+    first_turn: Cell<Option<Instant>>,
 }
 
-/// One page of a listing, and the cursor of the next page if there is one.
-pub type Page<T> = (Vec<T>, Option<String>);
-
 impl Api {
-    pub fn new(settings: Settings, status: Rc<Status>) -> Result<Self> {
+    pub fn new(settings: Settings, status: Rc<Status>, limiter: Rc<RateLimiter>) -> Result<Self> {
         let builder = || {
             let builder = net::builder(&Trust::default())?.pool_max_idle_per_host(2);
-            anyhow::Ok(builder.timeout(limits::PROVIDER_TIMEOUT))
+            anyhow::Ok(builder.read_timeout(limits::PROVIDER_READ_TIMEOUT))
         };
         Ok(Self {
-            settings,
+            settings: Rc::new(settings),
             status,
+            limiter,
             direct: builder()?.build()?,
             remote: net::with_env_proxy(builder()?).build()?,
-            next_request_at: Cell::new(Instant::now()),
+            is_urgent: false,
+            first_turn: Cell::new(None),
         })
+    }
+
+    /// Returns a new handle, whose requests overtake the others if `is_urgent` is set.
+    pub fn with_priority(&self, is_urgent: bool) -> Self {
+        Self {
+            is_urgent,
+            first_turn: Cell::new(None),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the time since this handle's first request.
+    pub fn elapsed(&self) -> Duration {
+        self.first_turn
+            .get()
+            .map_or(Duration::ZERO, |at| at.elapsed())
     }
 
     pub fn secret(&self, file: &Path) -> Result<String> {
@@ -117,55 +144,39 @@ impl Api {
         Ok(Request::new(Method::GET, url))
     }
 
-    /// Reads a JSON document, retrying after temporary failures. Returns `None` for status 404.
-    pub async fn find(&self, request: Request) -> Result<Option<Value>> {
+    /// Starts a read, retrying after temporary failures. Returns `None` for status 404.
+    pub(super) async fn open(&self, request: Request) -> Result<Option<reqwest::Response>> {
         let mut attempt = 0;
         let response = loop {
             self.wait_for_turn().await;
             let copy = request.try_clone().context("the request cannot be retried");
-            let result = self.send(copy?).await;
+            let result = self.execute(copy?).await;
             attempt += 1;
-            let is_final = |response: &Response| response.status < 500 && response.status != 429;
-            if attempt == limits::PROVIDER_ATTEMPTS || result.as_ref().is_ok_and(is_final) {
+            let status = result.as_ref().map(|response| response.status().as_u16());
+            let is_final = status.is_ok_and(|status| status < 500 && status != 429);
+            if attempt == limits::PROVIDER_ATTEMPTS || is_final {
                 break result?;
             }
             sleep(backoff(attempt)).await;
         };
-        if response.status == 404 {
-            return Ok(None);
+        match response.status().as_u16() {
+            404 => Ok(None),
+            status => check_status(status).map(|()| Some(response)),
         }
-        check_status(&response)?;
-        parse_json(&response).map(Some)
+    }
+
+    /// Reads a JSON document. Returns `None` for status 404.
+    pub async fn find(&self, mut request: Request) -> Result<Option<Value>> {
+        *request.timeout_mut() = Some(limits::PROVIDER_READ_TIMEOUT);
+        let Some(response) = self.open(request).await? else {
+            return Ok(None);
+        };
+        parse_json(&receive(response, limits::MAX_PROVIDER_RESPONSE_BYTES).await?).map(Some)
     }
 
     /// Like [`Self::find`], but fails for status 404.
     pub async fn read(&self, request: Request) -> Result<Value> {
-        let found = self.find(request).await?;
-        found.context("the provider returned HTTP 404; check the connector's settings")
-    }
-
-    /// Reads all pages of a listing.
-    pub async fn read_all<T>(
-        &self,
-        read_page: impl AsyncFn(Option<String>) -> Result<Page<T>>,
-    ) -> Result<Vec<T>> {
-        let (mut all, mut cursor, mut logged_at) = (Vec::new(), None, Instant::now());
-        for _ in 0..limits::MAX_PAGES {
-            let (items, next) = read_page(cursor.clone()).await?;
-            all.extend(items);
-            if next.is_none() {
-                return Ok(all);
-            }
-            ensure!(next != cursor, "the provider returned the same page twice");
-            ensure!(all.len() <= limits::MAX_POLLED_ROWS, "too many rows");
-            cursor = next;
-            if logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
-                logged_at = Instant::now();
-                self.status
-                    .log(&format!("read {} provider rows", all.len()));
-            }
-        }
-        bail!("the listing has more than {} pages", limits::MAX_PAGES)
+        self.find(request).await?.context(NOT_FOUND)
     }
 
     /// Returns the minimum time between two requests.
@@ -175,56 +186,51 @@ impl Api {
 
     /// Waits until the rate limit permits a request, and reserves it.
     pub async fn wait_for_turn(&self) {
-        while self.next_request_at.get() > Instant::now() {
-            sleep_until(self.next_request_at.get()).await;
-        }
-        self.pause(self.settings.interval);
+        self.limiter.wait(self.is_urgent, self.interval()).await;
+        (self.first_turn).set(self.first_turn.get().or(Some(Instant::now())));
     }
 
-    fn pause(&self, duration: Duration) {
-        let until = Instant::now() + duration.min(limits::MAX_PROVIDER_PAUSE);
-        (self.next_request_at).set(until.max(self.next_request_at.get()));
-    }
-
-    /// Sends an authenticated request once. Call [`Self::wait_for_turn`] first.
+    /// Sends a write once. Call [`Self::wait_for_turn`] first.
     pub async fn send(&self, mut request: Request) -> Result<Response> {
-        self.authenticate(&mut request)?;
-        let json = HeaderValue::from_static("application/json");
-        request.headers_mut().insert("accept", json);
-        self.pause(self.settings.interval);
-        let sent = self.exchange(request, limits::MAX_PROVIDER_RESPONSE_BYTES);
-        let (response, headers) = sent.await?;
-        self.pause(requested_pause(response.status, &headers));
-        Ok(response)
+        *request.timeout_mut() = Some(limits::PROVIDER_TIMEOUT);
+        receive(
+            self.execute(request).await?,
+            limits::MAX_PROVIDER_RESPONSE_BYTES,
+        )
+        .await
     }
 
     /// Sends a request to another server, without credentials or a rate limit.
     pub async fn send_external(&self, request: Request) -> Result<Response> {
-        let sent = self.exchange(request, limits::MAX_WEBHOOK_BYTES as u64);
-        Ok(sent.await?.0)
+        receive(
+            self.exchange(request).await?,
+            limits::MAX_WEBHOOK_BYTES as u64,
+        )
+        .await
     }
 
-    async fn exchange(&self, request: Request, max_bytes: u64) -> Result<(Response, HeaderMap)> {
+    async fn execute(&self, mut request: Request) -> Result<reqwest::Response> {
+        self.authenticate(&mut request).await?;
+        let json = HeaderValue::from_static("application/json");
+        request.headers_mut().insert("accept", json);
+        self.limiter.delay(self.interval());
+        let response = self.exchange(request).await?;
+        let until = requested_pause(response.status().as_u16(), response.headers(), now());
+        self.limiter.pause_until(until);
+        Ok(response)
+    }
+
+    async fn exchange(&self, request: Request) -> Result<reqwest::Response> {
         let client = if is_loopback(request.url()) {
             &self.direct
         } else {
             &self.remote
         };
         let response = client.execute(request).await;
-        let response =
-            response.map_err(|error| anyhow!("request failed: {}", net::cause(error)))?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let content_type = headers.get("content-type").map(HeaderValue::to_str);
-        let body = net::read(response, max_bytes).await;
-        let response = Response {
-            status,
-            content_type: (content_type.and_then(Result::ok).unwrap_or("text/plain")).to_owned(),
-            body: body.map_err(anyhow::Error::msg)?.into(),
-        };
-        Ok((response, headers))
+        response.map_err(|error| anyhow!("request failed: {}", net::cause(error)))
     }
 
-    fn authenticate(&self, request: &mut Request) -> Result<()> {
+    async fn authenticate(&self, request: &mut Request) -> Result<()> {
         let (name, value) = match &self.settings.auth {
             Auth::None => return Ok(()),
             Auth::Bearer => ("authorization", format!("Bearer {}", self.key()?)),
@@ -233,23 +239,23 @@ impl Api {
                 ("authorization", format!("Basic {credentials}"))
             }
             Auth::Header(name) => (*name, self.key()?),
-            Auth::Aws {
-                region,
-                key_id,
-                session_token_file,
-            } => {
-                let token = session_token_file.as_ref().map(|file| self.secret(file));
-                let credentials = sigv4::Credentials {
-                    region,
-                    key_id,
-                    secret: &self.key()?,
-                    session_token: token.transpose()?,
-                };
-                return sigv4::sign(request, &credentials, now());
+            Auth::Aws { region, source } => {
+                let credentials = source.credentials(self, region).await?;
+                return sigv4::sign(request, region, &credentials, now());
             }
         };
         set_header(request, name, &value)
     }
+}
+
+async fn receive(response: reqwest::Response, max_bytes: u64) -> Result<Response> {
+    let (status, headers) = (response.status().as_u16(), response.headers().clone());
+    let body = net::read(response, max_bytes).await;
+    Ok(Response {
+        status,
+        headers,
+        body: body.map_err(anyhow::Error::msg)?.into(),
+    })
 }
 
 /// Reads a secret anew, so that it can be rotated.
@@ -287,15 +293,15 @@ pub fn with_json(mut request: Request, body: &Value) -> Request {
     request
 }
 
-pub fn check_status(response: &Response) -> Result<()> {
-    match response.status {
+pub fn check_status(status: u16) -> Result<()> {
+    match status {
         200..=299 => Ok(()),
-        status @ (401 | 403) => {
+        401 | 403 => {
             bail!(
                 "the provider returned HTTP {status}; check the credentials and their permissions"
             )
         }
-        status => bail!("the provider returned HTTP {status}"),
+        _ => bail!("the provider returned HTTP {status}"),
     }
 }
 
@@ -304,37 +310,7 @@ pub fn parse_json(response: &Response) -> Result<Value> {
     parsed.map_err(|_| anyhow!("the provider's response is not JSON"))
 }
 
-/// Returns the rows of a listing. Anything but an array is an error instead of an empty listing.
-pub fn rows(value: &Value) -> Result<&[Value]> {
-    let rows = value.as_array().map(Vec::as_slice);
-    rows.context("the provider's response lacks the expected list")
-}
-
-/// Returns the cursor that follows a page of an offset-based listing. A short page is not
-/// necessarily the last one.
-pub fn next_offset(cursor: Option<&str>, page: &[Value]) -> Option<String> {
-    let offset: usize = cursor.map_or(0, |cursor| cursor.parse().unwrap_or_default());
-    (!page.is_empty()).then(|| (offset + page.len()).to_string())
-}
-
 /// Returns the delay after a number of consecutive failures.
 pub fn backoff(failures: u32) -> Duration {
     Duration::from_millis(250 << failures.min(7))
-}
-
-/// Returns the time for which the provider asks its clients to wait.
-fn requested_pause(status: u16, headers: &HeaderMap) -> Duration {
-    let header = |name| headers.get(name)?.to_str().ok();
-    let number = |name| header(name)?.parse::<u64>().ok();
-    let is_exhausted = status == 429 || number("x-ratelimit-remaining") == Some(0);
-    let reset = number("x-ratelimit-reset").filter(|_| is_exhausted);
-    // Providers send either seconds or milliseconds since the epoch.
-    let reset = reset.map(|time| if time < 1 << 37 { time * 1_000 } else { time });
-    let reset = reset.map(|time| Duration::from_millis(time.saturating_sub(now())));
-    let default = if status == 429 {
-        backoff(2)
-    } else {
-        Duration::ZERO
-    };
-    (number("retry-after").map(Duration::from_secs).or(reset)).unwrap_or(default)
 }

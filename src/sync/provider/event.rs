@@ -25,8 +25,12 @@ pub enum Kind {
     Suppressed,
     /// The end of a suppression.
     Resubscribe,
-    /// A text message that may be an opt-out.
+    /// A suppression because mail is undeliverable. It is not an opt-out, but may hide one.
+    Bounced,
+    /// A text message that is likely to be an opt-out.
     Doubtful,
+    /// A text message that is not clearly harmless.
+    Unrecognized,
 }
 
 /// The part of a provider's mail or messages that a suppression stops.

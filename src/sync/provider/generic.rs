@@ -7,7 +7,6 @@ use async_trait::async_trait;
 use aws_lc_rs::hmac::HMAC_SHA256;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Method;
-use refrain_base::clock::{Entropy as _, SystemEntropy};
 use refrain_domain::IdentifierType;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +14,7 @@ use serde_json::{Value, json};
 use super::{
     api::{Api, parse_url, set_header, with_json},
     event::{Event, Kind, Scope, Time, now, rfc3339, text},
-    interface::{Polling, Profile, Provider},
+    interface::{Polling, Profile, Provider, Write},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, is_equal, mac, require, unbase64,
         unhex,
@@ -167,7 +166,7 @@ impl Provider for Generic {
         Ok(events.into())
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
         let settings = self.url.as_ref().zip(self.url_secret_file.as_ref());
         let ((url, file), time) = (settings.context("`url` is required")?, now());
         let body = json!({
@@ -175,17 +174,15 @@ impl Provider for Generic {
             "timestamp": rfc3339(time),
             "data": {
                 "identifier_type": self.profile().identifier_type,
-                "identifier": addresses.concat(),
+                "identifier": write.addresses.concat(),
                 "namespace": self.subject.0,
                 "purpose": self.subject.1,
             },
         });
-        let mut id = [0; 16];
-        SystemEntropy.fill(&mut id);
-        let (id, timestamp) = (hex::encode(id), (time / 1_000).to_string());
-        let signature = sign(api, file, &id, &timestamp, body.to_string().as_bytes())?;
+        let (id, timestamp) = (write.id, (time / 1_000).to_string());
+        let signature = sign(api, file, id, &timestamp, body.to_string().as_bytes())?;
         let mut request = reqwest::Request::new(Method::POST, parse_url("url", url)?);
-        set_header(&mut request, "webhook-id", &id)?;
+        set_header(&mut request, "webhook-id", id)?;
         set_header(&mut request, "webhook-timestamp", &timestamp)?;
         set_header(&mut request, "webhook-signature", &signature)?;
         Ok(Some(with_json(request, &body)))

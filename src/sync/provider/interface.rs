@@ -4,10 +4,12 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, bail};
 use async_trait::async_trait;
+use futures::{StreamExt as _, stream};
 
 use super::{
-    api::{Api, Auth, Page},
+    api::{Api, Auth},
     event::{Event, Scope},
+    listing::{Listing, Page},
     webhook::{Delivery, Rejection, Request, Response},
 };
 
@@ -18,7 +20,7 @@ pub enum Polling {
     None,
     /// A log of messages that can be read from a given time.
     Log,
-    /// A suppression list that can only be read in full.
+    /// A suppression list that each poll reads in full, unless [`Provider::can_filter`] is set.
     Full,
     /// A suppression list that can also be read from a given time.
     Incremental,
@@ -30,6 +32,12 @@ pub struct Profile {
     pub auth: Auth,
     /// The scope that corresponds to the connector's purpose, and to which it writes.
     pub scope: Scope,
+    /// Another scope that corresponds to the connector's purpose, unless `scopes` maps it.
+    pub second_scope: Option<Scope>,
+    /// Whether named scopes are separate choices of a person, unlike the numbers of a sender.
+    pub has_topics: bool,
+    /// Whether the names of scopes are case-insensitive.
+    pub ignores_case: bool,
     pub polling: Polling,
     pub identifier_type: String,
     /// The maximum number of addresses in one write.
@@ -39,7 +47,7 @@ pub struct Profile {
     pub echo_margin: Duration,
     /// Whether the provider can list its own contacts as an audience.
     pub has_contacts: bool,
-    /// Whether a write updates a contact, so that status 404 leaves nothing to suppress.
+    /// Whether a write updates a contact, so that status 404 means that the contact is missing.
     pub updates_contacts: bool,
     /// Whether a write replaces a record that holds the suppressions of other scopes too.
     pub replaces_records: bool,
@@ -56,6 +64,9 @@ impl Default for Profile {
         Self {
             auth: Auth::None,
             scope: Scope::Account,
+            second_scope: None,
+            has_topics: true,
+            ignores_case: false,
             polling: Polling::Incremental,
             identifier_type: "email".to_owned(),
             batch: 1,
@@ -89,6 +100,17 @@ impl Poll {
     }
 }
 
+/// A request to suppress addresses.
+#[derive(Clone, Copy)]
+pub struct Write<'a> {
+    /// Between 1 and [`Profile::batch`] addresses.
+    pub addresses: &'a [String],
+    /// An ID that is the same for each attempt to send one opt-out.
+    pub id: &'a str,
+    /// Whether a missing contact may be created.
+    pub may_create: bool,
+}
+
 #[async_trait(?Send)]
 pub trait Provider {
     fn profile(&self) -> Profile;
@@ -107,8 +129,13 @@ pub trait Provider {
         Ok(Response::text(200, "OK"))
     }
 
-    async fn poll(&self, _: &Api, _: Poll) -> Result<Vec<Event>> {
-        bail!("this provider cannot be polled")
+    fn poll<'a>(&'a self, _: &'a Api, _: Poll) -> Listing<'a, Event> {
+        stream::empty().boxed_local()
+    }
+
+    /// Returns whether polls between full runs should read only a part of a `Full` listing.
+    fn can_filter(&self) -> bool {
+        false
     }
 
     /// Returns whether the suppression of an address began after a given time. Required for events
@@ -122,9 +149,14 @@ pub trait Provider {
         bail!("this provider has no contacts")
     }
 
-    /// Builds the request that suppresses 1 to [`Profile::batch`] addresses, without sending it.
-    /// Returns `None` if the provider has no such contact.
-    async fn prepare(&self, _: &Api, _addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    /// Reads one page of the addresses that a write can find, if it cannot create the others.
+    async fn writable(&self, _: &Api, _cursor: Option<String>) -> Result<Option<Page<String>>> {
+        Ok(None)
+    }
+
+    /// Builds the request for a write, without sending it. Returns `None` if the provider has no
+    /// such contact.
+    async fn prepare(&self, _: &Api, _: Write<'_>) -> Result<Option<reqwest::Request>> {
         bail!("this provider does not support writes")
     }
 

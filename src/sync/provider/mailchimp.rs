@@ -3,17 +3,20 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
+use async_stream::try_stream;
 use async_trait::async_trait;
 use aws_lc_rs::hmac::HMAC_SHA256;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    api::{Api, Auth, Page, next_offset, rows, with_json},
+    api::{Api, Auth, with_json},
     event::{Event, Kind, Scope, Time, now, rfc3339, text},
-    interface::{Poll, Profile, Provider},
+    interface::{Poll, Profile, Provider, Write},
+    listing::{Listing, Page, next_offset, rows},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, form, is_equal, mac, require, unhex,
     },
@@ -33,7 +36,8 @@ impl Mailchimp {
         filter: &[(&str, &str)],
         offset: Option<String>,
     ) -> Result<Page<Value>> {
-        let fields = "members.email_address,members.status,members.last_changed,total_items";
+        let fields = "members.email_address,members.status,members.last_changed,\
+                      members.unsubscribe_reason,total_items";
         let page = [
             ("count", "1000"),
             ("offset", offset.as_deref().unwrap_or("0")),
@@ -45,26 +49,47 @@ impl Mailchimp {
         Ok((members.to_vec(), next_offset(offset.as_deref(), members)))
     }
 
-    async fn unsubscribed(&self, api: &Api, since: Option<u64>) -> Result<Vec<Event>> {
-        let since = since
-            .map(rfc3339)
-            .unwrap_or_default()
-            .replace('Z', "+00:00");
-        let filter = [("status", "unsubscribed"), ("unsubscribed_since", &*since)];
-        let event = |member: &Value| {
-            let (address, time) = (&member["email_address"], &member["last_changed"]);
-            Event::new(
-                Kind::Suppressed,
-                address,
-                Scope::Named(self.list.clone()),
-                time,
-            )
-        };
-        api.read_all(async |offset| {
+    fn event(&self, member: &Value) -> Event {
+        let (address, time) = (&member["email_address"], &member["last_changed"]);
+        Event::new(
+            Kind::Suppressed,
+            address,
+            Scope::Named(self.list.clone()),
+            time,
+        )
+    }
+
+    fn unsubscribed<'a>(&'a self, api: &'a Api, since: Option<u64>) -> Listing<'a, Event> {
+        let since = since.map(rfc3339).unwrap_or_default();
+        let since = since.replace('Z', "+00:00");
+        api.pages(async move |offset| {
+            let filter = [("status", "unsubscribed"), ("unsubscribed_since", &*since)];
             let (members, next) = self.members(api, &filter, offset).await?;
-            Ok((members.iter().map(event).collect(), next))
+            Ok((
+                members.iter().map(|member| self.event(member)).collect(),
+                next,
+            ))
         })
-        .await
+    }
+
+    /// Lists the archived members who had unsubscribed. Archiving replaces the status, so only the
+    /// reason reveals an unsubscribe. The other archived members are reported as unverified.
+    fn archived<'a>(&'a self, api: &'a Api) -> Listing<'a, Event> {
+        Box::pin(try_stream! {
+            let filter = [("status", "archived")];
+            let mut pages = api.pages(async |offset| self.members(api, &filter, offset).await);
+            let mut unverified = 0;
+            while let Some(mut members) = pages.try_next().await? {
+                members.retain(|member| member["status"] == "archived");
+                unverified += members.len();
+                members.retain(|member| !text(&member["unsubscribe_reason"]).is_empty());
+                unverified -= members.len();
+                yield members.iter().map(|member| self.event(member)).collect();
+            }
+            let message = "archived members may have unsubscribed before they were archived; \
+                           import an export of the unsubscribed and archived contacts once";
+            api.status.set_skipped("archived_member", unverified, message);
+        })
     }
 }
 
@@ -150,26 +175,37 @@ impl Provider for Mailchimp {
         Ok(events.into())
     }
 
-    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
         // A member has only the time of its last edit.
-        let mut events = Vec::new();
-        if let Some(previous) = poll.previous {
-            events = (self.unsubscribed(api, Some(previous.saturating_sub(10_000)))).await?;
-            for event in &mut events {
-                event.time = Time::Recent(event.time.or(now()));
-            }
-        }
-        if poll.is_full {
-            let all = self.unsubscribed(api, None).await?;
-            events.extend(all.into_iter().map(Event::at_most));
-        }
-        Ok(events)
+        let recent = poll.previous.map(|previous| {
+            let recent = |event: Event| Event {
+                time: Time::Recent(event.time.or(now())),
+                ..event
+            };
+            let events = self.unsubscribed(api, Some(previous.saturating_sub(10_000)));
+            events.map_ok(move |events| events.into_iter().map(recent).collect())
+        });
+        let all = poll.is_full.then(|| {
+            let events = self.unsubscribed(api, None).chain(self.archived(api));
+            events.map_ok(|events| events.into_iter().map(Event::at_most).collect())
+        });
+        (stream::iter(recent).flatten())
+            .chain(stream::iter(all).flatten())
+            .boxed_local()
     }
 
     async fn began_after(&self, api: &Api, address: &str, time: u64) -> Result<bool> {
         // The filter includes the whole second.
-        let later = self.unsubscribed(api, Some(time + 1_000)).await?;
-        Ok(later.iter().any(|event| event.address == address))
+        let later = self.unsubscribed(api, Some(time + 1_000));
+        let has_address =
+            async |events: Vec<Event>| events.iter().any(|event| event.address == address);
+        later.try_any(has_address).await
+    }
+
+    async fn writable(&self, api: &Api, offset: Option<String>) -> Result<Option<Page<String>>> {
+        let (members, next) = self.members(api, &[], offset).await?;
+        let addresses = members.iter().map(|member| text(&member["email_address"]));
+        Ok(Some((addresses.collect(), next)))
     }
 
     async fn contacts(&self, api: &Api, offset: Option<String>) -> Result<Page<String>> {
@@ -182,9 +218,9 @@ impl Provider for Mailchimp {
         Ok((addresses.collect(), next))
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
         // The batch call would create the members that are missing.
-        let hash = hex::encode(Md5::digest(addresses.concat().to_lowercase()));
+        let hash = hex::encode(Md5::digest(write.addresses.concat().to_lowercase()));
         let path = ["3.0", "lists", &self.list, "members", &hash];
         let request = api.request(Method::PATCH, &path, &[("skip_merge_validation", "true")]);
         let body = json!({ "status": "unsubscribed" });

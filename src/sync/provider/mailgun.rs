@@ -8,20 +8,23 @@ use std::{
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use aws_lc_rs::hmac::HMAC_SHA256;
+use futures::{StreamExt as _, stream};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{
-    api::{Api, Auth, Page, rows, with_json},
+    api::{Api, Auth, with_json},
     event::{Event, Kind, Scope, Time, items, now, text},
-    interface::{Poll, Polling, Profile, Provider},
+    interface::{Poll, Polling, Profile, Provider, Write},
+    listing::{Listing, Page, rows},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Nonce, Rejection, Request, is_equal, mac, require,
         unhex,
     },
 };
-use crate::limits::NONCE_LIFETIME_MS;
+use crate::limits::{LOOKUP_TIMEOUT, NONCE_LIFETIME_MS};
 
 /// The tag that stands for the whole domain.
 const ALL_TAGS: &str = "*";
@@ -51,6 +54,36 @@ impl Mailgun {
             .map(tags)
             .unwrap_or_default())
     }
+
+    /// Returns the scopes that the recipient of an `unsubscribed` event has left.
+    async fn scopes(&self, api: &Api, data: &Value) -> Vec<Scope> {
+        // The event has the message's tags, and the record has the tags that the person left.
+        let sent: Vec<_> = items(&data["tags"]).iter().map(text).collect();
+        let (api, address) = (api.with_priority(true), text(&data["recipient"]));
+        let list = data["mailing-list"]["address"].as_str();
+        let list = list.map(|list| Scope::Named(list.to_owned()));
+        let left = match timeout(LOOKUP_TIMEOUT, self.tags(&api, &address)).await {
+            Ok(Ok(left)) => left,
+            // The next poll adds the whole domain if the person left that.
+            _ => {
+                let message = "unsubscribes were recorded for the message's own list or tags, \
+                               because the API did not return the tags that the person left";
+                api.status.skip("failed_lookup", 1, message);
+                if list.is_some() {
+                    Vec::new()
+                } else {
+                    sent.clone()
+                }
+            }
+        };
+        let was_sent = |tag: &str| sent.iter().any(|other| other.eq_ignore_ascii_case(tag));
+        let left = left.iter().filter(|tag| *tag == ALL_TAGS || was_sent(tag));
+        let mut scopes: Vec<_> = left.map(|tag| scope(tag)).collect();
+        if scopes.is_empty() {
+            scopes.push(list.unwrap_or(Scope::Unknown));
+        }
+        scopes
+    }
 }
 
 pub fn is_signed(secret: &str, signature: &Value) -> bool {
@@ -70,10 +103,15 @@ fn scope(tag: &str) -> Scope {
     Scope::or_account(Some(tag).filter(|tag| *tag != ALL_TAGS))
 }
 
-async fn read_page(api: &Api, path: &[&str], link: Option<String>) -> Result<Page<Value>> {
+async fn read_page(
+    api: &Api,
+    path: &[&str],
+    subscribed: &str,
+    link: Option<String>,
+) -> Result<Page<Value>> {
     let request = match link {
         Some(link) => api.follow(&link)?,
-        None => api.get(path, &[("limit", "1000")]),
+        None => api.get(path, &[("limit", "1000"), ("subscribed", subscribed)]),
     };
     let page = api.read(request).await?;
     let (rows, next) = (rows(&page["items"])?, text(&page["paging"]["next"]));
@@ -104,6 +142,8 @@ impl Provider for Mailgun {
         Profile {
             auth: Auth::Basic("api".to_owned()),
             scope: Scope::or_account(self.tag.as_ref()),
+            second_scope: self.mailing_list.clone().map(Scope::Named),
+            ignores_case: true,
             polling: Polling::Full,
             // Each address needs a read before the write.
             batch: 20,
@@ -151,16 +191,7 @@ impl Provider for Mailgun {
         if data["event"] == "complained" {
             scopes.push(Scope::Complaint);
         } else if data["event"] == "unsubscribed" {
-            // The event has the message's tags, and the record has the tags that the person left.
-            let left = self.tags(api, &text(&data["recipient"])).await?;
-            let sent: Vec<_> = items(&data["tags"]).iter().map(text).collect();
-            let left = left
-                .iter()
-                .filter(|tag| *tag == ALL_TAGS || sent.contains(tag));
-            scopes.extend(left.map(|tag| scope(tag)));
-            if scopes.is_empty() {
-                scopes.push(Scope::Unknown);
-            }
+            scopes = self.scopes(api, data).await;
         }
         let event = |scope| Event::new(Kind::OptOut, &data["recipient"], scope, &data["timestamp"]);
         Ok(Delivery {
@@ -178,36 +209,62 @@ impl Provider for Mailgun {
         })
     }
 
-    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
-        let read = async |list: &str, convert: &dyn Fn(&Value) -> Vec<Event>| {
-            api.read_all(async |link| {
-                let (rows, next) = read_page(api, &["v3", &self.domain, list], link).await?;
-                Ok((rows.iter().flat_map(convert).collect(), next))
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
+        let unsubscribes = api.pages(async move |link| {
+            let path = ["v3", &self.domain, "unsubscribes"];
+            let (rows, next) = read_page(api, &path, "", link).await?;
+            Ok((
+                rows.iter()
+                    .flat_map(|row| unsubscribes(row, poll))
+                    .collect(),
+                next,
+            ))
+        });
+        let complaints = api.pages(async move |link| {
+            let path = ["v3", &self.domain, "complaints"];
+            let (rows, next) = read_page(api, &path, "", link).await?;
+            let event = |row: &Value| {
+                Event::new(
+                    Kind::OptOut,
+                    &row["address"],
+                    Scope::Complaint,
+                    &row["created_at"],
+                )
+            };
+            Ok((rows.iter().map(event).collect(), next))
+        });
+        // A person who leaves a mailing list stays a member, and gets no unsubscribe record.
+        let members = self.mailing_list.as_ref().map(|list| {
+            api.pages(async move |link| {
+                let path = ["v3", "lists", list, "members", "pages"];
+                let (rows, next) = read_page(api, &path, "false", link).await?;
+                let left = rows.iter().filter(|row| row["subscribed"] == false);
+                let event = |row: &Value| {
+                    let scope = Scope::Named(list.clone());
+                    Event::new(Kind::OptOut, &row["address"], scope, &row["updated_at"]).at_most()
+                };
+                Ok((left.map(event).collect(), next))
             })
-            .await
-        };
-        let complaint = |row: &Value| {
-            let (address, time) = (&row["address"], &row["created_at"]);
-            vec![Event::new(Kind::OptOut, address, Scope::Complaint, time)]
-        };
-        let mut events = read("unsubscribes", &|row| unsubscribes(row, poll)).await?;
-        events.extend(read("complaints", &complaint).await?);
-        Ok(events)
+        });
+        (unsubscribes.chain(complaints))
+            .chain(stream::iter(members).flatten())
+            .boxed_local()
     }
 
     async fn contacts(&self, api: &Api, link: Option<String>) -> Result<Page<String>> {
         let list = self.mailing_list.as_deref().unwrap_or_default();
-        let (rows, next) = read_page(api, &["v3", "lists", list, "members", "pages"], link).await?;
+        let (rows, next) =
+            read_page(api, &["v3", "lists", list, "members", "pages"], "", link).await?;
         Ok((rows.iter().map(|row| text(&row["address"])).collect(), next))
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
         let own = self.tag.as_deref().unwrap_or(ALL_TAGS);
         let mut records = Vec::new();
-        for address in addresses {
+        for address in write.addresses {
             // A write may replace the record's tags.
             let mut tags = self.tags(api, address).await?;
-            tags.retain(|tag| tag != own);
+            tags.retain(|tag| !tag.eq_ignore_ascii_case(own));
             tags.push(own.to_owned());
             let time = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(now()));
             let time = time.replace("GMT", "UTC");

@@ -4,14 +4,16 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
+use futures::{StreamExt as _, TryStreamExt as _};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    api::{Api, Auth, parse_json, rows, with_json},
+    api::{Api, Auth, parse_json, with_json},
     event::{Event, Kind, Scope, rfc3339, text},
-    interface::{Poll, Profile, Provider},
+    interface::{Poll, Profile, Provider, Write},
+    listing::{Listing, rows},
     webhook::{Delivery, NO_SECRET, Rejection, Request, Response, is_equal, require, unbase64},
 };
 
@@ -34,7 +36,7 @@ fn default_stream() -> String {
 fn suppression(row: &Value, address: &Value, stream: Scope, time: &Value) -> Vec<Event> {
     let event = |kind, scope| Event::new(kind, address, scope, time);
     match row["SuppressionReason"].as_str() {
-        Some("HardBounce") => Vec::new(),
+        Some("HardBounce") => vec![event(Kind::Bounced, stream)],
         Some("SpamComplaint") => [stream, Scope::Complaint]
             .map(|scope| event(Kind::OptOut, scope))
             .into(),
@@ -94,20 +96,20 @@ impl Provider for Postmark {
         Ok(events.into())
     }
 
-    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
         // The filter takes a day in the server's time zone.
         let since = poll.since().map(|time| time.saturating_sub(DAY_MS));
         let day = since.map_or_else(String::new, |time| format!("{:.10}", rfc3339(time)));
         let path = ["message-streams", &self.stream, "suppressions", "dump"];
-        let dump = api.read(api.get(&path, &[("fromdate", &day)])).await?;
-        let events = rows(&dump["Suppressions"])?.iter().flat_map(|row| {
+        let dump = api.stream_rows(api.get(&path, &[("fromdate", &day)]), Some("Suppressions"));
+        let events = |row: &Value| {
             let stream = Scope::Named(self.stream.clone());
             suppression(row, &row["EmailAddress"], stream, &row["CreatedAt"])
-        });
-        Ok(events.collect())
+        };
+        (dump.map_ok(move |rows| rows.iter().flat_map(events).collect())).boxed_local()
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
         let path = ["message-streams", &self.stream, "suppressions"];
         if !self.account_wide {
             let stream = api.read(api.get(&path[..2], &[])).await?;
@@ -118,7 +120,7 @@ impl Provider for Postmark {
                 self.stream
             );
         }
-        let rows = (addresses.iter()).map(|address| json!({ "EmailAddress": address }));
+        let rows = (write.addresses.iter()).map(|address| json!({ "EmailAddress": address }));
         let body = json!({ "Suppressions": rows.collect::<Vec<_>>() });
         Ok(Some(with_json(
             api.request(Method::POST, &path, &[]),

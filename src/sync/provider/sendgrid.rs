@@ -1,20 +1,25 @@
 //! The `sendgrid` connector: the Event Webhook and the suppression API.
 
 use anyhow::{Context as _, Result, ensure};
+use async_stream::try_stream;
 use async_trait::async_trait;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1, ParsedPublicKey};
+use futures::{StreamExt as _, TryStreamExt as _};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    api::{Api, Auth, next_offset, parse_json, rows, set_header, with_json},
+    api::{Api, Auth, parse_json, set_header, with_json},
     event::{Event, Kind, Scope, text},
-    interface::{Poll, Profile, Provider},
+    interface::{Poll, Profile, Provider, Write},
+    listing::{Listing, next_offset, rows},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, Response, require, unbase64,
     },
 };
+
+const PAGE_SIZE: usize = 500;
 
 #[derive(Deserialize)]
 pub struct SendGrid {
@@ -31,6 +36,64 @@ impl SendGrid {
             set_header(&mut request, "on-behalf-of", subuser)?;
         }
         Ok(request)
+    }
+
+    fn list<'a>(
+        &'a self,
+        api: &'a Api,
+        list: &'a str,
+        scope: Scope,
+        poll: Poll,
+    ) -> Listing<'a, Event> {
+        let since = poll.since().map(|time| (time / 1_000).to_string());
+        api.pages(async move |offset: Option<String>| {
+            let query = [
+                ("start_time", since.as_deref().unwrap_or_default()),
+                ("limit", &PAGE_SIZE.to_string()),
+                ("offset", offset.as_deref().unwrap_or("0")),
+            ];
+            let request = api.get(&["v3", "suppression", list], &query);
+            let page = api.read(self.on_behalf(request)?).await?;
+            let event = |row: &Value| {
+                Event::new(
+                    Kind::Suppressed,
+                    &row["email"],
+                    scope.clone(),
+                    &row["created"],
+                )
+            };
+            let rows = rows(&page)?;
+            Ok((
+                rows.iter().map(event).collect(),
+                next_offset(offset.as_deref(), rows),
+            ))
+        })
+    }
+
+    /// Lists the suppressions of all groups. The API description omits the paging parameters, so
+    /// the listing must also be complete and finite if they are ignored.
+    fn groups<'a>(&'a self, api: &'a Api) -> Listing<'a, Value> {
+        Box::pin(try_stream! {
+            let (mut offset, mut first_row) = (0, None);
+            'pages: loop {
+                let (limit, start) = (PAGE_SIZE.to_string(), offset.to_string());
+                let query = [("limit", &*limit), ("offset", &start)];
+                let request = self.on_behalf(api.get(&["v3", "asm", "suppressions"], &query))?;
+                let (mut page, mut count) = (api.stream_rows(request, None), 0);
+                while let Some(rows) = page.try_next().await? {
+                    let first = rows.first().cloned();
+                    if count == 0 && std::mem::replace(&mut first_row, first) == first_row {
+                        break 'pages;
+                    }
+                    count += rows.len();
+                    yield rows;
+                }
+                if !(1..=PAGE_SIZE).contains(&count) {
+                    break;
+                }
+                offset += count;
+            }
+        })
     }
 }
 
@@ -98,47 +161,21 @@ impl Provider for SendGrid {
         Ok(items.iter().filter_map(event).collect::<Vec<_>>().into())
     }
 
-    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
-        let since = poll.since().map(|time| (time / 1_000).to_string());
-        let mut events = Vec::new();
-        for (list, scope) in [
-            ("unsubscribes", Scope::Account),
-            ("spam_reports", Scope::Complaint),
-        ] {
-            let listed = api.read_all(async |offset| {
-                let query = [
-                    ("start_time", since.as_deref().unwrap_or_default()),
-                    ("limit", "500"),
-                    ("offset", offset.as_deref().unwrap_or("0")),
-                ];
-                let request = api.get(&["v3", "suppression", list], &query);
-                let page = api.read(self.on_behalf(request)?).await?;
-                let events = rows(&page)?.iter().map(|row| {
-                    Event::new(
-                        Kind::Suppressed,
-                        &row["email"],
-                        scope.clone(),
-                        &row["created"],
-                    )
-                });
-                Ok((
-                    events.collect(),
-                    next_offset(offset.as_deref(), rows(&page)?),
-                ))
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
+        let groups = self.groups(api).map_ok(move |rows| {
+            let events = rows.iter().map(|row| {
+                let scope = Scope::named(&row["group_id"]);
+                Event::new(Kind::Suppressed, &row["email"], scope, &row["created_at"])
             });
-            events.extend(listed.await?);
-        }
-        let request = api.get(&["v3", "asm", "suppressions"], &[]);
-        let groups = api.read(self.on_behalf(request)?).await?;
-        let groups = rows(&groups)?.iter().map(|row| {
-            let scope = Scope::named(&row["group_id"]);
-            Event::new(Kind::Suppressed, &row["email"], scope, &row["created_at"])
+            let is_recent = |event: &Event| Some(event.time.or(u64::MAX)) >= poll.since();
+            events.filter(is_recent).collect()
         });
-        events.extend(groups.filter(|event| Some(event.time.or(u64::MAX)) >= poll.since()));
-        Ok(events)
+        let global = self.list(api, "unsubscribes", Scope::Account, poll);
+        let complaints = self.list(api, "spam_reports", Scope::Complaint, poll);
+        global.chain(complaints).chain(groups).boxed_local()
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
         let group = self.group.map(|group| group.to_string());
         let mut path = vec!["v3", "asm", "suppressions", "global"];
         if let Some(group) = &group {
@@ -150,7 +187,7 @@ impl Provider for SendGrid {
             path.push("suppressions");
         }
         let request = self.on_behalf(api.request(Method::POST, &path, &[]))?;
-        let body = json!({ "recipient_emails": addresses });
+        let body = json!({ "recipient_emails": write.addresses });
         Ok(Some(with_json(request, &body)))
     }
 

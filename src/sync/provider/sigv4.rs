@@ -3,24 +3,23 @@
 use anyhow::Result;
 use aws_lc_rs::{digest, hmac::HMAC_SHA256};
 use http::HeaderValue;
+use object_store::aws::AwsCredential;
 use reqwest::Request;
 
 use super::{event::rfc3339, webhook::mac};
 
-pub struct Credentials<'a> {
-    pub region: &'a str,
-    pub key_id: &'a str,
-    pub secret: &'a str,
-    pub session_token: Option<String>,
-}
-
 /// Signs a request whose path and query escape every character that is not unreserved.
-pub fn sign(request: &mut Request, credentials: &Credentials<'_>, now: u64) -> Result<()> {
+pub fn sign(
+    request: &mut Request,
+    region: &str,
+    credentials: &AwsCredential,
+    now: u64,
+) -> Result<()> {
     let sha256 = |bytes: &[u8]| hex::encode(digest::digest(&digest::SHA256, bytes));
     let time = rfc3339(now).replace(['-', ':'], "");
     let url = request.url().clone();
     let mut headers = vec![("host", url.authority()), ("x-amz-date", &time)];
-    let token = credentials.session_token.as_deref();
+    let token = credentials.token.as_deref();
     headers.extend(token.map(|token| ("x-amz-security-token", token)));
     let names: Vec<_> = headers.iter().map(|(name, _)| *name).collect();
     let lines = (headers.iter()).map(|(name, value)| format!("{name}:{value}"));
@@ -37,10 +36,10 @@ pub fn sign(request: &mut Request, credentials: &Credentials<'_>, now: u64) -> R
         &names.join(";"),
         &sha256(body.unwrap_or_default()),
     ];
-    let scope = format!("{time:.8}/{}/ses/aws4_request", credentials.region);
+    let scope = format!("{time:.8}/{region}/ses/aws4_request");
     let hash = sha256(canonical.join("\n").as_bytes());
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}");
-    let key = format!("AWS4{}", credentials.secret).into_bytes();
+    let key = format!("AWS4{}", credentials.secret_key).into_bytes();
     let signature = (scope.split('/').chain([&*text]))
         .fold(key, |key, part| mac(HMAC_SHA256, &key, &[part.as_bytes()]));
     let authorization = format!(

@@ -6,16 +6,18 @@ use anyhow::{Context as _, Result, ensure};
 use async_trait::async_trait;
 use aws_lc_rs::hmac::{Algorithm, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use http::Method;
+use futures::{StreamExt as _, stream};
+use http::{HeaderMap, Method};
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    api::{Api, Auth, parse_url, rows, set_header},
+    api::{Api, Auth, parse_url, set_header},
     event::{Event, Kind, Scope, rfc3339, text},
     interface::{Poll, Polling, Profile, Provider},
-    sms,
+    listing::{Listing, rows},
+    sms::{self, Reply},
     webhook::{
         BAD_SIGNATURE, Delivery, NO_SECRET, Rejection, Request, Response, form, is_equal, mac,
         require,
@@ -23,6 +25,14 @@ use super::{
 };
 
 const SIGNATURE: &str = "x-twilio-signature";
+
+/// The headers that describe one connection or one signature, and are therefore not forwarded.
+const LOCAL_HEADERS: &str = "connection content-length expect host keep-alive proxy-authenticate \
+    proxy-authorization te trailer transfer-encoding upgrade x-twilio-signature \
+    x-twilio-webhooks-signature-settings";
+
+/// The error of an outgoing message whose recipient has opted out at Twilio.
+const UNSUBSCRIBED_RECIPIENT: u64 = 21_610;
 
 #[derive(Deserialize)]
 pub struct Twilio {
@@ -32,6 +42,8 @@ pub struct Twilio {
     numbers: Vec<String>,
     #[serde(default)]
     phrases: Vec<String>,
+    #[serde(default)]
+    harmless_phrases: Vec<String>,
     forward_url: Option<String>,
 }
 
@@ -75,14 +87,69 @@ fn event(kind: Kind, [id, from, to, time]: [&Value; 4]) -> Event {
     }
 }
 
+fn end_to_end(mut headers: HeaderMap) -> HeaderMap {
+    for name in LOCAL_HEADERS.split_whitespace() {
+        headers.remove(name);
+    }
+    headers
+}
+
 impl Twilio {
     async fn forward(&self, api: &Api, url: &str, request: &Request) -> Result<Response> {
         let mut forward = reqwest::Request::new(Method::POST, parse_url("forward_url", url)?);
+        *forward.headers_mut() = end_to_end(request.headers.clone());
         let signature = twilio_signature(&api.key()?, url, &request.body);
         set_header(&mut forward, SIGNATURE, &signature)?;
-        set_header(&mut forward, "content-type", request.header("content-type"))?;
         *forward.body_mut() = Some(request.body.clone().into());
-        api.send_external(forward).await
+        let mut response = api.send_external(forward).await?;
+        response.headers = end_to_end(response.headers);
+        Ok(response)
+    }
+
+    fn classify(&self, body: &Value) -> Option<Kind> {
+        match sms::classify(&text(body), &self.phrases, &self.harmless_phrases) {
+            Reply::OptOut => Some(Kind::OptOut),
+            Reply::Doubtful => Some(Kind::Doubtful),
+            Reply::Unrecognized => Some(Kind::Unrecognized),
+            Reply::Harmless => None,
+        }
+    }
+
+    fn listed_event(&self, message: &Value) -> Option<Event> {
+        let [id, from, to, time] = ["sid", "from", "to", "date_sent"].map(|name| &message[name]);
+        if message["direction"] == "inbound" {
+            return Some(event(
+                self.classify(&message["body"])?,
+                [id, from, to, time],
+            ));
+        }
+        // The error reveals an opt-out that is older than the message history.
+        let is_blocked = message["error_code"] == UNSUBSCRIBED_RECIPIENT;
+        is_blocked.then(|| event(Kind::OptOut, [&Value::Null, to, from, time]).at_most())
+    }
+
+    /// Lists the messages that match a filter, such as `("To", number)`.
+    fn messages<'a>(
+        &'a self,
+        api: &'a Api,
+        filter: (&'a str, &'a str),
+        poll: Poll,
+    ) -> Listing<'a, Event> {
+        let since = poll.since().map(rfc3339).unwrap_or_default();
+        api.pages(async move |link: Option<String>| {
+            let path = ["2010-04-01", "Accounts", &self.account_sid, "Messages.json"];
+            let request = match link {
+                Some(link) => api.follow(&link)?,
+                None => api.get(
+                    &path,
+                    &[("PageSize", "1000"), ("DateSent>", &since), filter],
+                ),
+            };
+            let page = api.read(request).await?;
+            let events = (rows(&page["messages"])?.iter()).filter_map(|row| self.listed_event(row));
+            let next = Some(text(&page["next_page_uri"])).filter(|link| !link.is_empty());
+            Ok((events.collect(), next))
+        })
     }
 }
 
@@ -91,6 +158,7 @@ impl Provider for Twilio {
     fn profile(&self) -> Profile {
         Profile {
             auth: Auth::Basic(self.account_sid.clone()),
+            has_topics: false,
             polling: Polling::Log,
             identifier_type: "phone".to_owned(),
             files: vec![self.webhook_secret_file.clone()],
@@ -101,8 +169,12 @@ impl Provider for Twilio {
     fn validate(&self, writes: bool) -> Result<()> {
         ensure!(!writes, "this connector is inbound only; remove `audience`");
         ensure!(
-            (self.phrases.iter()).all(|phrase| !sms::normalize(phrase).trim().is_empty()),
-            "each of `phrases` must contain a word"
+            (self.phrases.iter().chain(&self.harmless_phrases)).all(|phrase| !sms::normalize(
+                phrase
+            )
+            .trim()
+            .is_empty()),
+            "each of `phrases` and `harmless_phrases` must contain a word"
         );
         let url = self.forward_url.as_ref();
         url.map_or(Ok(()), |url| parse_url("forward_url", url).map(drop))
@@ -134,8 +206,10 @@ impl Provider for Twilio {
             form["MessageSid"].is_string() && form["From"].is_string(),
             Rejection::Malformed("the form lacks `MessageSid` or `From`"),
         )?;
-        let kind = (form["OptOutType"] == "STOP").then_some(Kind::OptOut);
-        let kind = kind.or_else(|| sms::classify(&text(&form["Body"]), &self.phrases));
+        let kind = match form["OptOutType"].as_str() {
+            Some("STOP") => Some(Kind::OptOut),
+            _ => self.classify(&form["Body"]),
+        };
         let fields = [
             &form["MessageSid"],
             &form["From"],
@@ -150,38 +224,15 @@ impl Provider for Twilio {
             let response = self.forward(api, url, request).await;
             return response.context("cannot forward the message");
         }
-        Ok(Response {
-            status: 200,
-            content_type: "text/xml".to_owned(),
-            body: "<Response/>".into(),
-        })
+        Ok(Response::new(200, "text/xml", "<Response/>"))
     }
 
-    async fn poll(&self, api: &Api, poll: Poll) -> Result<Vec<Event>> {
-        let since = poll.since().map(rfc3339).unwrap_or_default();
-        let path = ["2010-04-01", "Accounts", &self.account_sid, "Messages.json"];
-        let all = self.numbers.is_empty().then_some("");
-        let mut events = Vec::new();
-        for number in self.numbers.iter().map(String::as_str).chain(all) {
-            let query = [("PageSize", "1000"), ("DateSent>", &since), ("To", number)];
-            let listed = api.read_all(async |link| {
-                let request = match link {
-                    Some(link) => api.follow(&link)?,
-                    None => api.get(&path, &query),
-                };
-                let page = api.read(request).await?;
-                let messages = rows(&page["messages"])?.iter();
-                let incoming = messages.filter(|message| message["direction"] == "inbound");
-                let events = incoming.filter_map(|message| {
-                    let kind = sms::classify(&text(&message["body"]), &self.phrases)?;
-                    let fields = ["sid", "from", "to", "date_sent"].map(|name| &message[name]);
-                    Some(event(kind, fields))
-                });
-                let next = Some(text(&page["next_page_uri"])).filter(|link| !link.is_empty());
-                Ok((events.collect(), next))
-            });
-            events.extend(listed.await?);
-        }
-        Ok(events)
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
+        let filters = ["To", "From"]
+            .into_iter()
+            .flat_map(|name| (self.numbers.iter()).map(move |number| (name, number.as_str())));
+        let filters = filters.chain(self.numbers.is_empty().then_some(("To", "")));
+        (stream::iter(filters).flat_map(move |filter| self.messages(api, filter, poll)))
+            .boxed_local()
     }
 }

@@ -3,7 +3,7 @@
 use aws_lc_rs::{constant_time::verify_slices_are_equal, hmac};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method, header::CONTENT_TYPE};
 use serde_json::{Map, Value};
 
 use super::event::Event;
@@ -19,7 +19,7 @@ pub struct Request {
 
 pub struct Response {
     pub status: u16,
-    pub content_type: String,
+    pub headers: HeaderMap,
     pub body: Bytes,
 }
 
@@ -68,7 +68,7 @@ impl From<Vec<Event>> for Delivery {
 impl Request {
     /// Returns a header's value, or an empty string.
     pub fn header(&self, name: &str) -> &str {
-        let value = self.headers.get(name).map(http::HeaderValue::to_str);
+        let value = self.headers.get(name).map(HeaderValue::to_str);
         value.and_then(Result::ok).unwrap_or_default()
     }
 
@@ -83,12 +83,16 @@ impl Request {
 }
 
 impl Response {
-    pub fn text(status: u16, message: &str) -> Self {
+    pub fn new(status: u16, content_type: &'static str, body: impl Into<Bytes>) -> Self {
         Self {
             status,
-            content_type: "text/plain; charset=utf-8".to_owned(),
-            body: format!("{message}\n").into(),
+            headers: HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]),
+            body: body.into(),
         }
+    }
+
+    pub fn text(status: u16, message: &str) -> Self {
+        Self::new(status, "text/plain; charset=utf-8", format!("{message}\n"))
     }
 }
 

@@ -1,7 +1,52 @@
 //! Holds the writes of a run that would suppress too much of an audience.
 
-use super::ledger::Budget;
-use crate::limits::MIN_UNCONFIRMED_WRITES;
+use anyhow::{Result, ensure};
+
+use super::{
+    Connector,
+    ledger::{Budget, Record},
+    queue::Class,
+};
+use crate::{limits::MIN_UNCONFIRMED_WRITES, provider::event::now};
+
+impl Connector<'_> {
+    /// Returns whether the writes of class `lowest` and above may proceed, or fails if all writes
+    /// are held. Only a complete queue, for which `lowest` is the lowest class, changes the budget.
+    #[allow(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the share is between 0 and 1, and audiences are far smaller than 2^52"
+    )]
+    pub(super) fn apply_brake(&self, lowest: Class) -> Result<bool> {
+        let (settings, state) = (&self.config.settings, &mut *self.state.borrow_mut());
+        let pending = state.queue.pending(lowest.max(Class::Backlog)) as u64;
+        let size = if state.queue.is_complete {
+            self.status.report().identifiers
+        } else {
+            let earlier = state.ledger.checkpoint.map(|checkpoint| checkpoint.size);
+            earlier.unwrap_or(state.queue.read)
+        };
+        let limit = (settings.max_share * size as f64) as u64;
+        let run_ms = settings.full_run.as_secs() * 1_000;
+        let update = |budget: Budget| budget.update(pending, limit, run_ms, now());
+        if lowest != Class::Missing {
+            return Ok(!state.ledger.budget.is_held && !update(state.ledger.budget).is_held);
+        }
+        let confirmed = self.directory.confirmation(self.preview.is_none())?;
+        let budget = update(confirmed.map_or(state.ledger.budget, Budget::confirm));
+        if budget != state.ledger.budget {
+            state.ledger.commit(&[Record::Budget(budget)])?;
+        }
+        ensure!(
+            !budget.is_held,
+            "suppressing {pending} more of {size} addresses would exceed `max_share`; review them \
+             with `refrain sync --dry-run`, then run `refrain sync confirm {} {pending}`",
+            self.name
+        );
+        Ok(true)
+    }
+}
 
 impl Budget {
     /// Starts a new run if the current one is over, and decides whether `pending` writes may

@@ -12,9 +12,11 @@ use refrain_domain::{Namespace, PurposeName};
 use refrain_proto::v1::CheckAudienceRequest;
 use serde::Deserialize;
 
+use super::ledger::{Digest, digest};
 use crate::{
     provider::{
         api::{self, Auth, parse_url, read_secret},
+        aws,
         event::Scope,
         interface::{Profile, Provider},
     },
@@ -131,8 +133,16 @@ impl ProviderConfig {
             (settings.requests_per_second).is_none_or(|rate| (0.01..=10_000.0).contains(&rate)),
             "`requests_per_second` must be between 0.01 and 10000"
         );
+        let needs_key = !matches!(
+            self.profile.auth,
+            Auth::None
+                | Auth::Aws {
+                    source: aws::Source::Role(_),
+                    ..
+                }
+        );
         ensure!(
-            settings.api_key_file.is_some() || matches!(self.profile.auth, Auth::None),
+            settings.api_key_file.is_some() || !needs_key,
             "`api_key_file` is required"
         );
         ensure!(
@@ -150,11 +160,13 @@ impl ProviderConfig {
             return Ok(());
         }
         match &other.profile.scope {
-            Scope::Named(name) if other.profile.scope != self.profile.scope => ensure!(
-                self.purposes(&other.profile.scope).is_empty(),
-                "another connector writes to `{name}`; add scopes = {{ \"{name}\" = [] }} to \
+            Scope::Named(name) if !self.is_same(&other.profile.scope, &self.profile.scope) => {
+                ensure!(
+                    self.purposes(&other.profile.scope).is_empty(),
+                    "another connector writes to `{name}`; add scopes = {{ \"{name}\" = [] }} to \
                  ignore that scope here"
-            ),
+                )
+            }
             _ => bail!(
                 "another connector writes to this scope or to the whole account; if the accounts \
                  differ, use one configuration file for each, otherwise give each connector its \
@@ -168,11 +180,52 @@ impl ProviderConfig {
     pub fn purposes(&self, scope: &Scope) -> &[String] {
         let own = std::slice::from_ref(&self.settings.purpose);
         let fallback = self.settings.fallback_purposes.as_deref().unwrap_or(own);
-        match scope {
-            Scope::Named(_) if *scope == self.profile.scope => own,
-            Scope::Named(name) => self.settings.scopes.get(name).map_or(fallback, |list| list),
-            _ => fallback,
+        self.mapped_purposes(scope).unwrap_or(fallback)
+    }
+
+    fn mapped_purposes(&self, scope: &Scope) -> Option<&[String]> {
+        let (Scope::Named(name), own) = (scope, std::slice::from_ref(&self.settings.purpose))
+        else {
+            return None;
+        };
+        if self.is_same(scope, &self.profile.scope) {
+            return Some(own);
         }
+        let mut scopes = self.settings.scopes.iter();
+        let mapped = scopes.find(|(other, _)| self.is_same_name(name, other));
+        let is_second = (self.profile.second_scope.iter()).any(|other| self.is_same(scope, other));
+        (mapped.map(|(_, purposes)| &**purposes)).or(is_second.then_some(own))
+    }
+
+    /// Returns whether a scope is a choice of its own whose purposes are not configured.
+    pub fn is_unmapped(&self, scope: &Scope) -> bool {
+        let is_topic = self.profile.has_topics && matches!(scope, Scope::Named(_));
+        is_topic && self.mapped_purposes(scope).is_none()
+    }
+
+    pub fn is_same(&self, one: &Scope, other: &Scope) -> bool {
+        match (one, other) {
+            (Scope::Named(one), Scope::Named(other)) => self.is_same_name(one, other),
+            _ => one == other,
+        }
+    }
+
+    fn is_same_name(&self, one: &str, other: &str) -> bool {
+        one == other || self.profile.ignores_case && one.eq_ignore_ascii_case(other)
+    }
+
+    /// Returns a key that is equal for connectors that share a provider's rate limit.
+    pub fn quota(&self, api: &api::Settings) -> Result<Digest> {
+        // One AWS account can have any number of keys. Its quota applies per region.
+        let has_own_quota = !matches!(self.profile.auth, Auth::Aws { .. });
+        let file = self
+            .settings
+            .api_key_file
+            .as_ref()
+            .filter(|_| has_own_quota);
+        let key = file.map(|file| read_secret(&self.directory.join(file)));
+        let key = key.transpose()?.unwrap_or_default();
+        Ok(digest(&[api.url.as_str().as_bytes(), key.as_bytes()]))
     }
 
     pub fn request(&self) -> CheckAudienceRequest {

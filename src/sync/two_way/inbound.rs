@@ -1,32 +1,35 @@
 //! Records a provider's opt-outs, from webhooks and from polls.
 
-use std::{collections::HashSet, convert::Infallible, time::Duration};
+use std::collections::{BTreeSet, HashSet};
 
 use anyhow::{Context as _, Result, bail};
 use refrain_base::{clock::Millis, limits::MAX_BATCH_ITEMS};
 use refrain_client::identifier;
-use refrain_proto::v1::{AppendOptOutsRequest, Decision, ImportRow};
-use tokio::time::{Instant, sleep, timeout};
+use refrain_proto::v1::{AppendOptOutsRequest, AppendOptOutsResponse, Decision, ImportRow};
+use tokio::time::timeout;
 
 use super::{
     Action, Connector,
     ledger::{Digest, Entry, Record, State, digest},
-    slot,
+    slot, unmapped_list,
 };
 use crate::{
     limits,
     provider::{
         event::{Event, Kind, Scope, Time, now},
-        interface::{Poll, Polling},
+        interface::Polling,
         webhook::{Nonce, Rejection, Request, Response},
     },
 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+pub enum Source {
     Webhook,
     Poll { started_at: u64, is_first: bool },
 }
+
+/// An event to append, with its slot and the key of its person.
+type Row<'a> = (&'a Event, Option<Digest>, &'a [u8]);
 
 /// The treatment of a suppression that a provider reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,12 +90,13 @@ impl Connector<'_> {
         let recorded = timeout(limits::WEBHOOK_TIMEOUT, record).await;
         recorded.context("the request timed out")??;
         let respond = self.config.provider.respond(&self.api, request);
-        let response = timeout(limits::WEBHOOK_TIMEOUT, respond).await;
+        let response = timeout(limits::FORWARD_TIMEOUT, respond).await;
         let response = response
             .context("forwarding the message timed out")
             .flatten();
         Ok(response.unwrap_or_else(|error| {
-            self.status.warn(&format!("{error:#}"));
+            let message = format!("messages got no response from `forward_url`: {error:#}");
+            self.status.skip("failed_forward", 1, &message);
             Response::text(502, "the application did not respond")
         }))
     }
@@ -110,69 +114,12 @@ impl Connector<'_> {
         }
     }
 
-    pub(super) async fn keep_polling(&self) -> Infallible {
-        let (settings, mut full_at) = (&self.config.settings, None);
-        loop {
-            let is_full = full_at.is_none_or(|at: Instant| at.elapsed() >= settings.full_run);
-            let result = self.poll(is_full).await;
-            let mut pause = settings.poll;
-            if result.is_ok() {
-                full_at = if is_full {
-                    Some(Instant::now())
-                } else {
-                    full_at
-                };
-                // The poll has recorded the opt-outs of any failed webhook.
-                self.status.set("webhook", Ok(()));
-            } else {
-                pause = pause.min(Duration::from_secs(30));
-            }
-            self.status.set("poll", result);
-            sleep(pause).await;
-        }
-    }
-
-    pub(super) async fn poll(&self, wants_full: bool) -> Result<()> {
-        let (started_at, previous) = (now(), self.state.borrow().ledger.polled_at);
-        let polling = self.config.profile.polling;
-        let is_full = polling == Polling::Full || wants_full && polling == Polling::Incremental;
-        let source = Source::Poll {
-            started_at,
-            is_first: previous.is_none(),
-        };
-        // Offsets shift when the list changes, so everything is read before anything is written.
-        let read = async || {
-            let events = (self.config.provider).poll(&self.api, Poll { previous, is_full });
-            self.record(events.await?, source).await
-        };
-        let mut seen = read().await?;
-        let lifted = |seen: &HashSet<Digest>| {
-            let (margin, state) = (self.margin(), self.state.borrow());
-            let entries = state.ledger.entries.iter().filter(|(slot, entry)| {
-                let settled_at = entry.written.map_or(0, |(_, until)| until + margin);
-                let is_settled = entry.as_of.max(settled_at) < started_at;
-                is_full && entry.state != State::Absent && is_settled && !seen.contains(slot)
-            });
-            let lifted = entries.map(|(slot, entry)| entry.with(*slot, State::Absent, started_at));
-            lifted.collect::<Vec<_>>()
-        };
-        // A shifted page skips rows, so a suppression has ended only if two listings lack it.
-        if polling == Polling::Incremental && self.preview.is_none() && !lifted(&seen).is_empty() {
-            seen.extend(read().await?);
-        }
-        self.commit(&[lifted(&seen), vec![Record::Polled(started_at)]].concat())?;
-        if !self.writes() && wants_full {
-            self.status.finish_run(true, seen.len() as u64, 0);
-        }
-        Ok(())
-    }
-
-    fn margin(&self) -> u64 {
+    pub(super) fn margin(&self) -> u64 {
         self.config.profile.echo_margin.as_secs() * 1_000
     }
 
     /// Commits records, and queues the opted-out addresses whose suppression has ended.
-    fn commit(&self, records: &[Record]) -> Result<()> {
+    pub(super) fn commit(&self, records: &[Record]) -> Result<()> {
         let mut state = self.state.borrow_mut();
         state.ledger.commit(records)?;
         let lifted = records.iter().filter_map(|record| match record {
@@ -181,54 +128,63 @@ impl Connector<'_> {
         });
         let lifted: HashSet<_> = lifted.collect();
         if !lifted.is_empty() {
-            state.drift.retain(|slot| !lifted.contains(slot));
+            state.drift.retain(|slot, _| !lifted.contains(slot));
             state.queue.lifted(&lifted);
         }
-        self.wake.notify_one();
+        self.wake_comparer.notify_one();
+        self.wake_writer.notify_one();
         Ok(())
     }
 
     /// Records events, and returns their slots.
-    async fn record(&self, mut events: Vec<Event>, source: Source) -> Result<HashSet<Digest>> {
+    pub(super) async fn record(
+        &self,
+        mut events: Vec<Event>,
+        source: Source,
+    ) -> Result<Vec<Digest>> {
         let count = events.len();
         events.retain(|event| (1..=limits::MAX_IDENTIFIER_BYTES).contains(&event.address.len()));
-        self.warn_invalid(count - events.len());
+        self.skip_invalid(count - events.len());
+        // A bounce matters only as a row of a listing, where it can replace the connector's write.
+        events.retain(|event| event.kind != Kind::Bounced || source != Source::Webhook);
         self.identify_messages(&mut events)?;
-        let mut seen = HashSet::new();
+        self.identify_scopes(&mut events)?;
+        let mut slots = Vec::new();
         for batch in events.chunks_mut(MAX_BATCH_ITEMS) {
-            self.record_batch(batch, source, &mut seen).await?;
+            slots.extend(
+                self.record_batch(batch, source)
+                    .await?
+                    .into_iter()
+                    .flatten(),
+            );
         }
-        Ok(seen)
+        Ok(slots)
     }
 
-    /// Gives each message the time that it had when it was first seen. Moves doubtful messages to
-    /// the review list.
-    fn identify_messages(&self, events: &mut Vec<Event>) -> Result<()> {
-        let (ledger, mut records) = (&mut self.state.borrow_mut().ledger, Vec::new());
-        let mut doubtful = Vec::new();
-        for event in events.iter_mut() {
-            let Some(id) = &event.id else { continue };
-            let key = digest(&[id.as_bytes()]);
-            if let Some(time) = ledger.messages.get(&key) {
-                event.time = Time::Exact(*time);
-                continue;
-            }
-            if event.kind == Kind::Doubtful && self.preview.is_none() {
-                doubtful.push(id.as_str());
-            }
-            event.time = Time::Exact(event.time.or(u64::MAX).min(now()));
-            records.push(Record::Message(key, event.time.or(0)));
-        }
-        if !doubtful.is_empty() {
-            let skipped = self.directory.add_to_review(&doubtful)?;
-            if skipped > 0 {
-                (self.status).warn(&format!(
-                    "the review list is full; skipped {skipped} messages"
-                ));
+    /// Gives the connector's own scope its configured spelling, and notes the unmapped scopes.
+    fn identify_scopes(&self, events: &mut [Event]) -> Result<()> {
+        let (mut all, mut records) = (self.unmapped.borrow_mut(), Vec::new());
+        let (own, names) = (
+            &self.config.profile.scope,
+            all.entry(unmapped_list(self.name)).or_default(),
+        );
+        for event in events {
+            if self.config.is_same(&event.scope, own) {
+                event.scope.clone_from(own);
+            } else if let Scope::Named(name) = &event.scope
+                && event.kind != Kind::Resubscribe
+                && self.config.is_unmapped(&event.scope)
+                && names.len() < limits::MAX_UNMAPPED_SCOPES
+            {
+                // A wrong `scope_path` could select an address.
+                let is_name = !name.contains('@') && name.len() <= 128;
+                let name = if is_name { name } else { "(name omitted)" };
+                if names.insert(name.to_owned()) && is_name {
+                    records.push(Record::Unmapped(name.to_owned()));
+                }
             }
         }
-        events.retain(|event| event.kind != Kind::Doubtful);
-        ledger.commit(&records)
+        self.state.borrow_mut().ledger.commit(&records)
     }
 
     /// Asks the provider whether a known suppression with a later time is a second unsubscribe or
@@ -286,40 +242,42 @@ impl Connector<'_> {
         &self,
         events: &mut [Event],
         source: Source,
-        seen: &mut HashSet<Digest>,
-    ) -> Result<()> {
+    ) -> Result<Vec<Option<Digest>>> {
         let addresses: Vec<_> = events.iter().map(|event| &*event.address).collect();
         let results = self.check(&addresses).await?;
         let slots = events.iter().zip(&results);
         let slots = slots.map(|(event, result)| slot(result, &event.scope, &event.address));
         let slots: Vec<_> = slots.collect();
-        seen.extend(slots.iter().flatten());
         self.find_repeats(events, &slots).await?;
         let _recording = self.recording.read().await;
         self.date(events, &slots, source)?;
 
         let (mut dated, mut if_missing, mut allowed) = (Vec::new(), Vec::new(), Vec::new());
         for ((event, slot), result) in events.iter().zip(&slots).zip(&results) {
+            let is_opt_out = !matches!(event.kind, Kind::Resubscribe | Kind::Bounced);
+            if !is_opt_out || self.config.purposes(&event.scope).is_empty() {
+                continue;
+            }
             let mut state = self.state.borrow_mut();
             let entry = slot.map_or_else(Entry::default, |slot| state.ledger.entry(slot));
             let appended = slot.and_then(|slot| state.appended.get(&slot).copied());
             let appended = appended.filter(|_| source != Source::Webhook);
-            if event.kind == Kind::Resubscribe || self.config.purposes(&event.scope).is_empty() {
-                continue;
-            }
-            let rows = match classify(event, entry, source, self.margin()) {
+            let verdict = match event.time {
+                // A log has no entries from which to tell whether the suppression is new.
+                Time::AtMost(_) if !self.keeps_list() => Verdict::AppendIfMissing,
+                _ => classify(event, entry, source, self.margin()),
+            };
+            let rows = match verdict {
                 Verdict::Append if appended < Some(event.time.or(0)) => Some(&mut dated),
                 Verdict::AppendIfMissing if appended.is_none() => Some(&mut if_missing),
                 _ => None,
             };
-            let is_import = rows.is_some() && entry.state != State::Listed;
-            if self.preview.is_some() && is_import {
-                state.totals.imported += 1;
-                self.show(&event.address, Action::Import)?;
-                continue;
-            }
             if let Some(rows) = rows {
-                rows.push((event, *slot));
+                rows.push((event, *slot, &*result.person));
+                if self.preview.is_some() && entry.state != State::Listed {
+                    state.totals.imported += 1;
+                    self.show(&event.address, Action::Import)?;
+                }
             }
             let is_covered = [&self.config.profile.scope, &Scope::Account].contains(&&event.scope);
             if let Some(slot) = slot.filter(|_| is_covered && self.keeps_list()) {
@@ -331,10 +289,23 @@ impl Connector<'_> {
             }
         }
         // A dated row comes first, because the other kind would not correct its time.
-        self.append(&dated, false).await?;
-        self.append(&if_missing, true).await?;
+        for (rows, keep_times) in [(dated, false), (if_missing, true)] {
+            let is_unmapped = |(event, ..): &Row<'_>| self.config.is_unmapped(&event.scope);
+            let (unmapped, mapped): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_unmapped);
+            self.append(self.name, &mapped, keep_times).await?;
+            (self.append(&unmapped_list(self.name), &unmapped, keep_times)).await?;
+        }
         self.update_entries(events, &slots, source)?;
-        self.find_drift(&allowed).await
+        // A dry run checks the addresses at its end, after all of its imports.
+        if self.preview.is_some() {
+            let allowed = allowed
+                .into_iter()
+                .map(|(address, slot)| (slot, address.to_owned()));
+            self.state.borrow_mut().drift.extend(allowed);
+        } else {
+            self.find_drift(&allowed).await?;
+        }
+        Ok(slots)
     }
 
     fn keeps_list(&self) -> bool {
@@ -344,11 +315,11 @@ impl Connector<'_> {
         }
     }
 
-    async fn append(&self, events: &[(&Event, Option<Digest>)], keep_times: bool) -> Result<()> {
-        if events.is_empty() || self.preview.is_some() {
+    async fn append(&self, list: &str, events: &[Row<'_>], keep_times: bool) -> Result<()> {
+        if events.is_empty() {
             return Ok(());
         }
-        let rows = events.iter().map(|(event, _)| ImportRow {
+        let rows = events.iter().map(|(event, ..)| ImportRow {
             identifiers: vec![identifier::value(
                 &self.config.profile.identifier_type,
                 &event.address,
@@ -356,23 +327,35 @@ impl Connector<'_> {
             purposes: self.config.purposes(&event.scope).to_vec(),
             expressed_at: Some(Millis(event.time.or(now())).timestamp()),
         });
-        let response = self.client.append_opt_outs(AppendOptOutsRequest {
+        let request = AppendOptOutsRequest {
             namespace: self.config.settings.namespace.clone(),
-            list: self.name.to_owned(),
+            list: list.to_owned(),
             rows: rows.collect(),
             keep_times,
-        });
-        let response = response.await.context("cannot record opt-outs")?;
+        };
+        let response = if self.preview.is_some() {
+            self.assume(
+                request,
+                &events
+                    .iter()
+                    .map(|(.., person)| *person)
+                    .collect::<Vec<_>>(),
+            );
+            AppendOptOutsResponse::default()
+        } else {
+            let response = self.client.append_opt_outs(request).await;
+            response.context("cannot record opt-outs")?
+        };
         // Any other rejection, such as an unknown purpose, can be fixed, so the event must return.
         if let Some(other) =
             (response.refusals.iter()).find(|one| one.reason != "IDENTIFIER_INVALID")
         {
             bail!("cannot record opt-outs: {}", other.message);
         }
-        self.warn_invalid(response.refusals.len());
+        self.skip_invalid(response.refusals.len());
         let mut state = self.state.borrow_mut();
         state.totals.imported += response.changed;
-        for (event, slot) in events {
+        for (event, slot, _) in events {
             let time = if keep_times { 0 } else { event.time.or(0) };
             if let Some(known) = slot.map(|slot| state.appended.entry(slot).or_default()) {
                 *known = time.max(*known);
@@ -381,10 +364,8 @@ impl Connector<'_> {
         Ok(())
     }
 
-    fn warn_invalid(&self, count: usize) {
-        if count > 0 {
-            (self.status).warn(&format!("skipped {count} events with an invalid address"));
-        }
+    fn skip_invalid(&self, count: usize) {
+        (self.status).skip("invalid_address", count, "events had an invalid address");
     }
 
     /// Notes the provider's state in the ledger, unless the ledger has a newer one.
@@ -396,7 +377,9 @@ impl Connector<'_> {
     ) -> Result<()> {
         let mut records = Vec::new();
         for (event, slot) in events.iter().zip(slots).filter(|_| self.keeps_list()) {
-            let Some(slot) = *slot else { continue };
+            let Some(slot) = slot.filter(|_| event.kind != Kind::Bounced) else {
+                continue;
+            };
             let entry = self.state.borrow().ledger.entry(slot);
             let (state, as_of) = match (source, event.kind) {
                 // A repeated unsubscribe advances the entry, so that it is found only once.
@@ -435,11 +418,27 @@ impl Connector<'_> {
             let is_listed = state.ledger.entry(*slot).state == State::Listed;
             if result.decision() != Decision::Allow || !is_listed {
                 state.drift.remove(slot);
-            } else if state.drift.insert(*slot) {
-                self.show(address, Action::Drift)?;
+            } else {
+                state.drift.insert(*slot, (*address).to_owned());
             }
         }
         Ok(())
+    }
+
+    /// Checks the drifted addresses again at the end of a single run, and shows them.
+    pub(super) async fn confirm_drift(&self) -> Result<()> {
+        if self.config.profile.polling != Polling::None {
+            let drift = self.state.borrow().drift.clone();
+            let drift: Vec<_> = drift
+                .iter()
+                .map(|(slot, address)| (&**address, *slot))
+                .collect();
+            for batch in drift.chunks(MAX_BATCH_ITEMS) {
+                self.find_drift(batch).await?;
+            }
+        }
+        let addresses: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
+        (addresses.iter()).try_for_each(|address| self.show(address, Action::Drift))
     }
 }
 
@@ -480,7 +479,7 @@ mod tests {
                 state,
                 as_of,
                 written,
-                first_written: None,
+                ..Entry::default()
             };
             let source = Source::Poll {
                 started_at: 200,

@@ -5,7 +5,7 @@
 //! token, which cannot be computed without the cluster.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, BTreeSet, HashMap},
     fs::{DirBuilder, File},
     io::{self, BufRead as _, BufReader, BufWriter, Write as _},
     os::unix::fs::DirBuilderExt as _,
@@ -44,6 +44,16 @@ pub struct Entry {
     pub written: Option<(u64, u64)>,
     /// The same for the first write of the current suppression, whose time the provider may keep.
     pub first_written: Option<(u64, u64)>,
+    /// The revision of the opt-out that was sent, or 0 if it is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub since: u64,
+    /// Whether the last write found no such contact.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_missing: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Entry {
@@ -62,6 +72,16 @@ impl Entry {
             as_of: now(),
             written: Some((from, until)),
             first_written,
+            since: self.since,
+            is_missing: false,
+        }
+    }
+
+    fn listed(as_of: u64) -> Self {
+        Self {
+            state: State::Listed,
+            as_of,
+            ..Self::default()
         }
     }
 
@@ -76,6 +96,12 @@ impl Entry {
             Self {
                 state,
                 as_of,
+                since: if state == State::Absent {
+                    0
+                } else {
+                    self.since
+                },
+                is_missing: false,
                 ..self
             },
         )
@@ -103,7 +129,20 @@ pub struct Budget {
     pub is_held: bool,
 }
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+/// The progress of the writes, with which a restarted connector recognizes new opt-outs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// A revision up to which all opt-outs have been written, or count as a backlog.
+    pub revision: u64,
+    /// The size of the audience.
+    pub size: u64,
+}
+
+/// The times of the oldest likely opt-out and unrecognized reply that did not fit on the review
+/// list.
+pub type Overflow = [Option<u64>; 2];
+
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
     Entry(Digest, Entry),
@@ -114,15 +153,30 @@ pub enum Record {
     /// The start of the last successful poll.
     Polled(u64),
     Budget(Budget),
+    Checkpoint(Checkpoint),
+    /// The end of a pause that the provider requested.
+    Paused(u64),
+    /// The name of a scope that was not mapped when it was seen.
+    Unmapped(String),
+    Overflow(Overflow),
 }
 
 #[derive(Default)]
 pub struct Ledger {
-    pub entries: HashMap<Digest, Entry>,
+    /// The times of the entries that are only listed, which can be millions. Unlike a hash table, a
+    /// tree does not double its size.
+    listed: BTreeMap<Digest, u64>,
+    others: BTreeMap<Digest, Entry>,
     pub messages: HashMap<Digest, u64>,
     pub nonces: HashMap<Digest, (u64, Digest)>,
     pub polled_at: Option<u64>,
     pub budget: Budget,
+    pub checkpoint: Option<Checkpoint>,
+    pub paused_until: u64,
+    pub unmapped: BTreeSet<String>,
+    pub overflow: Overflow,
+    /// The number of records in the log.
+    lines: usize,
     /// The number of lines that could not be read.
     pub damaged: u64,
     /// `None` in a dry run.
@@ -133,8 +187,10 @@ struct Log {
     directory: PathBuf,
     file: File,
     _lock: File,
-    /// The number of records that can be appended before the next compaction.
-    remaining: usize,
+    /// Whether the file may end in a partly written record.
+    is_torn: bool,
+    /// The number of records at which expired ones are dropped next.
+    next_expiry: usize,
 }
 
 impl Ledger {
@@ -168,18 +224,31 @@ impl Ledger {
         (lock.try_lock())
             .with_context(|| format!("another process is using {}", directory.display()))?;
         let mut ledger = Self::read(directory)?;
-        let (file, remaining) = ledger.compact(directory).with_context(failed)?;
+        let file = if ledger.damaged > 0 || ledger.lines == 0 {
+            ledger.compact(directory)
+        } else {
+            // A crash may have cut off only the last line break.
+            let file = File::options().append(true).open(directory.join("ledger"));
+            file.and_then(|mut file| file.write_all(b"\n").map(|()| file))
+        };
         ledger.log = Some(Log {
             directory: directory.to_owned(),
-            file,
+            file: file.with_context(failed)?,
             _lock: lock,
-            remaining,
+            is_torn: false,
+            next_expiry: 0,
         });
         Ok(ledger)
     }
 
     pub fn entry(&self, slot: Digest) -> Entry {
-        self.entries.get(&slot).copied().unwrap_or_default()
+        let listed = || self.listed.get(&slot).copied().map(Entry::listed);
+        (self.others.get(&slot).copied().or_else(listed)).unwrap_or_default()
+    }
+
+    pub fn entries(&self) -> impl Iterator<Item = (Digest, Entry)> {
+        let listed = (self.listed.iter()).map(|(slot, as_of)| (*slot, Entry::listed(*as_of)));
+        listed.chain(self.others.iter().map(|(slot, entry)| (*slot, *entry)))
     }
 
     /// Makes records durable and then applies them.
@@ -190,56 +259,82 @@ impl Ledger {
             result.with_context(|| format!("cannot write to {}", log.directory.display()))?;
         }
         for record in records {
-            self.apply(*record);
+            self.apply(record.clone());
         }
         Ok(())
     }
 
     fn append(&mut self, log: &mut Log, records: &[Record]) -> io::Result<()> {
-        // A failure leaves `remaining` at 0, so that a partly written file is replaced.
-        let mut remaining = std::mem::take(&mut log.remaining);
-        if remaining == 0 {
-            (log.file, remaining) = self.compact(&log.directory)?;
+        if self.lines >= log.next_expiry {
+            self.drop_expired();
+            log.next_expiry = self.lines + limits::STEP_IDENTIFIERS.max(self.lines / 8);
         }
-        write(&log.file, records.iter().copied())?;
-        log.remaining = remaining.saturating_sub(records.len());
+        // A log that only grows, as in a first import, is never rewritten.
+        let live = self.listed.len() + self.others.len() + self.messages.len() + self.nonces.len();
+        let is_bloated = self.lines > 2 * live + limits::STEP_IDENTIFIERS;
+        if std::mem::replace(&mut log.is_torn, true) || is_bloated {
+            (log.file, log.next_expiry) = (self.compact(&log.directory)?, 0);
+        }
+        write(&log.file, records.iter().cloned())?;
+        log.is_torn = false;
         Ok(())
     }
 
     fn apply(&mut self, record: Record) {
+        self.lines += 1;
         match record {
-            Record::Entry(slot, entry) => drop(self.entries.insert(slot, entry)),
+            Record::Entry(slot, entry) if entry == Entry::listed(entry.as_of) => {
+                self.others.remove(&slot);
+                self.listed.insert(slot, entry.as_of);
+            }
+            Record::Entry(slot, entry) => {
+                self.listed.remove(&slot);
+                self.others.insert(slot, entry);
+            }
             Record::Message(id, time) => drop(self.messages.insert(id, time)),
             Record::Nonce(nonce, time, content) => drop(self.nonces.insert(nonce, (time, content))),
             Record::Polled(time) => self.polled_at = Some(time),
             Record::Budget(budget) => self.budget = budget,
+            Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
+            Record::Paused(time) => self.paused_until = time,
+            Record::Unmapped(name) => drop(self.unmapped.insert(name)),
+            Record::Overflow(times) => self.overflow = times,
         }
     }
 
-    /// Drops expired records and replaces the log. Returns the new file and its remaining capacity.
-    fn compact(&mut self, directory: &Path) -> io::Result<(File, usize)> {
+    fn drop_expired(&mut self) {
         let oldest = now().saturating_sub(limits::NONCE_LIFETIME_MS);
-        (self.entries).retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
+        (self.others).retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
         self.nonces.retain(|_, (time, _)| *time > oldest);
         if let Some(excess) = self.messages.len().checked_sub(limits::MAX_MESSAGE_IDS) {
             let mut times: Vec<u64> = self.messages.values().copied().collect();
             let oldest = *times.select_nth_unstable(excess).1;
             self.messages.retain(|_, time| *time >= oldest);
         }
-        let entries = (self.entries.iter()).map(|(slot, entry)| Record::Entry(*slot, *entry));
+    }
+
+    /// Replaces the log with the current records, and returns the new file.
+    fn compact(&mut self, directory: &Path) -> io::Result<File> {
+        let entries = (self.entries()).map(|(slot, entry)| Record::Entry(slot, entry));
         let messages = (self.messages.iter()).map(|(id, time)| Record::Message(*id, *time));
         let nonces =
             (self.nonces.iter()).map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
         let records = (entries.chain(messages).chain(nonces))
+            .chain(self.unmapped.iter().cloned().map(Record::Unmapped))
+            .chain(self.checkpoint.map(Record::Checkpoint))
+            .chain([
+                Record::Paused(self.paused_until),
+                Record::Overflow(self.overflow),
+            ])
             .chain(self.polled_at.map(Record::Polled))
             .chain([Record::Budget(self.budget)]);
         remove_temp_files(directory, "ledger")?;
         let output = AtomicFile::create(&directory.join("ledger"), DEFAULT_MODE)?;
-        let file = output.file.try_clone()?;
-        write(&file, records)?;
+        let (file, mut lines) = (output.file.try_clone()?, 0);
+        write(&file, records.inspect(|_| lines += 1))?;
         output.finish()?;
-        let size = self.entries.len() + self.messages.len() + self.nonces.len();
-        Ok((file, size + limits::STEP_IDENTIFIERS))
+        self.lines = lines;
+        Ok(file)
     }
 }
 
@@ -264,8 +359,28 @@ mod tests {
             state: State::Listed,
             as_of,
             written: Some((1, 2)),
-            first_written: None,
+            ..Entry::default()
         }
+    }
+
+    #[test]
+    fn ledger_of_an_earlier_version_opens_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let lines = r#"{"entry":[1,{"state":"listed","as_of":5,"written":[1,2],"first_written":null}]}
+            {"entry":[2,{"state":"listed","as_of":6,"written":null,"first_written":null}]}
+            {"polled":9}"#;
+        fs::write(directory.path().join("ledger"), lines).unwrap();
+        let mut ledger = Ledger::open(directory.path()).unwrap();
+        ledger.commit(&[Record::Paused(7)]).unwrap();
+        let ledger = Ledger::read(directory.path()).unwrap();
+        assert_eq!(
+            [ledger.entry(1), ledger.entry(2)],
+            [listed(5), Entry::listed(6)]
+        );
+        assert_eq!(
+            (ledger.polled_at, ledger.paused_until, ledger.damaged),
+            (Some(9), 7, 0)
+        );
     }
 
     #[test]

@@ -1,26 +1,31 @@
 //! The two-way connector for an email or SMS provider.
 //!
-//! `inbound` appends the provider's opt-outs to a list in the cluster. `outbound` suppresses the
-//! people in an audience who have opted out. The `ledger` lets the first recognize the writes of
-//! the second.
+//! `inbound` appends the provider's opt-outs, from webhooks and from each `poll`, to a list in the
+//! cluster. `outbound` finds the people in an audience who have opted out, and `write` suppresses
+//! them. The `ledger` lets the first recognize the writes of the second.
 
 mod brake;
 pub mod config;
+mod dry_run;
 mod inbound;
 mod ledger;
 pub mod operator;
 mod outbound;
+mod poll;
 mod queue;
+mod replies;
+mod round_trip;
+mod siblings;
 mod write;
 
 use std::{
     cell::RefCell,
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     convert::Infallible,
     rc::Rc,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use refrain_client::{Client, identifier};
 use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest};
 use tokio::{
@@ -28,16 +33,19 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+pub use self::siblings::Siblings;
 use self::{
     config::ProviderConfig,
-    ledger::{Digest, Ledger, digest},
+    dry_run::Assumed,
+    ledger::{Digest, Ledger, Record, digest},
     operator::StateDir,
     queue::Queue,
+    siblings::Unmapped,
 };
 use crate::{
     limits,
     provider::{api::Api, event::Scope, interface::Polling},
-    status::{Log, Status},
+    status::{Log, Status, abridge},
     target::Key,
 };
 
@@ -50,6 +58,8 @@ pub enum Action {
     Suppress,
     /// The provider suppresses an address that the cluster allows.
     Drift,
+    /// The address is not suppressed, because only an unmapped scope denies it.
+    Withhold,
 }
 
 /// Receives the differences of a dry run.
@@ -66,7 +76,7 @@ pub struct Connector<'a> {
     pub config: &'a ProviderConfig,
     pub status: Rc<Status>,
     client: &'a Client,
-    api: Rc<Api>,
+    api: Api,
     directory: StateDir,
     /// Set in a dry run, which writes nothing.
     preview: Option<Preview<'a>>,
@@ -77,19 +87,30 @@ pub struct Connector<'a> {
     recording: RwLock<()>,
     /// Shared by the connectors of one account, and held from reading a record to replacing it.
     record_lock: Rc<Mutex<()>>,
-    /// Signals a change to the queue.
-    wake: Notify,
+    /// Held from a check until the queue reflects it, so that an older result cannot replace it.
+    comparing: Mutex<()>,
+    unmapped: Rc<RefCell<Unmapped>>,
+    assumed: Rc<RefCell<Assumed>>,
+    /// Whether any connector of the process has an audience.
+    has_writing_sibling: bool,
+    /// Signals new candidates.
+    wake_comparer: Notify,
+    /// Signals a change to the pending writes.
+    wake_writer: Notify,
 }
 
 struct State {
     ledger: Ledger,
     queue: Queue,
-    /// The slots that the provider suppresses although the cluster allows the address.
-    drift: HashSet<Digest>,
+    /// The addresses that the provider suppresses although the cluster allows them.
+    drift: HashMap<Digest, String>,
     /// The time with which each slot was last appended, so that polls skip known rows.
-    appended: HashMap<Digest, u64>,
+    appended: BTreeMap<Digest, u64>,
     /// The cluster to which `appended` refers.
     cluster_id: String,
+    /// The revision after which an opt-out counts as new.
+    baseline: Option<u64>,
+    checkpointed_at: Option<Instant>,
     totals: Totals,
 }
 
@@ -97,7 +118,7 @@ impl<'a> Connector<'a> {
     pub fn open(
         (name, config): (&'a str, &'a ProviderConfig),
         directory: StateDir,
-        record_lock: Rc<Mutex<()>>,
+        siblings: &mut Siblings,
         client: &'a Client,
         log: Log,
         preview: Option<Preview<'a>>,
@@ -108,14 +129,27 @@ impl<'a> Connector<'a> {
             limits::PROVIDER_MAX_LAG,
             log,
         ));
-        let api = Rc::new(Api::new(config.api()?, Rc::clone(&status))?);
         let ledger = match preview {
             Some(_) => Ledger::read(&directory.0)?,
             None => Ledger::open(&directory.0)?,
         };
-        if ledger.damaged > 0 {
-            status.log(&format!("skipped {} damaged state records", ledger.damaged));
-        }
+        let damaged = usize::try_from(ledger.damaged)?;
+        status.skip(
+            "damaged_state",
+            damaged,
+            "records in the state directory were damaged",
+        );
+        let settings = config.api()?;
+        let limiter = siblings
+            .limiters
+            .entry(config.quota(&settings)?)
+            .or_default();
+        limiter.pause_until(ledger.paused_until);
+        let api = Api::new(settings, Rc::clone(&status), Rc::clone(limiter))?;
+        let account = (config.kind, config.profile.account.clone());
+        let unmapped = ledger.unmapped.iter().cloned();
+        let unmapped = unmapped.filter(|name| config.is_unmapped(&Scope::Named(name.clone())));
+        (siblings.unmapped.borrow_mut()).insert(unmapped_list(name), unmapped.collect());
         Ok(Self {
             name,
             config,
@@ -125,25 +159,31 @@ impl<'a> Connector<'a> {
             directory,
             preview,
             state: RefCell::new(State {
+                baseline: ledger.checkpoint.map(|checkpoint| checkpoint.revision),
                 ledger,
                 queue: Queue::default(),
-                drift: HashSet::new(),
-                appended: HashMap::new(),
+                drift: HashMap::new(),
+                appended: BTreeMap::new(),
                 cluster_id: String::new(),
+                checkpointed_at: None,
                 totals: Totals::default(),
             }),
             recording: RwLock::new(()),
-            record_lock,
-            wake: Notify::new(),
+            record_lock: Rc::clone(siblings.record_locks.entry(account).or_default()),
+            comparing: Mutex::new(()),
+            unmapped: Rc::clone(&siblings.unmapped),
+            assumed: Rc::clone(&siblings.assumed),
+            has_writing_sibling: siblings.has_writer,
+            wake_comparer: Notify::new(),
+            wake_writer: Notify::new(),
         })
     }
 
     pub async fn run(&self) -> Infallible {
         let (writes, polls) = (self.writes(), self.config.profile.polling != Polling::None);
         tokio::select! {
-            // Writes get the first turn under the rate limit.
-            biased;
             never = self.keep_writing(), if writes => never,
+            never = self.keep_comparing(), if writes => never,
             never = self.keep_mirroring(), if writes => never,
             never = self.keep_polling(), if polls => never,
             never = self.keep_counting() => never,
@@ -151,18 +191,29 @@ impl<'a> Connector<'a> {
         }
     }
 
-    /// Polls and writes once. Fails at the first error.
-    pub async fn run_once(&self) -> Result<Totals> {
+    /// Performs the first half of a single run.
+    pub async fn import_once(&self) -> Result<()> {
         self.probe().await?;
         if self.config.profile.polling != Polling::None {
-            self.poll(true).await?;
+            let polled = self.poll(true, None).await;
+            polled.and(self.save_pause())?;
         }
+        Ok(())
+    }
+
+    /// Performs the second half of a single run. Fails at the first error.
+    pub async fn write_once(&self) -> Result<Totals> {
         if self.writes() {
             self.mirror(true).await?;
-            while self.write_step().await? {}
-            self.check_rejections()?;
+            while self.compare_candidates().await? {}
+            let written = match self.preview {
+                Some(_) => self.show_writes().await,
+                None => self.write_all().await,
+            };
+            written.and(self.save_pause())?;
         }
-        self.count()?;
+        self.confirm_drift().await?;
+        self.count().await?;
         Ok(self.state.borrow().totals)
     }
 
@@ -173,10 +224,14 @@ impl<'a> Connector<'a> {
     /// Updates the counts in the status. A connector without a mirror also probes the cluster.
     async fn keep_counting(&self) -> Infallible {
         loop {
-            self.status.set("state", self.count());
             if !self.writes() {
                 self.status.set("cluster", self.probe().await);
+            } else if self.state.borrow().baseline.is_none() {
+                // The first check sets the baseline. The mirror reports any error.
+                drop(self.check(&[]).await);
             }
+            self.status
+                .set("state", self.count().await.and(self.save_pause()));
             sleep(limits::RETRY_DELAY).await;
         }
     }
@@ -188,31 +243,85 @@ impl<'a> Connector<'a> {
         Ok(())
     }
 
-    fn count(&self) -> Result<()> {
-        let (state, to_review) = (self.state.borrow(), self.directory.to_review()?.len());
-        let (pending, drift) = (state.queue.len(), state.drift.len());
-        self.status
-            .set_counts([pending, drift, to_review], state.queue.busy_since());
-        ensure!(
-            to_review < limits::MAX_MESSAGES_TO_REVIEW,
-            "the review list is full, so further doubtful messages are not listed"
+    fn save_pause(&self) -> Result<()> {
+        let (until, ledger) = (
+            self.api.limiter.paused_until(),
+            &mut self.state.borrow_mut().ledger,
         );
+        let record = (until > ledger.paused_until).then_some(Record::Paused(until));
+        ledger.commit(record.as_slice())
+    }
+
+    async fn count(&self) -> Result<()> {
+        let directory = self.directory.clone();
+        let review = tokio::task::spawn_blocking(move || directory.review_backlog());
+        let (to_review, wait) = review.await??;
+        let (state, status) = (self.state.borrow(), &self.status);
+        status.set_review(to_review, wait);
+        status.set_counts(
+            state.queue.len(),
+            state.drift.len(),
+            state.queue.busy_since(),
+        );
+        let message = "opted-out addresses have no contact at the provider; each full run retries";
+        status.set_skipped("missing_contact", state.queue.missing.len(), message);
+        self.count_unmapped(state.queue.withheld.len());
+        let overflow = || {
+            ensure!(
+                state.ledger.overflow == [None; 2],
+                "the list is full, so further replies are not listed until some are dismissed"
+            );
+            Ok(())
+        };
+        status.set("review", overflow());
         Ok(())
+    }
+
+    fn count_unmapped(&self, withheld: usize) {
+        let (all, status) = (self.unmapped.borrow(), &self.status);
+        let own = all.get(&unmapped_list(self.name)).into_iter().flatten();
+        let message = format!(
+            "scopes are missing from `scopes`, so `fallback_purposes` applies: {}",
+            abridge(own.clone())
+        );
+        status.set_skipped("unmapped_scope", own.count(), &message);
+        let message = "addresses are not suppressed, because they are denied only by a scope \
+                       that had no mapping; `refrain sync --dry-run --show-identifiers` lists them";
+        status.set_skipped("withheld", withheld, message);
+        let names = abridge(all.values().flatten());
+        let error = anyhow!("{withheld} writes are withheld until `scopes` maps {names}");
+        let is_waiting = withheld > 0 && !names.is_empty();
+        status.set("scopes", if is_waiting { Err(error) } else { Ok(()) });
     }
 
     /// Checks up to 1,000 addresses.
     async fn check(&self, addresses: &[&str]) -> Result<Vec<AudienceDecision>> {
         let kind = &self.config.profile.identifier_type;
         let identifiers = (addresses.iter()).map(|address| identifier::value(kind, *address));
-        let response = self.client.check_audience(CheckAudienceRequest {
+        let request = CheckAudienceRequest {
             identifiers: identifiers.collect(),
+            explain: self.writes() || self.preview.is_some() && self.has_writing_sibling,
             ..self.config.request()
-        });
-        let (response, mut state) = (response.await?, self.state.borrow_mut());
+        };
+        let copy = self.preview.as_ref().map(|_| request.clone());
+        let mut response = self.client.check_audience(request).await?;
+        if let Some(request) = copy {
+            self.apply_assumed(&request, &mut response.results).await?;
+        }
+        let is_unexplained =
+            |one: &AudienceDecision| !one.tokens.is_empty() && one.person.is_empty();
+        if self.writes() && !addresses.is_empty() {
+            let message = "node is older than the connector, so dry runs omit the effects of \
+                           imports, and unmapped scopes cause writes; upgrade the cluster";
+            let count = usize::from(response.results.iter().any(is_unexplained));
+            self.status.set_skipped("old_cluster", count, message);
+        }
+        let mut state = self.state.borrow_mut();
         // A restored cluster may lack opt-outs that were appended before.
         if state.cluster_id != response.cluster_id {
             state.cluster_id = response.cluster_id;
             state.appended.clear();
+            state.baseline = state.baseline.into_iter().chain([response.revision]).min();
         }
         Ok(response.results)
     }
@@ -224,6 +333,12 @@ impl<'a> Connector<'a> {
         };
         (self.preview.as_ref()).map_or(Ok(()), |preview| preview(&key, action))
     }
+}
+
+/// Returns the list for the opt-outs of a connector's unmapped scopes. Connector names contain no
+/// hyphen, so no connector has this name.
+fn unmapped_list(connector: &str) -> String {
+    format!("{connector}-unmapped")
 }
 
 /// Returns the ledger key of an address in a scope, or `None` if the address is invalid.

@@ -1,20 +1,21 @@
-//! Suppresses the opted-out people of an audience at a provider.
+//! Finds the people in an audience who must be suppressed at a provider.
 //!
-//! A mirror reports changed decisions as candidates. A separate loop compares them with the ledger
-//! and writes, so that a provider's rate limit never delays the mirror.
+//! A mirror reports decisions as candidates. A second loop compares them with the ledger, and a
+//! third writes, so that a provider's rate limit never delays the first two.
 
 use std::{convert::Infallible, rc::Rc, time::SystemTime};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use async_stream::try_stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use refrain_proto::v1::{Decision, Reason};
-use tokio::time::{Instant, sleep, timeout};
+use refrain_proto::v1::{AudienceDecision, Decision, Reason};
+use tokio::time::{Instant, sleep};
 
 use super::{
-    Action, Connector,
+    Connector,
     config::Audience,
-    ledger::{Budget, Digest, Record, State},
-    queue::Priority,
+    ledger::{Checkpoint, Digest, Entry, Record, State},
+    queue::{Class, Priority},
     slot,
 };
 use crate::{
@@ -22,12 +23,20 @@ use crate::{
     mirror::{Mirror, Settings},
     postgres::Database,
     provider::{
-        api::backoff,
         event::{Scope, now},
         interface::Polling,
     },
     target::{Batches, Change, Key, Stored, Target},
 };
+
+/// An opt-out that must be written.
+#[derive(Clone, Copy)]
+pub struct Needed {
+    pub slot: Digest,
+    /// The revision of the opt-out, or 0 if the cluster does not report it.
+    pub since: u64,
+    is_direct: bool,
+}
 
 impl Target for &Connector<'_> {
     /// Returns no entries, so that every full run reports every decision.
@@ -40,19 +49,23 @@ impl Target for &Connector<'_> {
         for Change { key, before, after } in changes {
             let is_live = matches!(before, Stored::Is(_));
             let is_opted_out = after.is_some_and(|outcome| outcome.reason == Reason::OptedOut);
+            queue.read += u64::from(!is_live);
             if !is_opted_out {
                 queue.remove(&key.value);
             }
             // An allowed address may have drifted. After a run, a poll finds that out.
             let may_drift = is_live || self.config.profile.polling == Polling::None;
-            if is_opted_out || may_drift && after.is_some_and(|outcome| outcome.allowed) {
+            let is_allowed = after.is_some_and(|outcome| outcome.allowed);
+            // The mirror does not know the imports of a dry run.
+            let is_undecided = self.preview.is_some() && after.is_some();
+            if is_opted_out || may_drift && is_allowed || is_undecided {
                 let priority = if is_live {
                     Priority::Live
                 } else {
                     Priority::Run
                 };
                 queue.add_candidate(key.value.clone(), priority);
-                self.wake.notify_one();
+                self.wake_comparer.notify_one();
             }
         }
         Ok(())
@@ -62,9 +75,23 @@ impl Target for &Connector<'_> {
         Ok(SystemTime::UNIX_EPOCH)
     }
 
-    async fn renew(&mut self, _: SystemTime, _: u64) -> Result<()> {
-        if !std::mem::replace(&mut self.state.borrow_mut().queue.is_complete, true) {
-            self.wake.notify_one();
+    async fn renew(&mut self, _: SystemTime, revision: u64) -> Result<()> {
+        let state = &mut *self.state.borrow_mut();
+        if !std::mem::replace(&mut state.queue.is_complete, true) {
+            self.wake_writer.notify_one();
+        }
+        if state.queue.is_idle() {
+            state.baseline = Some(revision);
+        }
+        let checkpoint = Checkpoint {
+            revision: state.baseline.unwrap_or(revision),
+            size: self.status.report().identifiers,
+        };
+        let is_due = |at: Instant| at.elapsed() >= limits::CHECKPOINT_INTERVAL;
+        if state.ledger.checkpoint != Some(checkpoint) && state.checkpointed_at.is_none_or(is_due) {
+            state.checkpointed_at = Some(Instant::now());
+            let saved = state.ledger.commit(&[Record::Checkpoint(checkpoint)]);
+            self.status.set("checkpoint", saved);
         }
         Ok(())
     }
@@ -88,6 +115,8 @@ impl Connector<'_> {
             audience: &|| self.audience(),
             refresh: self.config.settings.refresh,
             full_run: self.config.settings.full_run,
+            additions: None,
+            reports_all: true,
             once,
         };
         Mirror::run(&settings, &mut &*self).await
@@ -122,183 +151,130 @@ impl Connector<'_> {
                 database.read_keys(query, vec![kind])
             }
             _ => {
-                let (provider, api) = (Rc::clone(&self.config.provider), Rc::clone(&self.api));
-                // The state is the cursor of the next page, or `None` after the last page.
-                let pages =
-                    stream::try_unfold(Some(None), move |cursor: Option<Option<String>>| {
-                        let (provider, api, kind) =
-                            (Rc::clone(&provider), Rc::clone(&api), kind.clone());
-                        async move {
-                            let Some(cursor) = cursor else {
-                                return Ok(None);
-                            };
-                            let (addresses, next) = provider.contacts(&api, cursor.clone()).await?;
-                            ensure!(
-                                next.is_none() || next != cursor,
-                                "the provider returned the same page twice"
-                            );
-                            let key = |value| Key {
-                                kind: kind.clone(),
-                                value,
-                            };
-                            Ok(Some((
-                                addresses.into_iter().map(key).collect(),
-                                next.map(Some),
-                            )))
-                        }
-                    });
-                pages.boxed_local()
+                let (provider, api) = (Rc::clone(&self.config.provider), self.api.clone());
+                Box::pin(try_stream! {
+                    let mut pages = api.pages(async |cursor| provider.contacts(&api, cursor).await);
+                    while let Some(addresses) = pages.try_next().await? {
+                        let key = |value| Key { kind: kind.clone(), value };
+                        yield addresses.into_iter().map(key).collect();
+                    }
+                })
             }
         }
     }
 
-    pub(super) async fn keep_writing(&self) -> Infallible {
-        let (mut failures, mut retried_at) = (0, Instant::now());
+    pub(super) async fn keep_comparing(&self) -> Infallible {
         loop {
-            if retried_at.elapsed() >= self.config.settings.poll {
-                self.state.borrow_mut().queue.retry_rejected();
-                retried_at = Instant::now();
-            }
-            let result = self.write_step().await;
-            let is_busy = matches!(result, Ok(true));
-            failures = if result.is_err() { failures + 1 } else { 0 };
-            self.status.set("write", result.map(drop));
-            self.status.set("rejected", self.check_rejections());
-            if self.state.borrow().ledger.budget.is_held || failures == 0 && !is_busy {
-                // The timeout lets the loop notice a confirmation.
-                let _ = timeout(limits::RETRY_DELAY, self.wake.notified()).await;
-                failures = 0;
-            } else if failures > 0 {
-                sleep(backoff(failures)).await;
+            let result = self.compare_candidates().await;
+            let is_busy = result.as_ref().ok().copied();
+            self.status.set("compare", result.map(drop));
+            match is_busy {
+                Some(true) => {}
+                Some(false) => self.wake_comparer.notified().await,
+                None => sleep(limits::RETRY_DELAY).await,
             }
         }
     }
 
-    pub(super) fn check_rejections(&self) -> Result<()> {
-        let queue = &self.state.borrow().queue;
-        let (count, reason) = (queue.rejected(), &queue.last_failure);
-        ensure!(
-            count == 0,
-            "{count} addresses are waiting for a retry: {reason}"
-        );
-        Ok(())
-    }
-
-    /// Compares all candidates with the ledger, and writes one batch. Returns `false` if there was
-    /// nothing to write.
-    pub(super) async fn write_step(&self) -> Result<bool> {
-        // The first poll shows which addresses the provider suppresses already.
-        let is_polled = self.state.borrow().ledger.polled_at.is_some();
-        if !is_polled && self.config.profile.polling != Polling::None {
+    /// Queues the writes for one batch of candidates. Returns `false` if there were none.
+    pub(super) async fn compare_candidates(&self) -> Result<bool> {
+        let Some((batch, priority)) = self.state.borrow_mut().queue.take_candidates() else {
             return Ok(false);
-        }
-        self.sort_candidates().await?;
-        if !self.state.borrow().queue.is_complete {
-            return Ok(false);
-        }
-        if self.preview.is_none() {
-            self.apply_brake()?;
-        }
-        let batch = self
-            .state
-            .borrow()
-            .queue
-            .next_batch(self.config.profile.batch);
-        if batch.is_empty() {
-            self.state.borrow_mut().queue.mark_idle();
-            return Ok(false);
-        }
-        if self.preview.is_none() {
-            self.write_batch(&batch).await?;
-            return Ok(true);
-        }
-        let mut state = self.state.borrow_mut();
-        for address in &batch {
-            state.queue.remove(address);
-            state.totals.suppressed += 1;
-            self.show(address, Action::Suppress)?;
-        }
-        Ok(true)
-    }
-
-    async fn sort_candidates(&self) -> Result<()> {
-        loop {
-            let Some((batch, priority)) = self.state.borrow_mut().queue.take_candidates() else {
-                return Ok(());
-            };
-            drop(self.recording.write().await);
-            let slots = self.compare(&batch).await;
-            let queue = &mut self.state.borrow_mut().queue;
-            for (position, address) in batch.into_iter().enumerate() {
-                match &slots {
-                    Ok(slots) if slots[position].is_some() => queue.add_pending(address, priority),
-                    Ok(_) => {}
-                    Err(_) => queue.add_candidate(address, priority),
+        };
+        self.state.borrow_mut().queue.is_comparing = true;
+        drop(self.recording.write().await);
+        let needed = self.compare(&batch).await;
+        let state = &mut *self.state.borrow_mut();
+        for (position, address) in batch.into_iter().enumerate() {
+            match needed.as_ref().map(|needed| needed[position]) {
+                Ok(Some(Needed {
+                    slot,
+                    since,
+                    is_direct,
+                })) => {
+                    let is_new = Some(since) > state.baseline;
+                    let class = match (is_new, is_direct) {
+                        _ if state.ledger.entry(slot).is_missing => Class::Missing,
+                        _ if since == 0 && priority == Priority::Live => Class::Direct,
+                        (true, true) => Class::Direct,
+                        (true, false) => Class::Listed,
+                        (false, _) => Class::Backlog,
+                    };
+                    state.queue.add_pending(&address, class, since);
                 }
+                Ok(None) => {}
+                Err(_) => state.queue.add_candidate(address, priority),
             }
-            slots?;
         }
+        state.queue.is_comparing = false;
+        self.wake_writer.notify_one();
+        needed.map(|_| true)
     }
 
-    /// Checks addresses and returns the slot of each one that must be suppressed. Removes the
-    /// others from the queue.
-    pub(super) async fn compare(&self, addresses: &[String]) -> Result<Vec<Option<Digest>>> {
+    /// Checks addresses and returns the opt-outs that must be written. Removes the other addresses
+    /// from the queue.
+    pub(super) async fn compare(&self, addresses: &[String]) -> Result<Vec<Option<Needed>>> {
+        let _comparing = self.comparing.lock().await;
         let names: Vec<_> = addresses.iter().map(String::as_str).collect();
-        let results = self.check(&names).await?;
-        let (mut state, mut needed, mut records) =
-            (self.state.borrow_mut(), Vec::new(), Vec::new());
-        for (address, result) in addresses.iter().zip(&results) {
-            let scopes = [&self.config.profile.scope, &Scope::Account];
-            let slots = scopes.map(|scope| slot(result, scope, address));
-            let is_listed = |slot: &Digest| state.ledger.entry(*slot).state == State::Listed;
-            let listed = slots.into_iter().flatten().find(is_listed);
-            let is_opted_out = result.reason() == Reason::OptedOut;
-            // After a drift, someone may have lifted the suppression since the last poll.
-            let current = listed.filter(|slot| !state.drift.contains(slot));
-            needed.push(slots[0].filter(|_| is_opted_out && current.is_none()));
-            match current {
-                Some(slot) if is_opted_out => state.queue.set_suppressed(slot, address.clone()),
-                None if is_opted_out => {}
-                _ => state.queue.remove(address),
-            }
-            if let Some(slot) = current.filter(|_| result.decision() == Decision::Allow) {
-                state.drift.insert(slot);
-                self.show(address, Action::Drift)?;
-                // No poll will tell whether the suppression lasts, so the next opt-out is sent.
-                if self.config.profile.polling == Polling::None {
-                    records.push(state.ledger.entry(slot).with(slot, State::Absent, now()));
-                }
-            }
-        }
-        state.ledger.commit(&records)?;
+        let (results, mut records) = (self.check(&names).await?, Vec::new());
+        let needed = names.into_iter().zip(&results);
+        let needed =
+            needed.map(|(address, result)| self.compare_one(address, result, &mut records));
+        let needed = needed.collect();
+        self.state.borrow_mut().ledger.commit(&records)?;
         Ok(needed)
     }
 
-    #[allow(
-        clippy::cast_precision_loss,
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "the share is between 0 and 1, and audiences are far smaller than 2^52"
-    )]
-    fn apply_brake(&self) -> Result<()> {
-        let (settings, mut state) = (&self.config.settings, self.state.borrow_mut());
-        let (pending, size) = (
-            state.queue.pending() as u64,
-            self.status.report().identifiers,
+    fn compare_one(
+        &self,
+        address: &str,
+        result: &AudienceDecision,
+        records: &mut Vec<Record>,
+    ) -> Option<Needed> {
+        let state = &mut *self.state.borrow_mut();
+        let origin = result.origin.clone().unwrap_or_default();
+        let (since, is_blind) = (
+            origin.since_revision,
+            self.config.profile.polling == Polling::None,
         );
-        let limit = (settings.max_share * size as f64) as u64;
-        let confirmed = self.directory.take_confirmation()?.map(Budget::confirm);
-        let budget = confirmed.unwrap_or(state.ledger.budget);
-        let budget = budget.update(pending, limit, settings.full_run.as_secs() * 1_000, now());
-        if budget != state.ledger.budget {
-            state.ledger.commit(&[Record::Budget(budget)])?;
+        let scopes = [&self.config.profile.scope, &Scope::Account];
+        let slots = scopes.map(|scope| slot(result, scope, address));
+        let mut entries = slots
+            .into_iter()
+            .flatten()
+            .map(|slot| (slot, state.ledger.entry(slot)));
+        let current = entries.find(|(_, entry)| entry.state == State::Listed);
+        // After a drift, someone may have lifted the suppression since the last poll.
+        let current = current.filter(|(slot, _)| !state.drift.contains_key(slot));
+        if result.reason() != Reason::OptedOut {
+            state.queue.remove(address);
+            if let Some((slot, entry)) = current.filter(|_| result.decision() == Decision::Allow) {
+                state.drift.insert(slot, address.to_owned());
+                // No poll will tell whether the suppression lasts, so the next opt-out is sent.
+                records.extend(is_blind.then(|| entry.with(slot, State::Absent, now())));
+            }
+            return None;
         }
-        ensure!(
-            !budget.is_held,
-            "suppressing {pending} more of {size} addresses would exceed `max_share`; review them \
-             with `refrain sync --dry-run`, then run `refrain sync confirm {} {pending}`",
-            self.name
-        );
-        Ok(())
+        // A newer opt-out follows an opt-in that the connector did not see.
+        let is_outdated = |entry: &Entry| is_blind && (1..since).contains(&entry.since);
+        if let Some((slot, entry)) = current.filter(|(_, entry)| !is_outdated(entry)) {
+            state.queue.settle(slot, address);
+            if is_blind && entry.since != since {
+                records.push(Record::Entry(slot, Entry { since, ..entry }));
+            }
+            return None;
+        }
+        // The person may have chosen this connector's topic and declined only the other one.
+        let is_unmapped = |list: &String| self.unmapped.borrow().contains_key(list);
+        if !origin.lists.is_empty() && origin.lists.iter().all(is_unmapped) {
+            state.queue.remove(address);
+            state.queue.withheld.insert(address.to_owned());
+            return None;
+        }
+        Some(Needed {
+            slot: slots[0]?,
+            since,
+            is_direct: origin.direct,
+        })
     }
 }

@@ -2,33 +2,54 @@
 
 pub mod sns;
 
-use std::path::PathBuf;
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeSet,
+    path::PathBuf,
+};
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
+use futures::{StreamExt as _, stream};
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use super::{
-    api::{Api, Auth, Page, parse_url, rows, with_json},
-    event::{Event, Kind, Scope, items, text},
-    interface::{Poll, Polling, Profile, Provider},
+    api::{Api, Auth, parse_url, with_json},
+    aws,
+    event::{Event, Kind, Scope, items, rfc3339, text},
+    interface::{Poll, Polling, Profile, Provider, Write},
+    listing::{Listing, Page, rows},
     webhook::{Delivery, Rejection, Request},
 };
+
+/// Number of contacts above which polls between full runs ask only for those that have opted out.
+const SMALL_LIST: usize = 5_000;
 
 #[derive(Deserialize)]
 pub struct Ses {
     aws_region: String,
-    access_key_id: String,
+    #[serde(default)]
+    aws_role: bool,
+    access_key_id: Option<String>,
+    access_key_id_file: Option<PathBuf>,
     session_token_file: Option<PathBuf>,
     contact_list: Option<String>,
     topic: Option<String>,
+    #[serde(default)]
+    tenants: Vec<String>,
     topic_arn: Option<String>,
     certificate_file: Option<PathBuf>,
     sns_url: Option<String>,
     #[serde(skip)]
     keys: sns::KeyCache,
+    /// The topics that have appeared in contacts.
+    #[serde(skip)]
+    topics: RefCell<BTreeSet<String>>,
+    #[serde(skip)]
+    is_large: Cell<bool>,
 }
 
 impl Ses {
@@ -47,14 +68,71 @@ impl Ses {
         ["v2", "email", "contact-lists", list, "contacts", contact]
     }
 
-    async fn list_contacts(&self, api: &Api, token: Option<String>) -> Result<Page<Value>> {
+    async fn list_contacts(
+        &self,
+        api: &Api,
+        filter: Option<&Value>,
+        token: Option<String>,
+    ) -> Result<Page<Value>> {
         let mut body = json!({ "PageSize": 1_000 });
+        if let Some(filter) = filter {
+            body["Filter"] = filter.clone();
+        }
         if let Some(token) = token {
             body["NextToken"] = token.into();
         }
         let request = api.request(Method::POST, &self.contact_path("list"), &[]);
         page(&api.read(with_json(request, &body)).await?, "Contacts")
     }
+
+    fn opt_outs<'a>(&'a self, api: &'a Api, filter: Option<Value>) -> Listing<'a, Event> {
+        let count = Cell::new(0);
+        api.pages(async move |token| {
+            let (contacts, next) = self.list_contacts(api, filter.as_ref(), token).await?;
+            count.set(count.get() + contacts.len());
+            self.is_large
+                .set(self.is_large.get() || count.get() > SMALL_LIST);
+            let preferences = contacts
+                .iter()
+                .flat_map(|contact| items(&contact["TopicPreferences"]));
+            let mut topics = self.topics.borrow_mut();
+            topics.extend(preferences.map(|preference| text(&preference["TopicName"])));
+            Ok((contacts.iter().flat_map(contact_opt_outs).collect(), next))
+        })
+    }
+
+    /// Returns the filters that together match the contacts with an opt-out.
+    fn filters(&self) -> Vec<Option<Value>> {
+        let mut topics = self.topics.borrow().clone();
+        topics.extend(self.topic.clone());
+        let filter = |name| {
+            let topic = json!({ "TopicName": name, "UseDefaultIfPreferenceUnavailable": false });
+            json!({ "FilteredStatus": "OPT_OUT", "TopicFilter": topic })
+        };
+        let all = json!({ "FilteredStatus": "OPT_OUT" });
+        topics.iter().map(filter).chain([all]).map(Some).collect()
+    }
+}
+
+/// Lists the complaints of a tenant, or of the account if `tenant` is empty.
+fn complaints<'a>(api: &'a Api, tenant: &'a str, poll: Poll) -> Listing<'a, Event> {
+    let since = poll.since().map(rfc3339).unwrap_or_default();
+    api.pages(async move |token: Option<String>| {
+        let query = [
+            ("Reason", "COMPLAINT"),
+            ("PageSize", "1000"),
+            ("TenantName", tenant),
+            ("StartDate", &since),
+            ("NextToken", token.as_deref().unwrap_or_default()),
+        ];
+        let request = api.get(&["v2", "email", "suppression", "addresses"], &query);
+        let (rows, next) = page(&api.read(request).await?, "SuppressedDestinationSummaries")?;
+        let events = rows.iter().map(|row| {
+            let (address, time) = (&row["EmailAddress"], &row["LastUpdateTime"]);
+            Event::new(Kind::OptOut, address, Scope::Complaint, time)
+        });
+        Ok((events.collect(), next))
+    })
 }
 
 /// Splits a response into its rows and the next token. A page can be empty and still have one.
@@ -105,10 +183,10 @@ fn events(message: &Value) -> Vec<Event> {
     let kind = message["eventType"].as_str();
     let complaint = &message["complaint"];
     match kind.or(message["notificationType"].as_str()) {
-        // SES reports this subtype for each mail to an address that is already suppressed.
+        // SES reports each mail that it withholds because of a suppression list.
         Some("Complaint")
             if complaint["complaintFeedbackType"] != "not-spam"
-                && complaint["complaintSubType"] != "OnAccountSuppressionList" =>
+                && !text(&complaint["complaintSubType"]).ends_with("SuppressionList") =>
         {
             let event = |recipient: &Value| {
                 let (address, time) = (&recipient["emailAddress"], &complaint["timestamp"]);
@@ -126,11 +204,19 @@ fn events(message: &Value) -> Vec<Event> {
 #[async_trait(?Send)]
 impl Provider for Ses {
     fn profile(&self) -> Profile {
+        let source = if self.aws_role {
+            aws::Source::Role(OnceCell::new())
+        } else {
+            aws::Source::Files {
+                key_id: self.access_key_id.clone(),
+                key_id_file: self.access_key_id_file.clone(),
+                session_token_file: self.session_token_file.clone(),
+            }
+        };
         Profile {
             auth: Auth::Aws {
                 region: self.aws_region.clone(),
-                key_id: self.access_key_id.clone(),
-                session_token_file: self.session_token_file.clone(),
+                source,
             },
             scope: Scope::or_account(self.topic.as_ref()),
             polling: Polling::Full,
@@ -140,6 +226,7 @@ impl Provider for Ses {
             replaces_records: true,
             account: (self.contact_list.as_ref()).map(|list| format!("{} {list}", self.aws_region)),
             files: vec![
+                self.access_key_id_file.clone(),
                 self.session_token_file.clone(),
                 self.certificate_file.clone(),
             ],
@@ -152,6 +239,15 @@ impl Provider for Ses {
         ensure!(
             !self.aws_region.is_empty() && self.aws_region.bytes().all(is_allowed),
             "`aws_region` must be a region such as `us-east-1`"
+        );
+        let sources = [
+            self.aws_role,
+            self.access_key_id.is_some(),
+            self.access_key_id_file.is_some(),
+        ];
+        ensure!(
+            sources.into_iter().filter(|is_set| *is_set).count() == 1,
+            "set one of `access_key_id`, `access_key_id_file` and `aws_role`"
         );
         ensure!(
             !writes || self.contact_list.is_some(),
@@ -167,48 +263,48 @@ impl Provider for Ses {
     async fn receive(&self, api: &Api, request: &Request) -> Result<Delivery, Rejection> {
         let message = self.sns()?.receive(api, request).await?;
         // SES tests a topic with a sentence that is not JSON.
-        let message = message.and_then(|message| serde_json::from_str(&message).ok());
-        Ok(events(&message.unwrap_or_default()).into())
+        let message = message.filter(|text| !text.starts_with("Successfully validated SNS topic"));
+        let message = message.map(|text| serde_json::from_str(&text)).transpose();
+        let count = usize::from(message.is_err());
+        (api.status).skip(
+            "unreadable_event",
+            count,
+            "SNS messages were not SES events",
+        );
+        Ok(events(&message.ok().flatten().unwrap_or_default()).into())
     }
 
-    async fn poll(&self, api: &Api, _: Poll) -> Result<Vec<Event>> {
-        let complaints = api.read_all(async |token| {
-            let query = [
-                ("Reason", "COMPLAINT"),
-                ("PageSize", "1000"),
-                ("NextToken", token.as_deref().unwrap_or_default()),
-            ];
-            let request = api.get(&["v2", "email", "suppression", "addresses"], &query);
-            let (rows, next) = page(&api.read(request).await?, "SuppressedDestinationSummaries")?;
-            let events = rows.iter().map(|row| {
-                let (address, time) = (&row["EmailAddress"], &row["LastUpdateTime"]);
-                Event::new(Kind::OptOut, address, Scope::Complaint, time)
-            });
-            Ok((events.collect(), next))
-        });
-        let mut events = complaints.await?;
-        if self.contact_list.is_some() {
-            let opt_outs = api.read_all(async |token| {
-                let (contacts, next) = self.list_contacts(api, token).await?;
-                Ok((contacts.iter().flat_map(contact_opt_outs).collect(), next))
-            });
-            events.extend(opt_outs.await?);
-        }
-        Ok(events)
+    fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
+        let tenants = [""]
+            .into_iter()
+            .chain(self.tenants.iter().map(String::as_str));
+        let complaints = stream::iter(tenants).flat_map(move |name| complaints(api, name, poll));
+        let filters = match &self.contact_list {
+            None => Vec::new(),
+            Some(_) if poll.is_full || !self.can_filter() => vec![None],
+            Some(_) => self.filters(),
+        };
+        let opt_outs = stream::iter(filters).flat_map(|filter| self.opt_outs(api, filter));
+        complaints.chain(opt_outs).boxed_local()
+    }
+
+    fn can_filter(&self) -> bool {
+        self.is_large.get()
     }
 
     async fn contacts(&self, api: &Api, token: Option<String>) -> Result<Page<String>> {
-        let (contacts, next) = self.list_contacts(api, token).await?;
+        let (contacts, next) = self.list_contacts(api, None, token).await?;
         let addresses = (contacts.iter()).map(|contact| text(&contact["EmailAddress"]));
         Ok((addresses.collect(), next))
     }
 
-    async fn prepare(&self, api: &Api, addresses: &[String]) -> Result<Option<reqwest::Request>> {
-        let address = addresses.concat();
+    async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
+        let address = write.addresses.concat();
         let path = self.contact_path(&address);
         // An update erases the topics that it omits.
-        let Some(contact) = api.find(api.get(&path, &[])).await? else {
-            return Ok(None);
+        let contact = match api.find(api.get(&path, &[])).await? {
+            None if !write.may_create => return Ok(None),
+            found => found.unwrap_or_default(),
         };
         let mut topics = items(&contact["TopicPreferences"]).to_vec();
         if let Some(topic) = &self.topic {
@@ -219,6 +315,14 @@ impl Provider for Ses {
         let mut body = json!({ "TopicPreferences": topics, "UnsubscribeAll": all });
         if contact["AttributesData"].is_string() {
             body["AttributesData"] = contact["AttributesData"].clone();
+        }
+        // SES would create a missing contact with the first mail, and deliver that mail.
+        if contact.is_null() {
+            body["EmailAddress"] = address.as_str().into();
+            return Ok(Some(with_json(
+                api.request(Method::POST, &path[..5], &[]),
+                &body,
+            )));
         }
         Ok(Some(with_json(api.request(Method::PUT, &path, &[]), &body)))
     }

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, path::Path};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use aws_lc_rs::signature::{
     RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey,
 };
@@ -65,8 +65,15 @@ impl Topic<'_> {
                 "`SubscribeURL` is not an SNS URL of this region",
             ))?;
             let response = api.send_external(reqwest::Request::new(Method::GET, url));
-            check_status(&response.await?).context("cannot confirm the subscription")?;
+            check_status(response.await?.status).context("cannot confirm the subscription")?;
         }
+        let subscription = match message["Type"].as_str() {
+            Some("UnsubscribeConfirmation") => Err(anyhow!(
+                "the subscription has ended, so no events arrive; subscribe the webhook again"
+            )),
+            _ => Ok(()),
+        };
+        api.status.set("SNS", subscription);
         Ok((message["Type"] == "Notification").then(|| text(&message["Message"])))
     }
 
@@ -77,7 +84,7 @@ impl Topic<'_> {
         let request = reqwest::Request::new(Method::GET, url.clone());
         let response = api.send_external(request).await?;
         require(!matches!(response.status, 400 | 403 | 404), BAD_SIGNATURE)?;
-        check_status(&response).context("cannot download the SNS certificate")?;
+        check_status(response.status).context("cannot download the SNS certificate")?;
         let (key, mut keys) = (public_key(&response.body)?, self.keys.borrow_mut());
         if keys.len() == MAX_CACHED_KEYS {
             keys.pop_first();

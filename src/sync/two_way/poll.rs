@@ -1,0 +1,147 @@
+//! Polls a provider for the opt-outs whose webhooks were lost, and for lifted suppressions.
+
+use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+
+use anyhow::{Result, ensure};
+use futures::TryStreamExt as _;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{
+    Connector,
+    inbound::Source,
+    ledger::{Digest, Record, State},
+};
+use crate::{
+    limits,
+    provider::{
+        event::now,
+        interface::{Poll, Polling},
+    },
+};
+
+/// Maximum pause after a failed poll.
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// Duration of a full poll after which the recent changes are polled beside it.
+const SLOW_POLL: Duration = Duration::from_secs(2);
+
+impl Connector<'_> {
+    pub(super) async fn keep_polling(&self) -> Infallible {
+        let (settings, mut full_at) = (&self.config.settings, None);
+        loop {
+            let is_full = full_at.is_none_or(|at: Instant| at.elapsed() >= settings.full_run);
+            let started_at = Instant::now();
+            let result = tokio::select! {
+                result = self.poll(is_full, None) => result,
+                never = self.keep_polling_recent(now()), if is_full => match never {},
+            };
+            // Even a slow poll leaves part of the rate limit to others.
+            let mut next = (started_at + settings.poll).max(Instant::now() + settings.poll / 2);
+            if result.is_ok() {
+                full_at = if is_full {
+                    Some(Instant::now())
+                } else {
+                    full_at
+                };
+                // The poll has recorded the opt-outs of any failed webhook.
+                self.status.set("webhook", Ok(()));
+            } else {
+                next = next.min(Instant::now() + RETRY_PAUSE);
+            }
+            self.status.set("poll", result);
+            sleep_until(next).await;
+        }
+    }
+
+    /// Polls for recent changes while a full poll, which can take hours, is running.
+    async fn keep_polling_recent(&self, full_started_at: u64) -> Infallible {
+        let interval = self.config.settings.poll;
+        let is_first = self.state.borrow().ledger.polled_at.is_none();
+        sleep(if is_first {
+            interval.max(SLOW_POLL)
+        } else {
+            SLOW_POLL
+        })
+        .await;
+        loop {
+            let next = Instant::now() + interval;
+            if !self.is_always_full() {
+                self.status
+                    .set("poll", self.poll(false, Some(full_started_at)).await);
+            }
+            sleep_until(next.max(Instant::now() + interval / 2)).await;
+        }
+    }
+
+    pub(super) fn is_always_full(&self) -> bool {
+        self.config.profile.polling == Polling::Full && !self.config.provider.can_filter()
+    }
+
+    /// Polls once. `beside` is the start of a full poll that is still running.
+    pub(super) async fn poll(&self, wants_full: bool, beside: Option<u64>) -> Result<()> {
+        let (started_at, polled_at) = (now(), self.state.borrow().ledger.polled_at);
+        let (polling, retried) = (self.config.profile.polling, self.overflow_to_retry()?);
+        let is_full = wants_full && polling != Polling::Log || self.is_always_full();
+        let previous = polled_at.or(beside);
+        let extent = Poll {
+            previous: previous.map(|time| retried.into_iter().flatten().fold(time, u64::min)),
+            is_full,
+        };
+        let source = Source::Poll {
+            started_at,
+            is_first: previous.is_none(),
+        };
+        let mut seen = BTreeSet::new();
+        self.read(extent, source, &mut seen).await?;
+        if is_full {
+            let mut lifted = self.lifted(&seen, started_at);
+            // A shifted page skips rows, so a suppression has ended only if two listings lack it.
+            if polling == Polling::Incremental && !lifted.is_empty() {
+                self.read(extent, source, &mut seen).await?;
+                lifted = self.lifted(&seen, started_at);
+            }
+            self.commit(&lifted)?;
+        }
+        self.clear_overflow(retried)?;
+        // Until the first poll has finished, the ledger must not claim one.
+        if beside.is_none() || polled_at.is_some() {
+            self.commit(&[Record::Polled(started_at)])?;
+        }
+        if !self.writes() && wants_full {
+            self.status.finish_run(true, seen.len() as u64, 0);
+        }
+        Ok(())
+    }
+
+    /// Records each batch of a listing as it arrives, and adds the slots to `seen`.
+    async fn read(&self, extent: Poll, source: Source, seen: &mut BTreeSet<Digest>) -> Result<()> {
+        let mut listing = self.config.provider.poll(&self.api, extent);
+        let (mut count, mut logged_at) = (0, Instant::now());
+        while let Some(events) = listing.try_next().await? {
+            count += events.len();
+            ensure!(
+                count <= limits::MAX_POLLED_ROWS,
+                "the listing has too many rows"
+            );
+            seen.extend(self.record(events, source).await?);
+            if logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
+                logged_at = Instant::now();
+                self.status.log(&format!("read {count} provider rows"));
+            }
+            // A buffered response would otherwise keep webhooks waiting.
+            tokio::task::yield_now().await;
+        }
+        Ok(())
+    }
+
+    /// Returns the records for the suppressions that a full listing no longer contains.
+    fn lifted(&self, seen: &BTreeSet<Digest>, started_at: u64) -> Vec<Record> {
+        let (margin, state) = (self.margin(), self.state.borrow());
+        let entries = state.ledger.entries().filter(|(slot, entry)| {
+            let settled_at = entry.written.map_or(0, |(_, until)| until + margin);
+            let is_settled = entry.as_of.max(settled_at) < started_at;
+            entry.state != State::Absent && is_settled && !seen.contains(slot)
+        });
+        let lifted = entries.map(|(slot, entry)| entry.with(slot, State::Absent, started_at));
+        lifted.collect()
+    }
+}
