@@ -48,7 +48,7 @@ WITH RECURSIVE settings AS NOT MATERIALIZED (
     SELECT FROM subjects WHERE has_schema_privilege(subjects.oid, relnamespace, 'USAGE')
       AND has_any_column_privilege(subjects.oid, relations.oid, 'SELECT'))
 ), mapped AS (
-  SELECT column_name, identifier_type, atttypid, atttypmod
+  SELECT column_name, identifier_type, attnum, atttypid, atttypmod
   FROM settings CROSS JOIN unnest(columns, types) AS mapping (column_name, identifier_type)
   LEFT JOIN pg_attribute ON attname = column_name AND NOT attisdropped
     AND attrelid = (SELECT oid FROM protected WHERE is_source LIMIT 1)
@@ -67,6 +67,10 @@ WHERE restricted <> '{}' AND NOT (coalesce(relrowsecurity, false) AND EXISTS (
   WHERE polrelid = protected.oid AND polname = policy AND NOT polpermissive AND polcmd IN ('r', '*')
     AND polroles @> ARRAY(SELECT oid FROM listed)
     AND (SELECT count(*) FROM listed) = (SELECT count(DISTINCT name) FROM unnest(restricted) name)
+    -- The policy follows a renamed column, but the connector reads the one that has its name now.
+    AND NOT EXISTS (SELECT FROM mapped WHERE is_source AND attnum NOT IN (
+      SELECT refobjsubid FROM pg_depend WHERE classid = 'pg_policy'::regclass
+        AND objid = pg_policy.oid AND refobjid = polrelid))
     -- A replaced expression no longer refers to the decisions or to the referenced table.
     AND EXISTS (
       SELECT FROM pg_depend JOIN relations AS used ON used.oid = refobjid
