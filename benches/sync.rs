@@ -3,6 +3,9 @@
 //! `cargo bench --bench sync [-- ROWS...]` starts three nodes and a Postgres server for each size.
 //! Each row has an account ID and an email address, and every tenth person has opted out. The
 //! default sizes are 1 and 10 million, which take about 9 minutes on two cores.
+//!
+//! The last two columns compare `count(*)` through the view and through the policy with the plain
+//! query. The target is at most 5 times at one million rows.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -17,6 +20,8 @@ use tokio_postgres::{Client, NoTls};
 const RUN_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Number of opt-outs whose delay is measured.
 const OPT_OUTS: i64 = 20;
+/// Number of runs of each count, of which the median is reported.
+const COUNT_RUNS: usize = 7;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -27,8 +32,11 @@ async fn main() -> anyhow::Result<()> {
     if sizes.is_empty() {
         sizes = vec![1_000_000, 10_000_000];
     }
-    println!("| Rows | First run | Run after a restart | Peak memory | Slowest opt-out |");
-    println!("| --- | --- | --- | --- | --- |");
+    println!(
+        "| Rows | First run | Run after a restart | Peak memory | Slowest opt-out | Plain count \
+         | View | Policy |"
+    );
+    println!("| --- | --- | --- | --- | --- | --- | --- | --- |");
     for rows in sizes {
         ensure!(rows >= 10 * OPT_OUTS, "{rows} rows are too few");
         measure(rows).await?;
@@ -45,9 +53,7 @@ async fn measure(rows: i64) -> anyhow::Result<()> {
     tokio::spawn(connection);
 
     let first = run(&client, &mut connector).await?;
-    let count = "SELECT count(*) FROM refrain.people WHERE NOT opted_out";
-    let allowed: i64 = client.query_one(count, &[]).await?.get(0);
-    ensure!(allowed == rows - rows / 10, "{allowed} rows are allowed");
+    let counts = compare_counts(&client, rows).await?;
 
     let mut slowest = Duration::ZERO;
     for person in (1..).step_by(10).take(usize::try_from(OPT_OUTS)?) {
@@ -61,8 +67,37 @@ async fn measure(rows: i64) -> anyhow::Result<()> {
     connector.kill();
     let again = run(&client, &mut connector).await?;
     memory = memory.max(peak_megabytes(&connector)?);
-    println!("| {rows} | {first:.1?} | {again:.1?} | {memory} MB | {slowest:.0?} |");
+    println!("| {rows} | {first:.1?} | {again:.1?} | {memory} MB | {slowest:.0?} | {counts} |");
     Ok(())
+}
+
+/// Returns the cells for the plain count, the view and the policy.
+async fn compare_counts(client: &Client, rows: i64) -> anyhow::Result<String> {
+    let allowed = rows - rows / 10;
+    let plain = time_count(client, "customers", rows).await?;
+    let view = time_count(client, "refrain.people WHERE NOT opted_out", allowed).await?;
+    client.batch_execute("SET ROLE analyst").await?;
+    let policy = time_count(client, "customers", allowed).await?;
+    client.batch_execute("RESET ROLE").await?;
+    let [view, policy] = [view, policy]
+        .map(|time| format!("{time:.0?} ({:.1} times)", time.div_duration_f64(plain)));
+    Ok(format!("{plain:.0?} | {view} | {policy}"))
+}
+
+/// Returns the median time to count the rows of `source`.
+async fn time_count(client: &Client, source: &str, expected: i64) -> anyhow::Result<Duration> {
+    let (query, mut times) = (format!("SELECT count(*) FROM {source}"), Vec::new());
+    for _ in 0..COUNT_RUNS {
+        let started = Instant::now();
+        let count: i64 = client.query_one(&query, &[]).await?.get(0);
+        times.push(started.elapsed());
+        ensure!(
+            count == expected,
+            "{query} returned {count}, not {expected}"
+        );
+    }
+    times.sort_unstable();
+    Ok(times[COUNT_RUNS / 2])
 }
 
 /// Creates the rows and the opt-outs, and applies the connector's setup script.
@@ -73,6 +108,7 @@ fn prepare(database: &Database, cluster: &Cluster, rows: i64) -> anyhow::Result<
         purpose = 'analytics'
         table = 'customers'
         readers = ['postgres']
+        restricted_roles = ['analyst']
         columns = {{ id = 'account', email = 'email' }}",
         database.port
     );
@@ -81,6 +117,8 @@ fn prepare(database: &Database, cluster: &Cluster, rows: i64) -> anyhow::Result<
         "CREATE TABLE customers AS SELECT id, 'person' || id || '@example.com' AS email
         FROM generate_series(1, {rows}) AS id;
         ALTER TABLE customers ADD PRIMARY KEY (id);
+        CREATE ROLE analyst;
+        GRANT SELECT ON customers TO analyst;
         VACUUM ANALYZE customers;
         CHECKPOINT;"
     );

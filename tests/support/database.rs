@@ -2,10 +2,10 @@
 
 use std::{
     fs,
-    io::Write as _,
+    io::{self, BufRead as _, BufReader, PipeReader, Write as _},
     os::unix::{fs::chown, process::CommandExt as _},
     path::PathBuf,
-    process::{Command, Output, Stdio},
+    process::{Child, Command, Output, Stdio},
 };
 
 use tempfile::TempDir;
@@ -27,6 +27,39 @@ pub struct Database {
 impl Drop for Database {
     fn drop(&mut self) {
         let _ = self.command("pg_ctl", "stop -D data -m immediate").output();
+    }
+}
+
+/// A `psql` process that keeps its connection between statements. Killed on drop.
+pub struct Session {
+    psql: Child,
+    output: BufReader<PipeReader>,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let _ = self.psql.kill();
+        let _ = self.psql.wait();
+    }
+}
+
+impl Session {
+    /// Sends statements without waiting for their results.
+    pub fn send(&mut self, script: &str) {
+        let input = self.psql.stdin.as_mut().unwrap();
+        writeln!(input, "{script};\n\\echo END").unwrap();
+    }
+
+    /// Returns the rows and errors of the statements that were sent, separated by spaces.
+    pub fn receive(&mut self) -> String {
+        let lines = (&mut self.output).lines().map(Result::unwrap);
+        let lines: Vec<_> = lines.take_while(|line| line != "END").collect();
+        lines.join(" ")
+    }
+
+    pub fn run(&mut self, script: &str) -> String {
+        self.send(script);
+        self.receive()
     }
 }
 
@@ -55,6 +88,44 @@ impl Database {
         ));
         database.run("pg_ctl", "start -D data -l log");
         Some(database)
+    }
+
+    /// Starts a streaming replica.
+    #[must_use]
+    pub fn replica(&self) -> Self {
+        let replica = Self {
+            port: free_port(),
+            programs: self.programs.clone(),
+            dir: tempfile::tempdir().unwrap(),
+        };
+        replica.give_to_server("");
+        let args = format!(
+            "-h 127.0.0.1 -p {} -U postgres -D data -RN -c fast",
+            self.port
+        );
+        replica.run("pg_basebackup", &args);
+        replica.configure(&format!("port = {}", replica.port));
+        replica.run("pg_ctl", "start -D data -l log");
+        replica
+    }
+
+    /// Returns the output of `pg_dump`.
+    pub fn dump(&self) -> String {
+        let args = format!("-h 127.0.0.1 -p {} -U postgres postgres", self.port);
+        expect(&self.command("pg_dump", &args).output().unwrap(), 0)
+    }
+
+    pub fn session(&self, role: &str) -> Session {
+        let args = format!("-XqtA -h 127.0.0.1 -p {} -U {role} postgres", self.port);
+        let (reader, writer) = io::pipe().unwrap();
+        let mut psql = self.command("psql", &args);
+        psql.stdin(Stdio::piped())
+            .stdout(writer.try_clone().unwrap())
+            .stderr(writer);
+        Session {
+            psql: psql.spawn().unwrap(),
+            output: BufReader::new(reader),
+        }
     }
 
     /// Appends settings, which take effect with the next start.

@@ -1,4 +1,4 @@
-//! The Postgres connector.
+//! Runs, events, failover and audiences.
 
 use std::{
     fs,
@@ -8,55 +8,12 @@ use std::{
 use prost_types::Timestamp;
 use refrain::node::auth::Permission;
 use test_support::{
-    Cluster, Node, assert_contains, connector::Connector, database::Database, eventually, expect,
-    get_page, principal, script::Guide, write_secret,
+    Cluster, connector::Connector, database::Database, eventually, expect, get_page, principal,
+    write_secret,
 };
 
-use super::{cli, start_with_principals};
-
-const CUSTOMERS: &str = "
-    CREATE TABLE customers (id bigint PRIMARY KEY, email text);
-    INSERT INTO customers VALUES (1, NULL), (2, 'grace@example.com'), (3, 'alan@example.com');
-    CREATE ROLE analyst LOGIN;
-    CREATE ROLE app LOGIN;
-    GRANT SELECT ON customers TO analyst, app;";
-
-/// Creates the customers and applies the connector's setup script.
-fn set_up(database: &Database, nodes: &[Node], settings: &str) -> Connector {
-    database.sql("postgres", CUSTOMERS);
-    let connector = Connector::new(nodes, &config(database, settings));
-    let script = expect(&connector.run(&["sql"]), 0);
-    // The script can be applied repeatedly.
-    database.sql("postgres", &script.repeat(2));
-    connector
-}
-
-fn config(database: &Database, settings: &str) -> String {
-    format!(
-        "[postgres.people]
-        url = 'postgres://sync:hunter2@127.0.0.1:{}/postgres'
-        purpose = 'analytics'
-        table = 'public.customers'
-        columns = {{ id = 'account', email = 'email' }}
-        readers = ['app']
-        restricted_roles = ['analyst']
-        {settings}",
-        database.port
-    )
-}
-
-/// Returns the IDs that the row security policy shows.
-fn visible(database: &Database) -> String {
-    database.sql("analyst", "SELECT id FROM customers ORDER BY id")
-}
-
-async fn until_visible(database: &Database, ids: &str) {
-    let description = format!("the visible rows are [{ids}]");
-    eventually(&description, || async {
-        (visible(database) == ids).then_some(())
-    })
-    .await;
-}
+use super::{STALE, config, set_up, until_visible, visible};
+use crate::sync::{cli, start_with_principals};
 
 #[tokio::test]
 async fn mirror_follows_opt_outs_and_fails_closed() {
@@ -69,7 +26,7 @@ async fn mirror_follows_opt_outs_and_fails_closed() {
         &cluster.nodes,
         "freshness = '3s'\nrefresh = '1s'",
     );
-    assert_eq!(visible(&database), "");
+    assert_eq!(visible(&database), STALE);
     cli(
         &cluster.nodes[0],
         "identifiers link --email ada@example.com --id account:1",
@@ -86,7 +43,7 @@ async fn mirror_follows_opt_outs_and_fails_closed() {
     println!("the row was hidden after {:?}", acknowledged.elapsed());
     let view = "SELECT id, opted_out FROM refrain.people ORDER BY id";
     eventually("the view flags the row", || async {
-        (database.sql("app", view) == "1|t 2|f 3|f").then_some(())
+        (database.psql("app", view).stdout == b"1|t\n2|f\n3|f\n").then_some(())
     })
     .await;
     eventually("the connector is healthy", || async {
@@ -104,17 +61,17 @@ async fn mirror_follows_opt_outs_and_fails_closed() {
 
     // Without a connector, everything expires.
     cli(&cluster.nodes[0], "opt-out --email grace@example.com --all");
-    until_visible(&database, "").await;
+    until_visible(&database, STALE).await;
     connector.start();
     let first = eventually("rows are visible again", || async {
-        Some(visible(&database)).filter(|ids| !ids.is_empty())
+        Some(visible(&database)).filter(|ids| ids != STALE)
     });
     assert_eq!(first.await, "3");
 
     // The same happens without a quorum.
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
-    until_visible(&database, "").await;
+    until_visible(&database, STALE).await;
     expect(&connector.run(&["status"]), 2);
     cluster.nodes[0].restart().await;
     until_visible(&database, "3").await;
@@ -153,7 +110,7 @@ async fn single_run_writes_only_the_difference() {
         assert!(output.contains(expected), "{output}");
     };
     run("--dry-run", "would write 5 allowed, 0 denied, 0 removed");
-    assert_eq!(visible(&database), "");
+    assert_eq!(visible(&database), STALE);
     run("--once", "wrote 5 allowed, 0 denied, 0 removed");
     run("--once", "wrote 0 allowed, 0 denied, 0 removed");
 
@@ -239,53 +196,13 @@ async fn mirror_needs_a_full_watch_grant_and_survives_a_rate_limit() {
         )
     };
     assert!(run("narrow", 77).contains("watch"));
-    assert_eq!(visible(&database), "");
+    assert_eq!(visible(&database), STALE);
     // These rows exceed what the rate limit admits within the timeout.
     database.sql(
         "postgres",
         "INSERT INTO customers SELECT generate_series(4, 6000)",
     );
     assert!(run("wide", 0).contains("wrote 6,002 allowed"));
-}
-
-#[test]
-fn cascading_migration_keeps_rows_hidden() {
-    let Some(database) = Database::start() else {
-        return;
-    };
-    set_up(&database, &[], "");
-    database.sql("postgres", "ALTER TABLE customers DROP email CASCADE");
-    assert_eq!(visible(&database), "");
-}
-
-#[test]
-fn script_rejects_a_restricted_role_that_can_read_a_child_table() {
-    let Some(database) = Database::start() else {
-        return;
-    };
-    let script = expect(&set_up(&database, &[], "").run(&["sql"]), 0);
-    let children = "CREATE TABLE eu () INHERITS (customers); CREATE TABLE fr () INHERITS (eu);";
-    database.sql("postgres", &format!("{children}{script}"));
-    database.sql("postgres", "GRANT SELECT (email) ON fr TO analyst");
-    let error = String::from_utf8(database.psql("postgres", &script).stderr).unwrap();
-    assert_contains(&error, &["revoke the access of analyst to fr"]);
-}
-
-#[test]
-fn script_disables_row_security_once_no_policy_needs_it() {
-    let Some(database) = Database::start() else {
-        return;
-    };
-    set_up(&database, &[], "");
-    let unrestricted = config(&database, "").replace("['analyst']", "[]");
-    let apply = |name| {
-        let connector = Connector::new(&[], &unrestricted.replace("people", name));
-        database.sql("postgres", &expect(&connector.run(&["sql"]), 0));
-        let query = "SELECT relrowsecurity FROM pg_class WHERE relname = 'customers'";
-        (database.sql("postgres", query), visible(&database))
-    };
-    assert_eq!(apply("other"), ("t".to_owned(), String::new()));
-    assert_eq!(apply("people"), ("f".to_owned(), "1 2 3".to_owned()));
 }
 
 #[tokio::test]
@@ -333,25 +250,4 @@ async fn file_audience_is_mirrored_over_verified_tls() {
     database.restart();
     run(&other.cert, 1, "invalid peer certificate");
     run(&server.cert, 0, "(1 invalid); wrote 1 allowed");
-}
-
-#[test]
-fn postgres_guide_works() {
-    let Some(database) = Database::start() else {
-        return;
-    };
-    let port = database.port.to_string();
-    Guide {
-        page: "postgres.md",
-        variables: &[("PGHOST", "127.0.0.1"), ("PGPORT", &port), ("PGUSER", "postgres")],
-        setup: "start",
-        replace: &[
-            ("127.0.0.1:5432", "127.0.0.1:$PGPORT"),
-            ("sleep 3", "retry sh -c 'refrain sync status | grep -w ok'"),
-            ("sleep 1", "retry sh -c \"psql shop -tc 'SELECT reason FROM refrain_internal.people_decisions' | grep OPTED_OUT\""),
-        ],
-        expect: &["would write 4 allowed", "ada@example.com", "grace@example.com", "(1 row)"],
-        ..Guide::default()
-    }
-    .run();
 }
