@@ -33,7 +33,8 @@ class Cluster(harness.Cluster):
         self._wait_for_quorum()
 
     def _call(self, method, path, person, **fields):
-        identifiers = [{"type": "email" if "@" in person else "phone", "value": person}]
+        values = [person] if isinstance(person, str) else person
+        identifiers = [{"type": "email" if "@" in value else "phone", "value": value} for value in values]
         body = json.dumps({"identifiers": identifiers, **fields})
 
         def attempt():
@@ -57,6 +58,10 @@ class Cluster(harness.Cluster):
     def opt_in(self, person, at=None):
         time = {"expressed_at": rfc3339(at)} if at else {}
         self._call("PATCH", "preferences", person, preferences={PURPOSE: "in"}, evidence={"statement": "form"}, **time)
+
+    def link(self, *addresses):
+        """Links addresses by writing an unrelated preference for all of them."""
+        self.opt_out(addresses, purpose="ai_training")
 
     def lists(self, person):
         """Returns the names of the opt-out lists that contain the person."""

@@ -25,6 +25,7 @@ class Connector:
         self.directory, self.cluster, self.fake, self.name = directory, cluster, fake, name or fake.kind
         self.config, self.log, self.state = directory / "sync.toml", directory / "sync.log", directory / "state"
         self.process = self.address = None
+        self.environment = dict(ENVIRONMENT)
         directory.mkdir()
         self.log.touch()
         defaults = {"purpose": PURPOSE, "fallback_purposes": ["marketing"], "requests_per_second": 1000}
@@ -51,9 +52,26 @@ class Connector:
         temporary.write_text(text)
         return str(temporary.replace(self.directory / name))
 
+    def edit(self, old, new):
+        text = self.config.read_text()
+        assert old in text
+        self.write(self.config.name, text.replace(old, new))
+
+    def add_sibling(self, scope, scopes):
+        """Adds a connector for another scope of the same account to the configuration."""
+        text = self.config.read_text()
+        section = text[text.index(f"[{self.fake.kind}.") :].replace(f".{self.name}]", ".sibling]")
+        section = re.sub(r"^(topic|group|tag) = .*", rf"\1 = {scope}", section, flags=re.M)
+        self.config.write_text(f"{text}\n{re.sub(r'scopes = .*', f'scopes = {scopes}', section)}")
+
+    def age_ledger(self):
+        """Moves all times in the ledger one hour into the past."""
+        ledger = self.state / self.name / "ledger"
+        ledger.write_text(re.sub(r"\b\d{13}\b", lambda at: str(int(at[0]) - 3_600_000), ledger.read_text()))
+
     def start(self):
         offset = len(self.log.read_text())
-        self.process = spawn(binary(), "sync", "--config", self.config, log=self.log, env=ENVIRONMENT)
+        self.process = spawn(binary(), "sync", "--config", self.config, log=self.log, env=self.environment)
 
         def listening():
             assert self.process.poll() is None, self.log.read_text()
@@ -68,12 +86,13 @@ class Connector:
             self.process = None
 
     def _attempt(self, *args):
-        return attempt(binary(), "sync", *args, "--config", self.config, env=ENVIRONMENT, timeout=TIMEOUT)
+        return attempt(binary(), "sync", *args, "--config", self.config, env=self.environment, timeout=TIMEOUT)
 
-    def run(self, *args, check=True):
+    def run(self, *args, check=True, private=False):
+        """Runs a command. Its output is checked for leaks unless it is `private`, meant to show addresses."""
         result = self._attempt(*args)
         with self.log.open("a") as log:
-            log.write(result.stderr + ("" if "--show-identifiers" in args else result.stdout))
+            log.write(result.stderr + ("" if private or "--show-identifiers" in args else result.stdout))
         assert result.returncode == 0 or not check, result.stderr
         return result
 
@@ -88,6 +107,10 @@ class Connector:
     def status(self):
         reports = json.loads(self.run("status", "-o", "json", check=False).stdout)["connectors"]
         return next((report["status"] for report in reports if report["status"]["name"] == self.name), {})
+
+    def skipped(self):
+        """Returns the status's counts of skipped items, by reason."""
+        return {items["reason"]: int(items["count"]) for items in self.status().get("skipped", [])}
 
     def request(self, hook, method="POST"):
         return fetch(f"http://{self.address}/{self.name}{hook.query}", method, hook.body.encode(), hook.headers)

@@ -1,18 +1,9 @@
 """Writes and polls that are disturbed by slow providers, other connectors and edits."""
 
-import re
 import time
 
 from fakes import Generic, Mailchimp, Mailgun, SendGrid, Ses, each
 from support import minutes_ago, new_email, rfc3339, wait_until
-
-
-def add_sibling(connector, scope, scopes):
-    """Adds a connector for another scope of the same account to the configuration."""
-    text = connector.config.read_text()
-    section = text[text.index(f"[{connector.fake.kind}.") :].replace(f".{connector.name}]", ".sibling]")
-    section = re.sub(r"^(topic|group) = .*", rf"\1 = {scope}", section, flags=re.M)
-    connector.config.write_text(f"{text}\n{re.sub(r'scopes = .*', f'scopes = {scopes}', section)}")
 
 
 def edit_member(fake, address, at):
@@ -54,9 +45,7 @@ def test_unsubscribe_between_two_writes_is_not_an_echo(fake, connect, cluster):
     cluster.opt_out(person)
     connector = connect(fake, audience=[person])
     connector.once()
-    # Moves the first write one hour into the past.
-    ledger = connector.state / connector.name / "ledger"
-    ledger.write_text(re.sub(r"\b\d{13}\b", lambda at: str(int(at[0]) - 3_600_000), ledger.read_text()))
+    connector.age_ledger()
     cluster.opt_in(person)
     connector.start()
     wait_until(lambda: int(connector.status().get("drift", 0)) == 1, "the drift is reported")
@@ -81,7 +70,7 @@ def test_two_connectors_do_not_overwrite_each_other(fake, connect, cluster):
     [person] = fake.members = [new_email()]
     cluster.opt_out(person)
     connector = connect(fake, audience=[person], scopes={"offers": []}, requests_per_second=4, poll="1h")
-    add_sibling(connector, '"offers"', "{news = []}")
+    connector.add_sibling('"offers"', "{news = []}")
     connector.start()
     wait_until(lambda: len(fake.rows) == 2 or fake.violations, "both topics are written")
 
@@ -89,7 +78,7 @@ def test_two_connectors_do_not_overwrite_each_other(fake, connect, cluster):
 @each(SendGrid)
 def test_importing_the_scope_of_another_connector_is_rejected(fake, connect):
     connector = connect(fake, audience=[new_email()], scopes={"99": ["marketing.sms"]})
-    add_sibling(connector, 99, f"{{{fake.scope} = []}}")
+    connector.add_sibling(99, f"{{{fake.scope} = []}}")
     assert "another connector writes to `99`" in connector.run("--dry-run", check=False).stderr
 
 

@@ -40,6 +40,7 @@ def test_consent_after_write_is_reported_as_drift(fake, connect, cluster):
     summary = connector.once()
     assert (summary["identifiers"], summary["imported"], summary["suppressed"], summary["drift"]) == (2, 0, 0, 1)
     assert connector.planned() == {("drift", person)}
+    assert connector.run("drift", connector.name, private=True).stdout.split() == [person]
     assert fake.suppresses(person) and not cluster.is_out(person)
 
 
@@ -122,12 +123,17 @@ def test_write_keeps_other_scopes(fake, connect, cluster):
     assert set(fake.rows) == {(person, fake.scope), (person, fake.other_scope)}
 
 
-@each(Mailchimp, Ses)
-def test_address_unknown_to_provider_is_not_created(fake, connect, cluster):
-    person = new_email()
-    cluster.opt_out(person)
-    connect(fake, audience=[person]).once()
-    assert fake.writes == []
+@each(Mailchimp)
+def test_missing_contacts_are_not_created_and_trip_brake_only_once(fake, connect, cluster):
+    [member], missing = members(fake, 1), [new_email() for _ in range(11)]
+    cluster.opt_out(*missing)
+    connector = connect(fake, audience=[member, *missing])
+    assert "max_share" in connector.run("--once", check=False).stderr
+    connector.run("confirm", connector.name, 11)
+    assert connector.once()["skipped"] == {"missing_contact": 11}
+    cluster.opt_out(member)
+    assert connector.once()["suppressed"] == 1
+    assert fake.writes == [(member, fake.scope)]
 
 
 @each(Postmark)

@@ -6,11 +6,12 @@ import re
 import threading
 import time
 import traceback
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from support import new_email, new_secret, sensitive, wait_until
+from support import TIMEOUT, new_email, new_secret, sensitive, wait_until
 
 from . import specs
 
@@ -82,7 +83,7 @@ class Fake:
         self.read_faults, self.write_faults, self.limited_until = [], [], {}
         self.enforces_pause = True
         self.full_polls, self.hides_rows = 0, False
-        self.lock = threading.RLock()
+        self.lock, self.gate, self.response_headers = threading.RLock(), lambda request: None, {}
 
     def __enter__(self):
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Request)
@@ -99,7 +100,24 @@ class Fake:
     def routes(self):
         return {}
 
+    @contextmanager
+    def holding(self, matches):
+        """Delays the matching requests until the block ends. Yields the list of these requests."""
+        held, released = [], threading.Event()
+
+        def gate(request):
+            if matches(request):
+                held.append(request)
+                released.wait(2 * TIMEOUT)
+
+        self.gate = gate
+        try:
+            yield held
+        finally:
+            released.set()
+
     def handle(self, request):
+        self.gate(request)
         with self.lock:
             self.requests.append(request)
             try:
@@ -129,7 +147,7 @@ class Fake:
             return fault, error, {}
         status, body = call(request, *map(unquote, match.groups()))
         specs.validate(self.spec, request, status, body)
-        return (500, error, {}) if fault else (status, body, {})
+        return (500, error, {}) if fault else (status, body, self.response_headers)
 
     def rate_limit(self):
         return time.time() + 1, {"Retry-After": 1}

@@ -11,6 +11,10 @@ from .base import BOUNCE, COMPLAINT, PAGE, Fake, Hook
 class Mailchimp(Fake):
     kind = "mailchimp"
 
+    def __init__(self):
+        super().__init__()
+        self.archived = {}  # address -> unsubscribe reason
+
     def settings(self):
         return {"api_key_file": f"{self.key}-us1", "webhook_secret_file": self.secret, "list": self.scope}
 
@@ -33,6 +37,9 @@ class Mailchimp(Fake):
             for address, (status, at) in states.items()
             if query.get("status", status) == status and at >= since
         ]
+        if query.get("status") == "archived":
+            common = {"status": "archived", "last_changed": "2025-01-01T10:00:00+00:00"}
+            members = [common | {"email_address": a, "unsubscribe_reason": why} for a, why in self.archived.items()]
         page = members[offset : offset + PAGE]
         if fields := query.get("fields"):
             page = [{k: v for k, v in member.items() if f"members.{k}" in fields.split(",")} for member in page]

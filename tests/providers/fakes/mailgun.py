@@ -11,9 +11,10 @@ from .base import BOUNCE, COMPLAINT, EVERYTHING, PAGE, Fake, Hook
 class Mailgun(Fake):
     kind, spec = "mailgun", "mailgun-suppressions-webhooks.json"
     paging_origin = None
+    mailing_list = "all@mg.example.com"
 
     def settings(self):
-        names = {"domain": "mg.example.com", "tag": self.scope, "mailing_list": "all@mg.example.com"}
+        names = {"domain": "mg.example.com", "tag": self.scope, "mailing_list": self.mailing_list}
         return {"api_key_file": self.key, "webhook_secret_file": self.secret, **names}
 
     def authenticate(self, request):
@@ -28,7 +29,8 @@ class Mailgun(Fake):
         }
 
     def tags(self, address):
-        return {tag: at for (a, tag), at in self.rows.items() if a == address and tag not in (COMPLAINT, BOUNCE)}
+        others = COMPLAINT, BOUNCE, self.mailing_list
+        return {tag: at for (a, tag), at in self.rows.items() if a == address and tag not in others}
 
     def record(self, address):
         tags = self.tags(address)
@@ -41,7 +43,9 @@ class Mailgun(Fake):
         items = sorted(items, key=lambda item: item["address"])
         items = [item for item in items if item["address"] > request.query.get("address", "")][:PAGE]
         first = f"{self.paging_origin or self.url}{request.path}"
-        cursor = urlencode({"page": "next", "address": items[-1]["address"] if items else "", "limit": PAGE})
+        cursor = urlencode(
+            request.query | {"page": "next", "address": items[-1]["address"] if items else "", "limit": PAGE}
+        )
         paging = {"first": first, "last": first, "previous": first, "next": f"{first}?{cursor}"}
         return 200, {"items": items, "paging": paging}
 
@@ -50,11 +54,13 @@ class Mailgun(Fake):
             rows = self.listed(COMPLAINT)
             return self.page(request, [{"address": a, "created_at": self.date(at)} for a, _, at in rows])
         self.full_polls += "page" not in request.query
-        addresses = {row[0] for row in self.listed(self.scope, self.other_scope, EVERYTHING)}
+        addresses = {row[0] for row in self.listed(self.scope, self.scope.upper(), self.other_scope, EVERYTHING)}
         return self.page(request, map(self.record, addresses))
 
     def list_members(self, request):
-        return self.page(request, [{"address": address, "subscribed": True} for address in self.members])
+        left = {address for address, _, _ in self.listed(self.mailing_list)}
+        addresses = left if request.query.get("subscribed") == "false" else {*self.members, *left}
+        return self.page(request, [{"address": address, "subscribed": address not in left} for address in addresses])
 
     def get_record(self, request, address):
         return (200, self.record(address)) if self.tags(address) else (404, {"message": "Address not found"})

@@ -52,7 +52,10 @@ class Postmark(Fake):
             if address in self.rejected:
                 results.append({"EmailAddress": address, "Status": "Failed", "Message": f"{address} is invalid"})
                 continue
-            if self.suppress(address, self.scope):
+            if (address, BOUNCE) in self.rows:
+                # An address has one row, which is assumed to remain a bounce.
+                self.writes.append((address, self.scope))
+            elif self.suppress(address, self.scope):
                 self.echoes.append(self.event(address, time.time(), self.scope, "Customer"))
             results.append({"EmailAddress": address, "Status": "Suppressed", "Message": None})
         return 200, {"Suppressions": results}

@@ -15,6 +15,7 @@ HEADER = "X-Twilio-Email-Event-Webhook-"
 class SendGrid(Fake):
     kind, spec = "sendgrid", "sendgrid-suppressions.json"
     scope, other_scope = "7", "8"
+    pages_groups = True
 
     def __init__(self):
         super().__init__()
@@ -51,7 +52,8 @@ class SendGrid(Fake):
         return 200, [{"email": address, "created": int(at), **extra} for address, _, at in rows]
 
     def list_groups(self, request):
-        rows = self.listed(*self.groups)
+        rows, offset = self.listed(*self.groups), int(request.query.get("offset", 0))
+        rows = rows[offset : offset + PAGE] if self.pages_groups else rows
         return 200, [{"email": a, "group_id": int(g), "group_name": g, "created_at": int(at)} for a, g, at in rows]
 
     def get_group(self, request, group):

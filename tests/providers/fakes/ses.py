@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
-from support import new_secret, rfc3339
+from support import new_secret, parse_time, rfc3339
 
 from .base import BOUNCE, COMPLAINT, EVERYTHING, PAGE, Fake, Hook
 
@@ -58,6 +58,7 @@ class Sns(Fake):
 
 class Ses(Fake):
     kind, spec = "ses", "aws-sesv2-suppressions.json"
+    key_id, page_size = "AKIDEXAMPLE", PAGE
 
     def __enter__(self):
         self.sns, self.session_token = Sns().__enter__(), new_secret()
@@ -69,7 +70,7 @@ class Ses(Fake):
         super().__exit__()
 
     def settings(self):
-        keys = {"access_key_id": "AKIDEXAMPLE", "api_key_file": self.key, "session_token_file": self.session_token}
+        keys = {"access_key_id": self.key_id, "api_key_file": self.key, "session_token_file": self.session_token}
         names = {"aws_region": "us-east-1", "topic_arn": TOPIC_ARN, "contact_list": "main", "topic": self.scope}
         return keys | names | {"sns_url": self.sns.url}
 
@@ -81,7 +82,7 @@ class Ses(Fake):
         headers = {name: request.headers[name] for name in names.split(";")}
         copy = AWSRequest(request.method, self.url + request.path, headers, request.body, request.query)
         copy.context["timestamp"] = request.headers["x-amz-date"]
-        signer = SigV4Auth(Credentials("AKIDEXAMPLE", self.key), "ses", "us-east-1")
+        signer = SigV4Auth(Credentials(self.key_id, self.key), "ses", "us-east-1")
         assert scope == signer.scope(copy)
         assert signature == signer.signature(signer.string_to_sign(copy, signer.canonical_request(copy)), copy)
 
@@ -92,6 +93,7 @@ class Ses(Fake):
         return {
             "GET /v2/email/suppression/addresses": self.list_suppressed,
             "POST /v2/email/contact-lists/main/contacts/list": self.list_contacts,
+            "POST /v2/email/contact-lists/main/contacts": self.write,
             "GET /v2/email/contact-lists/main/contacts/([^/]+)": self.get_contact,
             "PUT /v2/email/contact-lists/main/contacts/([^/]+)": self.write,
         }
@@ -99,14 +101,17 @@ class Ses(Fake):
     def page(self, name, items, token):
         """Returns one page. Every other page is empty, starting with the first."""
         number = int(token.removeprefix("a+/= ")) if token else 0
-        end = (number + 1) // 2 * PAGE
+        end = (number + 1) // 2 * self.page_size
         more = {"NextToken": f"a+/= {number + 1}"} if end < len(items) else {}
-        return 200, {name: items[end - PAGE : end] if number % 2 else [], **more}
+        return 200, {name: items[end - self.page_size : end] if number % 2 else [], **more}
 
     def list_suppressed(self, request):
         self.full_polls += "NextToken" not in request.query
-        rows = self.listed(*([request.query["Reason"].lower()] if "Reason" in request.query else [COMPLAINT, BOUNCE]))
-        items = [{"EmailAddress": a, "Reason": scope.upper(), "LastUpdateTime": float(at)} for a, scope, at in rows]
+        query = request.query
+        assert query["Reason"] == "COMPLAINT"
+        scope = (COMPLAINT, query["TenantName"]) if "TenantName" in query else COMPLAINT
+        rows = self.listed(scope, since=parse_time(query["StartDate"]) if "StartDate" in query else 0)
+        items = [{"EmailAddress": a, "Reason": "COMPLAINT", "LastUpdateTime": float(at)} for a, _, at in rows]
         return self.page("SuppressedDestinationSummaries", items, request.query.get("NextToken"))
 
     def contacts(self):
@@ -121,13 +126,29 @@ class Ses(Fake):
         return contacts
 
     def list_contacts(self, request):
-        return self.page("Contacts", list(self.contacts().values()), request.json.get("NextToken"))
+        contacts = list(self.contacts().values())
+        if condition := request.json.get("Filter"):
+            assert condition["FilteredStatus"] == "OPT_OUT"
+            scope = condition.get("TopicFilter", {}).get("TopicName", EVERYTHING)
+            contacts = [contact for contact in contacts if (contact["EmailAddress"], scope) in self.rows]
+        return self.page("Contacts", contacts, request.json.get("NextToken"))
 
     def get_contact(self, request, address):
         contact = self.contacts().get(address)
         return (200, contact | {"AttributesData": ATTRIBUTES}) if contact else (404, {"message": f"no {address}"})
 
-    def write(self, request, address):
+    def create_contact(self, contact):
+        address = contact["EmailAddress"]
+        if address in self.contacts():
+            return 400, {"message": f"{address} already exists"}
+        [topic] = contact["TopicPreferences"]
+        assert topic["SubscriptionStatus"] == "OPT_OUT" and not contact["UnsubscribeAll"]
+        self.suppress(address, topic["TopicName"])
+        return 200, {}
+
+    def write(self, request, address=None):
+        if address is None:
+            return self.create_contact(request.json)
         if address not in self.contacts() or address in self.rejected:
             return 400 if address in self.rejected else 404, {"message": f"cannot update {address}"}
         topics = {item["TopicName"]: item["SubscriptionStatus"] for item in request.json.get("TopicPreferences", [])}

@@ -63,8 +63,11 @@ def _validate_openapi(document, request, status, response):
     templates = [template for template in document["paths"] if _matches(template, request.path)]
     operation = document["paths"][min(templates, key=lambda template: template.count("{"))][request.method.lower()]
     parameters = {item["name"]: item["schema"] for item in map(resolve, operation.get("parameters", []))}
+    if request.path == "/v3/asm/suppressions":
+        # SendGrid accepts these parameters, but its description omits them.
+        parameters |= {"limit": {"type": "integer"}, "offset": {"type": "integer"}}
     for name, value in request.query.items():
-        check(int(value) if parameters[name].get("type") == "integer" else value, parameters[name])
+        check(json.loads(value) if parameters[name].get("type") in ("integer", "boolean") else value, parameters[name])
     if request.body:
         content = resolve(operation["requestBody"])["content"]
         check(request.json, content[request.headers["content-type"]]["schema"])

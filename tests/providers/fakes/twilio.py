@@ -34,6 +34,7 @@ class Twilio(Fake):
         since = parse_time(query["DateSent>"]) if "DateSent>" in query else 0
         self.full_polls += (since, number) == (0, 0)
         found = [m for at, m in reversed(self.messages) if at >= since and query.get("To", m["to"]) == m["to"]]
+        found = [m for m in found if query.get("From", m["from"]) == m["from"]]
         found = [] if self.hides_rows else found
         following = f"{request.path}?{urlencode(query | {'Page': number + 1, 'PageToken': 'PA1'})}"
         page = found[(number - 1) * PAGE : number * PAGE] if number else []
@@ -54,6 +55,11 @@ class Twilio(Fake):
         self.messages.append((at, message | {"date_sent": date, "date_created": date}))
         form = {"AccountSid": self.account, "MessageSid": sid, "From": phone, "To": to, "Body": body}
         return self.sign(urlencode(form | fields))
+
+    def block(self, phone, at):
+        """Records an outgoing message that failed because its recipient had opted out."""
+        self.text(self.scope, at, "Sale!", phone, "outbound-api")
+        self.messages[-1][1]["error_code"] = 21610
 
     def event(self, phone, at, scope):
         if scope == BOUNCE:

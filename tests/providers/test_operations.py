@@ -1,0 +1,100 @@
+"""Unmapped scopes, health endpoints, `sync test` and upgrades."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from fakes import EMAIL, Generic, SendGrid, Ses, Twilio, each
+from support import fetch, minutes_ago, new_email, new_phone, wait_until
+
+
+@each(Ses)
+def test_unmapped_scope_withholds_write_until_direct_opt_out(fake, connect, cluster):
+    [person] = fake.members = [new_email()]
+    fake.unsubscribe(person, minutes_ago(30), fake.other_scope)
+    connector = connect(fake, name="topics", audience="provider")
+    assert ("withhold", person) in connector.planned()
+    connector.start()
+    wait_until(lambda: "`scopes` maps offers" in connector.status().get("error", ""), "the scope is reported")
+    assert connector.skipped() == {"unmapped_scope": 1, "withheld": 1}
+    assert cluster.is_out(person) and cluster.lists(person) == {"topics-unmapped"}
+    assert fake.writes == []
+    cluster.opt_out(person)
+    wait_until(lambda: fake.suppresses(person), "the direct opt-out is written")
+
+
+@each(SendGrid)
+def test_unmapped_scope_is_unhealthy_until_mapped(fake, connect, cluster):
+    person = new_email()
+    fake.unsubscribe(person, minutes_ago(30), fake.other_scope)
+    connector = connect(fake, audience=[person], scopes={})
+    assert connector.run("--once", check=False).returncode == 2
+    connector.edit("scopes = {}", 'scopes = {8 = ["marketing.sms"]}')
+    assert connector.once()["error"] == "" and fake.writes == []
+    connector.edit('["marketing.sms"]', '["marketing"]')
+    assert connector.once()["suppressed"] == 1
+
+
+@each(SendGrid)
+def test_failing_poll_affects_only_healthz(fake, connect):
+    connector = connect(fake).start()
+
+    def probe(name):
+        return fetch(f"http://{connector.address}/{name}")[0]
+
+    wait_until(lambda: probe("healthz") == 200, "the connector is healthy")
+    fake.read_faults = [401] * 1_000
+    wait_until(lambda: probe("healthz") == 503, "the connector is unhealthy")
+    assert probe("livez") == probe("readyz") == 200
+
+
+@each(SendGrid)
+def test_health_listener_serves_probes_without_webhooks(fake, connect):
+    connector = connect(fake)
+    connector.edit("[webhooks]", "[health]")
+    connector.edit(f'public_url = "{fake.public_url}"', "")
+    connector.start()
+    wait_until(lambda: fetch(f"http://{connector.address}/healthz")[0] == 200, "the connector is healthy")
+    assert connector.deliver(fake.event(new_email(), minutes_ago(1), fake.scope)) == 404
+
+
+def round_trip(connector, address):
+    output = connector.run("test", connector.name, "--address", address, "-o", "json", private=True).stdout
+    assert connector.fake.key not in output
+    return [json.loads(line)["step"] for line in output.splitlines()]
+
+
+@each(*EMAIL, Generic)
+def test_round_trip_writes_only_its_address(fake, connect, cluster):
+    person, other = fake.members = [new_email(), new_email()]
+    cluster.opt_out(other)
+    connector = connect(fake, audience=[other])
+    polled = ["check", "list", "opt out", "write", "read back", "import", "webhook"]
+    assert round_trip(connector, person) == (
+        ["check", "opt out", "write", "read back"] if fake.kind == "webhook" else polled
+    )
+    assert fake.writes == [(person, fake.scope)]
+    assert cluster.lists(person) == {f"{connector.name}-test"}
+
+
+@each(Twilio)
+def test_round_trip_without_audience_waits_for_reply(fake, connect, cluster):
+    phone = new_phone()
+    with ThreadPoolExecutor() as pool:
+        steps = pool.submit(round_trip, connect(fake), phone)
+        wait_until(lambda: fake.requests, "the messages are listed")
+        fake.unsubscribe(phone, minutes_ago(0))
+        assert steps.result() == ["check", "list", "wait", "read back", "import", "webhook"]
+    assert cluster.is_out(phone)
+
+
+@each(SendGrid)
+def test_ledger_of_previous_format_opens_whole(fake, connect, cluster):
+    connector = connect(fake, audience=[new_email()])
+    ledger = connector.state / connector.name / "ledger"
+    ledger.parent.mkdir(parents=True)
+    ledger.write_text((Path(__file__).parent / "golden.ledger").read_text())
+    assert connector.once()["skipped"] == {}
+    # The same check detects a record that cannot be read.
+    ledger.write_text('{"entry":0}\n' + ledger.read_text())
+    assert connector.once()["skipped"] == {"damaged_state": 1}
