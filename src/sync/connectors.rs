@@ -120,7 +120,7 @@ fn open_providers<'a>(
     log: Log,
     dry_run: Option<Show<'a>>,
 ) -> Result<Vec<Connector<'a>>> {
-    let mut siblings = Siblings::new(config.providers.iter().map(|(_, provider)| provider));
+    let mut siblings = Siblings::default();
     let open = config.providers.iter().map(|(name, provider)| {
         let preview = dry_run.map(|show| -> Preview<'a> {
             Box::new(move |key, action| show(name, &Difference::Provider(key, action)))
@@ -232,6 +232,9 @@ async fn run_each(
                 dry_run.is_some() || table.lock().await?,
                 "another connector is writing this table"
             );
+            if dry_run.is_some() && postgres.link_identifiers {
+                status.log("warning: the counts omit the effects of `link_identifiers`");
+            }
             let source = table.source(client, &status);
             let mut counting = Counting {
                 name,

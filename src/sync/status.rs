@@ -188,7 +188,7 @@ impl Status {
         ConnectorStatus {
             lag_ms: state.verified_at.map(|at| millis(oldest(at).elapsed())),
             error: errors.join("; "),
-            skipped: state.skipped.values().cloned().collect(),
+            skipped: state.skipped.values().rev().cloned().collect(),
             ..state.report.clone()
         }
     }

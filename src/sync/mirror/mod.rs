@@ -133,12 +133,14 @@ impl<'a, T: Target> Mirror<'a, T> {
                     return Ok(Stop::Invalidated);
                 }
             }
-            if Instant::now() >= tick {
-                self.raise_barrier().await?;
-                tick = Instant::now() + limits::RENEWAL_INTERVAL;
-            }
-            if !self.drain_queue().await? {
-                sleep(limits::RENEWAL_INTERVAL).await;
+            let mut run = std::mem::replace(&mut self.run, Run::new());
+            let is_drained = tokio::select! {
+                biased;
+                is_drained = self.catch_up(&mut tick) => is_drained?,
+                never = run.prefetch() => match never {},
+            };
+            self.run = run;
+            if !is_drained {
                 continue;
             }
             if self.renew().await? && self.settings.once {
@@ -157,6 +159,20 @@ impl<'a, T: Target> Mirror<'a, T> {
                 () = sleep_until(tick) => {}
             }
         }
+    }
+
+    /// Raises a barrier if one is due, and drains the queue. Returns `false`, after a pause, if the
+    /// checks are failing. Does not use `self.run`.
+    async fn catch_up(&mut self, tick: &mut Instant) -> Result<bool> {
+        if Instant::now() >= *tick {
+            self.raise_barrier().await?;
+            *tick = Instant::now() + limits::RENEWAL_INTERVAL;
+        }
+        let is_drained = self.drain_queue().await?;
+        if !is_drained {
+            sleep(limits::RENEWAL_INTERVAL).await;
+        }
+        Ok(is_drained)
     }
 
     /// Queues the members that an event affects. Returns `false` if it invalidates the index.

@@ -1,6 +1,8 @@
 //! A mirror's runs, which look for new and removed identifiers. A full run also reads the target
 //! and checks every identifier.
 
+use std::{convert::Infallible, future::pending};
+
 use anyhow::{Context as _, Result, anyhow};
 use futures::{TryFutureExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -29,6 +31,7 @@ pub enum Input {
 
 pub struct Run {
     phase: Phase,
+    prefetched: Option<Input>,
     is_full: bool,
     /// The start of the current run, or of the next one if none is in progress.
     start: Instant,
@@ -48,6 +51,7 @@ impl Run {
         let now = Instant::now();
         Self {
             phase: Phase::Idle,
+            prefetched: None,
             is_full: true,
             start: now,
             advanced_at: now,
@@ -59,8 +63,21 @@ impl Run {
         }
     }
 
+    /// Reads one batch ahead. A read that is left unfinished could keep a lock on a table, or a
+    /// turn under a provider's rate limit.
+    pub async fn prefetch(&mut self) -> Infallible {
+        let is_reading = matches!(self.phase, Phase::Target(_) | Phase::Audience(_));
+        if is_reading && self.prefetched.is_none() {
+            self.prefetched = Some(self.next().await);
+        }
+        pending().await
+    }
+
     /// Waits for the next input. Cancel safe.
     pub async fn next(&mut self) -> Input {
+        if let Some(input) = self.prefetched.take() {
+            return input;
+        }
         let deadline = self.advanced_at + limits::READ_TIMEOUT;
         let read = match &mut self.phase {
             Phase::Idle => {
@@ -218,14 +235,16 @@ impl<T: Target> Mirror<'_, T> {
         if live < self.index.members.len() as u64 / 2 {
             self.index.compact()?;
         }
-        let status = self.settings.status;
-        status.finish_run(self.run.is_full, live + self.run.unstorable, invalid);
-        let message = "audience has no valid identifier, so no opt-out is enforced";
+        let (status, total) = (self.settings.status, live + self.run.unstorable);
+        status.finish_run(self.run.is_full, total, invalid);
         status.set_skipped(
             "empty_audience",
-            usize::from(live + self.run.unstorable == invalid),
-            message,
+            usize::from(total == 0),
+            "audience is empty",
         );
+        let is_useless = total > 0 && total == invalid;
+        let error = anyhow!("no identifier is valid; check the columns and their types");
+        status.set("audience", if is_useless { Err(error) } else { Ok(()) });
         if self.run.full_run_at.is_none() {
             let seconds = self.run.start.elapsed().as_secs_f64();
             status.log(&format!("checked {live} identifiers in {seconds:.1} s"));

@@ -30,24 +30,24 @@ const ERRORS: [(&str, &str); 10] = [
     ("bypass", "row security does not apply to {}"),
     (
         "exposed",
-        "a restricted role can read opted-out rows in {}; revoke its access or add to `exempt`",
+        "a restricted role can read opted-out rows in {}; revoke its access or add it to `exempt`",
     ),
     (
         "reader",
-        "{} can access the decisions; revoke the access or add to `exempt`",
+        "{} can access the decisions; revoke the access or add it to `exempt`",
     ),
     ("blind", "a policy hides rows of {} from the connector"),
     (
         "column",
-        "the data type of {} is unsupported or missing; if its text is spelled as in opt-outs, add to `verified_columns`",
+        "the data type of {} is unsupported or missing; if its text is spelled as in opt-outs, add it to `verified_columns`",
     ),
     (
         "unknown_type",
-        "no identifier in {} has a preference; correct its type or add to `verified_columns`",
+        "no identifier in {} has a preference; correct its type or add it to `verified_columns`",
     ),
     (
         "email_type",
-        "{} contains email addresses; use the type `email` or add to `verified_columns`",
+        "{} contains email addresses; use the type `email` or add it to `verified_columns`",
     ),
 ];
 
@@ -59,7 +59,7 @@ const WARNINGS: [(&str, &str); 4] = [
     ),
     (
         "unprotected_table",
-        "tables reference protected rows, and a restricted role can read them; add to `related_tables` or `exempt`:",
+        "tables reference protected rows, and a restricted role can read them; add them to `related_tables` or `exempt`:",
     ),
     (
         "restore_conflict",

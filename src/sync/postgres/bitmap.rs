@@ -30,6 +30,9 @@ use crate::{
 const CHUNK_BYTES: usize = 1_024;
 const CHUNK_KEYS: i64 = 8 * 1_024;
 
+/// Stands for the identifiers of a row that cannot be checked.
+const NEVER_ALLOWED: u64 = 0;
+
 /// The rows that one run has read.
 pub struct RowSet {
     pub key_column: String,
@@ -48,20 +51,28 @@ impl RowSet {
         config: &PostgresConfig,
         status_table: &str,
     ) -> Result<Option<Self>> {
-        // The status table of an earlier script lacks these columns.
+        // The status table of an earlier script lacks these columns. A column that replaced one of
+        // the same name is not the one that the policy and the view read.
         let query = format!(
-            "SELECT status ->> 'key_column', to_regclass($1)::oid, \
-             pg_snapshot_xmin(pg_current_snapshot())::text \
-             FROM (SELECT to_jsonb(status) AS status FROM {status_table} AS status) AS json \
-             WHERE status ->> 'layout' = $2 AND status ->> 'key_column' IN ( \
-               SELECT attname FROM pg_attribute WHERE attrelid = to_regclass($1) \
-               AND attnotnull AND atttypid IN ('int2'::regtype, 'int4'::regtype, 'int8'::regtype) \
-               AND has_column_privilege(attrelid, attnum, 'SELECT'))"
+            "SELECT chosen, attrelid, pg_snapshot_xmin(pg_current_snapshot())::text
+            FROM {status_table} AS status, pg_attribute,
+              LATERAL (SELECT to_jsonb(status) ->> 'key_column') AS script (chosen)
+            WHERE to_jsonb(status) ->> 'layout' = $2 AND attrelid = to_regclass($1)
+              AND attname = chosen AND has_column_privilege(attrelid, attnum, 'SELECT')
+              AND attnotnull AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = attrelid)
+              AND NOT EXISTS (
+                SELECT FROM pg_attribute AS used
+                WHERE used.attrelid = to_regclass($1) AND used.attname = ANY ($3::text[] || chosen)
+                  AND NOT EXISTS (
+                    SELECT FROM pg_depend
+                    WHERE refobjid = used.attrelid AND refobjsubid = used.attnum
+                      AND classid IN ('pg_policy'::regclass, 'pg_rewrite'::regclass)))"
         );
+        let columns: Vec<_> = config.columns.keys().collect();
         let (table, layout) = (config.audience_source(), config.layout());
         let row = connection
             .client
-            .query_opt(&query, &[&table, &layout])
+            .query_opt(&query, &[&table, &layout, &columns])
             .await;
         Ok(row.map_err(describe)?.map(|row| Self {
             key_column: row.get(0),
@@ -76,10 +87,13 @@ impl RowSet {
     /// Adds rows whose primary key follows their identifiers.
     pub fn add(&mut self, rows: &[Row], people: &[Vec<Key>], bitmap: &Bitmap) -> Result<()> {
         for (row, keys) in rows.iter().zip(people) {
+            self.keys.push(row.try_get(self.width).map_err(redact)?);
             if !keys.is_empty() && keys.iter().all(Key::is_storable) {
-                self.keys.push(row.try_get(self.width).map_err(redact)?);
                 let hashes = keys.iter().map(|key| bitmap.hasher.hash_one(key));
                 self.hashes.extend(hashes.cycle().take(self.width));
+            } else {
+                self.hashes
+                    .extend(std::iter::repeat_n(NEVER_ALLOWED, self.width));
             }
         }
         Ok(())
@@ -140,6 +154,11 @@ pub struct Header {
 }
 
 impl Bitmap {
+    /// Makes the next write replace all chunks, which reverts manual changes.
+    pub fn forget_stored(&mut self) {
+        self.stored = Default::default();
+    }
+
     pub fn deny(&mut self, key: &Key) {
         self.denied.insert(self.hasher.hash_one(key));
     }
@@ -202,7 +221,10 @@ impl Bitmap {
         for (key, hashes) in rows.keys.iter().zip(rows.hashes.chunks(rows.width)) {
             let offset = offset(*key);
             bits[offset / 8] |= 1 << (offset % 8);
-            if hashes.iter().any(|hash| self.denied.contains(hash)) {
+            if hashes
+                .iter()
+                .any(|hash| *hash == NEVER_ALLOWED || self.denied.contains(hash))
+            {
                 denied.push(offset);
             }
         }

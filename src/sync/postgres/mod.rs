@@ -60,7 +60,7 @@ pub struct PostgresConfig {
     #[serde(default)]
     verified_columns: Vec<String>,
     #[serde(default)]
-    link_identifiers: bool,
+    pub link_identifiers: bool,
     /// A column that increases with each new or changed row.
     pub poll_column: Option<String>,
     #[serde(default)]

@@ -164,7 +164,7 @@ impl PostgresConfig {
             ("locked", join(locked, literal)),
             ("related", join(&related, literal)),
             ("restricted_names", join(&self.restricted_roles, literal)),
-            ("readers", literal(&join(&self.readers, quote))),
+            ("reader_names", join(&self.readers, literal)),
             ("granted", literal(&format!("{allowed}, {bitmap}"))),
             ("columns", join(columns, quote)),
             ("condition", literal(&condition)),

@@ -243,6 +243,7 @@ impl Target for Table<'_> {
         let columns = "identifier_type, identifier, allowed, reason".to_owned();
         let (database, table) = (self.config.database(), self.decisions.clone());
         let bitmap = Rc::clone(&self.bitmap);
+        bitmap.borrow_mut().forget_stored();
         Box::pin(try_stream! {
             let mut pages = database.connect().await?.read_table(columns, table);
             while let Some(rows) = pages.try_next().await? {

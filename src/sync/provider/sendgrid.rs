@@ -70,28 +70,33 @@ impl SendGrid {
         })
     }
 
+    fn group_request(&self, api: &Api, offset: &str) -> Result<reqwest::Request> {
+        let query = [("limit", &*PAGE_SIZE.to_string()), ("offset", offset)];
+        self.on_behalf(api.get(&["v3", "asm", "suppressions"], &query))
+    }
+
     /// Lists the suppressions of all groups. The API description omits the paging parameters, so
     /// the listing must also be complete and finite if they are ignored.
     fn groups<'a>(&'a self, api: &'a Api) -> Listing<'a, Value> {
         Box::pin(try_stream! {
-            let (mut offset, mut first_row) = (0, None);
-            'pages: loop {
-                let (limit, start) = (PAGE_SIZE.to_string(), offset.to_string());
-                let query = [("limit", &*limit), ("offset", &start)];
-                let request = self.on_behalf(api.get(&["v3", "asm", "suppressions"], &query))?;
-                let (mut page, mut count) = (api.stream_rows(request, None), 0);
-                while let Some(rows) = page.try_next().await? {
-                    let first = rows.first().cloned();
-                    if count == 0 && std::mem::replace(&mut first_row, first) == first_row {
-                        break 'pages;
-                    }
-                    count += rows.len();
-                    yield rows;
-                }
-                if !(1..=PAGE_SIZE).contains(&count) {
-                    break;
-                }
-                offset += count;
+            let mut first_page = api.stream_rows(self.group_request(api, "0")?, None);
+            let (mut count, mut first_row) = (0, None);
+            while let Some(rows) = first_page.try_next().await? {
+                (count, first_row) = (count + rows.len(), first_row.or(rows.first().cloned()));
+                yield rows;
+            }
+            let mut pages = api.pages(async |offset: Option<String>| {
+                let Some(offset) = offset else {
+                    let is_paged = (1..=PAGE_SIZE).contains(&count);
+                    return Ok((Vec::new(), is_paged.then(|| count.to_string())));
+                };
+                let page = api.read(self.group_request(api, &offset)?).await?;
+                let rows = Some(rows(&page)?).filter(|rows| rows.first() != first_row.as_ref());
+                let rows = rows.unwrap_or_default();
+                Ok((rows.to_vec(), next_offset(Some(&offset), rows)))
+            });
+            while let Some(rows) = pages.try_next().await? {
+                yield rows;
             }
         })
     }

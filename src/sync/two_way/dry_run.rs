@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 use futures::TryStreamExt as _;
 use refrain_base::limits::MAX_IMPORT_CHUNK_ROWS;
-use refrain_proto::v1::{AppendOptOutsRequest, AudienceDecision, CheckAudienceRequest};
+use refrain_proto::v1::{AppendOptOutsRequest, AudienceDecision, CheckAudienceRequest, Reason};
 
 use super::{Action, Connector, queue::Class};
 
@@ -62,6 +62,20 @@ impl Connector<'_> {
             let response = self.client.check_audience(call).await?;
             for (position, result) in positions.into_iter().zip(response.results) {
                 results[position] = result;
+            }
+        }
+        Ok(())
+    }
+
+    /// Shows the known suppressions whose assumed import has revoked a consent.
+    pub(super) async fn show_repeated_imports(&self, addresses: &[&str]) -> Result<()> {
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        for (address, result) in addresses.iter().zip(self.check(addresses).await?) {
+            if result.reason() == Reason::OptedOut {
+                self.state.borrow_mut().totals.imported += 1;
+                self.show(address, Action::Import)?;
             }
         }
         Ok(())

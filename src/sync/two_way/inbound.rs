@@ -1,11 +1,11 @@
 //! Records a provider's opt-outs, from webhooks and from polls.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use anyhow::{Context as _, Result, bail};
 use refrain_base::{clock::Millis, limits::MAX_BATCH_ITEMS};
 use refrain_client::identifier;
-use refrain_proto::v1::{AppendOptOutsRequest, AppendOptOutsResponse, Decision, ImportRow};
+use refrain_proto::v1::{AppendOptOutsRequest, AppendOptOutsResponse, Decision, ImportRow, Reason};
 use tokio::time::timeout;
 
 use super::{
@@ -166,7 +166,7 @@ impl Connector<'_> {
         let (mut all, mut records) = (self.unmapped.borrow_mut(), Vec::new());
         let (own, names) = (
             &self.config.profile.scope,
-            all.entry(unmapped_list(self.name)).or_default(),
+            all.names.entry(unmapped_list(self.name)).or_default(),
         );
         for event in events {
             if self.config.is_same(&event.scope, own) {
@@ -253,6 +253,7 @@ impl Connector<'_> {
         self.date(events, &slots, source)?;
 
         let (mut dated, mut if_missing, mut allowed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut repeated = Vec::new();
         for ((event, slot), result) in events.iter().zip(&slots).zip(&results) {
             let is_opt_out = !matches!(event.kind, Kind::Resubscribe | Kind::Bounced);
             if !is_opt_out || self.config.purposes(&event.scope).is_empty() {
@@ -277,6 +278,8 @@ impl Connector<'_> {
                 if self.preview.is_some() && entry.state != State::Listed {
                     state.totals.imported += 1;
                     self.show(&event.address, Action::Import)?;
+                } else if self.preview.is_some() && result.reason() != Reason::OptedOut {
+                    repeated.push(&*event.address);
                 }
             }
             let is_covered = [&self.config.profile.scope, &Scope::Account].contains(&&event.scope);
@@ -296,12 +299,13 @@ impl Connector<'_> {
             (self.append(&unmapped_list(self.name), &unmapped, keep_times)).await?;
         }
         self.update_entries(events, &slots, source)?;
-        // A dry run checks the addresses at its end, after all of its imports.
+        // A dry run checks the addresses after all of its imports.
         if self.preview.is_some() {
             let allowed = allowed
                 .into_iter()
                 .map(|(address, slot)| (slot, address.to_owned()));
             self.state.borrow_mut().drift.extend(allowed);
+            self.show_repeated_imports(&repeated).await?;
         } else {
             self.find_drift(&allowed).await?;
         }
@@ -425,20 +429,17 @@ impl Connector<'_> {
         Ok(())
     }
 
-    /// Checks the drifted addresses again at the end of a single run, and shows them.
-    pub(super) async fn confirm_drift(&self) -> Result<()> {
-        if self.config.profile.polling != Polling::None {
-            let drift = self.state.borrow().drift.clone();
-            let drift: Vec<_> = drift
-                .iter()
-                .map(|(slot, address)| (&**address, *slot))
-                .collect();
-            for batch in drift.chunks(MAX_BATCH_ITEMS) {
-                self.find_drift(batch).await?;
-            }
+    /// Checks the drifted addresses again, because later imports may have opted them out.
+    pub(super) async fn recheck_drift(&self) -> Result<()> {
+        let drift = self.state.borrow().drift.clone();
+        let drift: Vec<_> = drift
+            .iter()
+            .map(|(slot, address)| (&**address, *slot))
+            .collect();
+        for batch in drift.chunks(MAX_BATCH_ITEMS) {
+            self.find_drift(batch).await?;
         }
-        let addresses: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
-        (addresses.iter()).try_for_each(|address| self.show(address, Action::Drift))
+        Ok(())
     }
 }
 

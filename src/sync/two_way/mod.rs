@@ -20,7 +20,7 @@ mod write;
 
 use std::{
     cell::RefCell,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     convert::Infallible,
     rc::Rc,
 };
@@ -40,7 +40,7 @@ use self::{
     ledger::{Digest, Ledger, Record, digest},
     operator::StateDir,
     queue::Queue,
-    siblings::Unmapped,
+    siblings::{UNMAPPED_SUFFIX, Unmapped},
 };
 use crate::{
     limits,
@@ -91,8 +91,6 @@ pub struct Connector<'a> {
     comparing: Mutex<()>,
     unmapped: Rc<RefCell<Unmapped>>,
     assumed: Rc<RefCell<Assumed>>,
-    /// Whether any connector of the process has an audience.
-    has_writing_sibling: bool,
     /// Signals new candidates.
     wake_comparer: Notify,
     /// Signals a change to the pending writes.
@@ -147,9 +145,7 @@ impl<'a> Connector<'a> {
         limiter.pause_until(ledger.paused_until);
         let api = Api::new(settings, Rc::clone(&status), Rc::clone(limiter))?;
         let account = (config.kind, config.profile.account.clone());
-        let unmapped = ledger.unmapped.iter().cloned();
-        let unmapped = unmapped.filter(|name| config.is_unmapped(&Scope::Named(name.clone())));
-        (siblings.unmapped.borrow_mut()).insert(unmapped_list(name), unmapped.collect());
+        (siblings.unmapped.borrow_mut()).add_list(unmapped_list(name), config, &ledger.unmapped);
         Ok(Self {
             name,
             config,
@@ -173,7 +169,6 @@ impl<'a> Connector<'a> {
             comparing: Mutex::new(()),
             unmapped: Rc::clone(&siblings.unmapped),
             assumed: Rc::clone(&siblings.assumed),
-            has_writing_sibling: siblings.has_writer,
             wake_comparer: Notify::new(),
             wake_writer: Notify::new(),
         })
@@ -203,6 +198,7 @@ impl<'a> Connector<'a> {
 
     /// Performs the second half of a single run. Fails at the first error.
     pub async fn write_once(&self) -> Result<Totals> {
+        self.recheck_drift().await?;
         if self.writes() {
             self.mirror(true).await?;
             while self.compare_candidates().await? {}
@@ -212,7 +208,8 @@ impl<'a> Connector<'a> {
             };
             written.and(self.save_pause())?;
         }
-        self.confirm_drift().await?;
+        let drift: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
+        (drift.iter()).try_for_each(|address| self.show(address, Action::Drift))?;
         self.count().await?;
         Ok(self.state.borrow().totals)
     }
@@ -269,7 +266,9 @@ impl<'a> Connector<'a> {
         let overflow = || {
             ensure!(
                 state.ledger.overflow == [None; 2],
-                "the list is full, so further replies are not listed until some are dismissed"
+                "the list is full; further replies are listed after `refrain sync review {} \
+                 --dismiss ID` has made room",
+                self.name
             );
             Ok(())
         };
@@ -278,7 +277,7 @@ impl<'a> Connector<'a> {
     }
 
     fn count_unmapped(&self, withheld: usize) {
-        let (all, status) = (self.unmapped.borrow(), &self.status);
+        let (all, status) = (&self.unmapped.borrow().names, &self.status);
         let own = all.get(&unmapped_list(self.name)).into_iter().flatten();
         let message = format!(
             "scopes are missing from `scopes`, so `fallback_purposes` applies: {}",
@@ -288,7 +287,7 @@ impl<'a> Connector<'a> {
         let message = "addresses are not suppressed, because they are denied only by a scope \
                        that had no mapping; `refrain sync --dry-run --show-identifiers` lists them";
         status.set_skipped("withheld", withheld, message);
-        let names = abridge(all.values().flatten());
+        let names = abridge(all.values().flatten().collect::<BTreeSet<_>>());
         let error = anyhow!("{withheld} writes are withheld until `scopes` maps {names}");
         let is_waiting = withheld > 0 && !names.is_empty();
         status.set("scopes", if is_waiting { Err(error) } else { Ok(()) });
@@ -300,7 +299,7 @@ impl<'a> Connector<'a> {
         let identifiers = (addresses.iter()).map(|address| identifier::value(kind, *address));
         let request = CheckAudienceRequest {
             identifiers: identifiers.collect(),
-            explain: self.writes() || self.preview.is_some() && self.has_writing_sibling,
+            explain: self.writes() || self.preview.is_some(),
             ..self.config.request()
         };
         let copy = self.preview.as_ref().map(|_| request.clone());
@@ -335,10 +334,9 @@ impl<'a> Connector<'a> {
     }
 }
 
-/// Returns the list for the opt-outs of a connector's unmapped scopes. Connector names contain no
-/// hyphen, so no connector has this name.
+/// Returns the list for the opt-outs of a connector's unmapped scopes.
 fn unmapped_list(connector: &str) -> String {
-    format!("{connector}-unmapped")
+    format!("{connector}{UNMAPPED_SUFFIX}")
 }
 
 /// Returns the ledger key of an address in a scope, or `None` if the address is invalid.

@@ -192,10 +192,9 @@ impl Connector<'_> {
                     since,
                     is_direct,
                 })) => {
-                    let is_new = Some(since) > state.baseline;
-                    let class = match (is_new, is_direct) {
-                        _ if state.ledger.entry(slot).is_missing => Class::Missing,
-                        _ if since == 0 && priority == Priority::Live => Class::Direct,
+                    let (entry, is_live) = (state.ledger.entry(slot), priority == Priority::Live);
+                    let class = match (is_live || Some(since) > state.baseline, is_direct) {
+                        _ if entry.is_missing && entry.since == since => Class::Missing,
                         (true, true) => Class::Direct,
                         (true, false) => Class::Listed,
                         (false, _) => Class::Backlog,
@@ -265,8 +264,9 @@ impl Connector<'_> {
             return None;
         }
         // The person may have chosen this connector's topic and declined only the other one.
-        let is_unmapped = |list: &String| self.unmapped.borrow().contains_key(list);
-        if !origin.lists.is_empty() && origin.lists.iter().all(is_unmapped) {
+        let mut unmapped = self.unmapped.borrow_mut();
+        if !origin.lists.is_empty() && origin.lists.iter().all(|list| unmapped.is_doubtful(list)) {
+            origin.lists.iter().for_each(|list| unmapped.note_use(list));
             state.queue.remove(address);
             state.queue.withheld.insert(address.to_owned());
             return None;

@@ -152,7 +152,7 @@ impl Connector<'_> {
         let entry = |one: &Needed| (one.slot, self.state.borrow().ledger.entry(one.slot));
         let before: Vec<_> = needed.iter().map(entry).collect();
         let Some(request) = request else {
-            return self.note_missing(&batch, &before);
+            return self.note_missing(&batch, &before, &needed);
         };
         let is_creation = self.config.profile.updates_contacts && request.method() == Method::POST;
         let after_write = |position: usize, entry: Entry, state, until| Entry {
@@ -187,7 +187,7 @@ impl Connector<'_> {
             // These say nothing about the addresses.
             300..=399 | 401 | 403 | 429 => return Err(error),
             404 if self.config.profile.updates_contacts && !is_creation => {
-                return self.note_missing(&batch, &before);
+                return self.note_missing(&batch, &before, &needed);
             }
             _ => error.to_string(),
         };
@@ -262,8 +262,14 @@ impl Connector<'_> {
     }
 
     /// Records that the provider has no contact for the addresses.
-    fn note_missing(&self, batch: &[String], before: &[(Digest, Entry)]) -> Result<()> {
-        self.note(before, |_, entry| Entry {
+    fn note_missing(
+        &self,
+        batch: &[String],
+        before: &[(Digest, Entry)],
+        needed: &[Needed],
+    ) -> Result<()> {
+        self.note(before, |position, entry| Entry {
+            since: needed[position].since,
             state: State::Absent,
             as_of: now(),
             is_missing: true,

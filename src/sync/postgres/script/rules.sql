@@ -9,7 +9,8 @@ DECLARE
   related constant regclass[] := ARRAY[{related}]::regclass[];
   restricted constant text[] := ARRAY[{restricted_names}]::text[];
   roles constant text := (SELECT string_agg(quote_ident(role), ', ') FROM unnest(restricted) role);
-  readers constant text := {readers};
+  reader_names constant text[] := ARRAY[{reader_names}]::text[];
+  readers constant text := (SELECT string_agg(quote_ident(role), ', ') FROM unnest(reader_names) role);
   -- True for a row that has an identifier, and whose identifiers are all allowed.
   condition text := {condition};
   formerly regclass[] := ARRAY[source];
@@ -48,7 +49,7 @@ BEGIN
   SET key_column = key, bitmap_writer = CASE WHEN key_column = key THEN bitmap_writer END;
 
   -- The table with a column for the decision. Readers need their own access to the table.
-  IF readers = '' THEN
+  IF readers IS NULL THEN
     DROP VIEW IF EXISTS {view};
   ELSE
     CREATE SCHEMA IF NOT EXISTS refrain;
@@ -57,6 +58,13 @@ BEGIN
       'FROM %4$s', {view_name}, condition, {view_column}, {source_name});
     EXECUTE format('GRANT USAGE ON SCHEMA refrain TO %s', readers);
     EXECUTE format('GRANT SELECT ON %s, %s TO %s', {view_name}, {granted}, readers);
+    -- With the bitmap, the view also reads two system columns, which column grants do not include.
+    FOR item IN SELECT reader FROM unnest(reader_names) AS reader
+      WHERE key IS NOT NULL AND has_any_column_privilege(reader, source, 'SELECT')
+        AND NOT has_table_privilege(reader, source, 'SELECT')
+    LOOP
+      EXECUTE format('GRANT SELECT (tableoid, xmin) ON %s TO %I', source, item.reader);
+    END LOOP;
   END IF;
 
   FOR relation IN SELECT polrelid FROM pg_policy WHERE polname = 'refrain:{name}:related' LOOP
