@@ -41,8 +41,8 @@ pub struct SyncArgs {
     )]
     config: PathBuf,
 
-    /// Bring each table and provider up to date once, then exit; exits with 2 if opt-outs remain
-    /// unenforced
+    /// Bring each table and provider up to date once, then exit; exits with 1 if a run fails, and
+    /// with 2 if it finishes but leaves opt-outs unenforced
     #[arg(long, conflicts_with = "dry_run")]
     once: bool,
 
@@ -287,7 +287,11 @@ impl SyncArgs {
             group_digits(status.identifiers),
             group_digits(status.invalid_identifiers),
         );
-        output.show(text, json)
+        json["to_review"] = status.to_review.into();
+        match status.to_review {
+            0 => output.show(text, json),
+            count => output.show(format_args!("{text}; {count} replies to review"), json),
+        }
     }
 }
 

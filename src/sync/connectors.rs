@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::{
     FutureExt as _,
     future::{LocalBoxFuture, try_join_all},
@@ -22,7 +22,7 @@ use crate::{
     postgres::{PostgresConfig, Source, Table},
     status::Status,
     target::{Batches, Change, Key, Stored, Target},
-    two_way::{Action, Connector, Preview, Siblings},
+    two_way::{Action, Connector, Preview, Siblings, Totals},
     webhooks,
 };
 
@@ -163,8 +163,12 @@ async fn mirror_table(
 ) -> Result<()> {
     let mut table = Table::open(name, config).await?;
     let is_locked = table.lock().await?;
+    let was_standby = status.is_standby();
     status.set_standby(!is_locked);
     if !is_locked {
+        if !was_standby {
+            status.log("another connector is writing this table; waiting as a standby");
+        }
         return Ok(());
     }
     let source = table.source(client, status);
@@ -193,12 +197,7 @@ async fn mirror(source: &Rc<Source>, once: bool, target: &mut impl Target) -> Re
 
 /// Brings each table and provider up to date once.
 pub async fn run_once(config: &Config, client: &Client, log: Log) -> Result<Vec<Summary>> {
-    let summaries = run_each(config, client, log, None).await?;
-    for summary in &summaries {
-        let report = client.report_connector(summary.status.clone()).await;
-        report.context("the run has finished, but the report to the cluster failed")?;
-    }
-    Ok(summaries)
+    run_each(config, client, log, None).await
 }
 
 /// Passes each difference to `show`, with the connector's name, instead of writing it.
@@ -223,65 +222,100 @@ async fn run_each(
         config.postgres.len() + config.providers.len() > 0,
         "a single run needs a database or provider connector"
     );
-    let mut summaries = Vec::new();
+    let mut results = Vec::new();
     for (name, postgres) in &config.postgres {
-        let run = async {
-            let status = Rc::new(Status::new(name, "postgres", postgres.freshness, log));
-            let mut table = Table::open(name, postgres).await?;
-            ensure!(
-                dry_run.is_some() || table.lock().await?,
-                "another connector is writing this table"
-            );
-            if dry_run.is_some() && postgres.link_identifiers {
-                status.log("warning: the counts omit the effects of `link_identifiers`");
-            }
-            let source = table.source(client, &status);
-            let mut counting = Counting {
-                name,
-                target: table,
-                dry_run,
-                counts: [0; 3],
-            };
-            mirror(&source, true, &mut counting).await?;
-            postgres.audit(name, &status).await;
-            let [allowed, denied, removed] = counting.counts;
-            Ok(Summary {
-                status: status.report(),
-                counts: Counts::Table {
-                    allowed,
-                    denied,
-                    removed,
-                },
-            })
-        };
-        summaries.push(run.await.with_context(|| name.clone())?);
+        let status = Rc::new(Status::new(name, "postgres", postgres.freshness, log));
+        let counts = run_table(name, postgres, client, &status, dry_run).await;
+        results.push((status, counts));
     }
     // All imports come first, so that one run carries them to every other provider.
-    let (mut providers, mut failure) = (Vec::new(), None);
-    let mut fail = |name: &str, error: anyhow::Error| match failure {
-        None => failure = Some(error.context(name.to_owned())),
-        Some(_) => log(&format!("{name}: error: {error:#}")),
-    };
-    for provider in open_providers(config, client, log, dry_run)? {
-        match Box::pin(provider.import_once()).await {
-            Ok(()) => providers.push(provider),
-            Err(error) => fail(provider.name, error),
-        }
+    let (providers, mut imports) = (open_providers(config, client, log, dry_run)?, Vec::new());
+    for provider in &providers {
+        imports.push(Box::pin(provider.import_once()).await);
     }
-    for provider in providers {
-        let totals = Box::pin(provider.write_once()).await;
-        let Ok(totals) = totals.map_err(|error| fail(provider.name, error)) else {
-            continue;
+    for (provider, imported) in providers.iter().zip(imports) {
+        let totals = match imported {
+            Ok(()) => Box::pin(provider.write_once()).await,
+            Err(error) => Err(error),
         };
-        summaries.push(Summary {
-            status: provider.status.report(),
-            counts: Counts::Provider {
-                imported: totals.imported,
-                suppressed: totals.suppressed,
+        let counted = provider.count().await;
+        let counts = totals.and_then(
+            |Totals {
+                 imported,
+                 suppressed,
+             }| {
+                counted.map(|()| Counts::Provider {
+                    imported,
+                    suppressed,
+                })
             },
-        });
+        );
+        results.push((Rc::clone(&provider.status), counts));
     }
-    failure.map_or(Ok(summaries), Err)
+    let mut summaries = Vec::new();
+    for (status, counts) in results {
+        let mut report = status.report();
+        // Without a report of a failure, the last successful run would keep the status `ok`.
+        if let Err(error) = &counts {
+            report.error = format!("{error:#}");
+        }
+        let mut reported = Ok(());
+        if dry_run.is_none() && !status.is_standby() {
+            reported = client.report_connector(report.clone()).await;
+        }
+        summaries.push(
+            counts
+                .with_context(|| report.name.clone())
+                .and_then(|counts| {
+                    reported
+                        .context("the run has finished, but the report to the cluster failed")?;
+                    Ok(Summary {
+                        status: report,
+                        counts,
+                    })
+                }),
+        );
+    }
+    for error in summaries
+        .iter()
+        .filter_map(|result| result.as_ref().err())
+        .skip(1)
+    {
+        log(&format!("error: {error:#}"));
+    }
+    summaries.into_iter().collect()
+}
+
+async fn run_table(
+    name: &str,
+    config: &PostgresConfig,
+    client: &Client,
+    status: &Rc<Status>,
+    dry_run: Option<Show<'_>>,
+) -> Result<Counts> {
+    let mut table = Table::open(name, config).await?;
+    if dry_run.is_none() && !table.lock().await? {
+        status.set_standby(true);
+        bail!("another connector is writing this table");
+    }
+    if dry_run.is_some() && config.link_identifiers {
+        status.log("warning: the counts omit the effects of `link_identifiers`");
+    }
+    let source = table.source(client, status);
+    let mut counting = Counting {
+        name,
+        target: table,
+        dry_run,
+        counts: [0; 3],
+    };
+    mirror(&source, true, &mut counting).await?;
+    config.audit(name, status).await;
+    let [allowed, denied, removed] = counting.counts;
+    Ok(Counts::Table {
+        allowed,
+        denied,
+        removed,
+    })
 }
 
 /// Counts the changes to a target, and withholds them in a dry run.

@@ -164,10 +164,11 @@ impl Status {
     /// Sets whether another process writes the target. A standby sends no reports, because they
     /// would replace those of the active process.
     pub fn set_standby(&self, is_standby: bool) {
-        let was_standby = std::mem::replace(&mut self.state.borrow_mut().is_standby, is_standby);
-        if is_standby && !was_standby {
-            self.log("another connector is writing this table; waiting as a standby");
-        }
+        self.state.borrow_mut().is_standby = is_standby;
+    }
+
+    pub fn is_standby(&self) -> bool {
+        self.state.borrow().is_standby
     }
 
     pub fn finish_run(&self, is_full: bool, identifiers: u64, invalid: u64) {

@@ -134,3 +134,42 @@ async fn connector_report_is_validated_and_truncated() {
     assert!(!connector.healthy);
     assert_eq!(connector.status.unwrap().error, "€".repeat(170));
 }
+
+#[tokio::test]
+async fn assumed_opt_outs_are_explained_and_not_recorded() {
+    let node = Node::start().await;
+    let mut sync = SyncServiceClient::new(node.channel.clone());
+    let revision = node.opt_out("ada@example.com", "sale").await.revision;
+    let row = v1::ImportRow {
+        identifiers: vec![email("grace@example.com"), email("hopper@example.com")],
+        purposes: vec!["sale".to_owned()],
+        expressed_at: None,
+    };
+    let addresses = ["ada@example.com", "grace@example.com", "hopper@example.com"];
+    let plain = audience("", "sale", &addresses);
+    let request = CheckAudienceRequest {
+        explain: true,
+        assumed: vec![v1::AppendOptOutsRequest {
+            list: "provider".to_owned(),
+            rows: vec![row],
+            ..Default::default()
+        }],
+        ..plain.clone()
+    };
+    let response = sync.check_audience(request).await.unwrap().into_inner();
+    let [ada, grace, hopper] = &response.results[..] else {
+        panic!("{response:?}");
+    };
+    let (direct, listed) = (ada.origin.as_ref().unwrap(), grace.origin.as_ref().unwrap());
+    assert_eq!((direct.direct, direct.since_revision), (true, revision));
+    assert_eq!(
+        (listed.direct, listed.lists.concat()),
+        (false, "provider".to_owned())
+    );
+    assert!(grace.person == hopper.person && grace.person != ada.person);
+
+    let after = sync.check_audience(plain).await.unwrap().into_inner();
+    assert_eq!(after.results[1].decision(), Decision::Allow);
+    assert_eq!(after.revision, response.revision);
+    assert!(after.results[0].origin.is_none() && after.results[0].person.is_empty());
+}

@@ -44,7 +44,9 @@ def test_dry_run_lists_exactly_the_writes(fake, connect, cluster, seed):
         connector.add_sibling(10, '{7 = [], 8 = ["marketing.email"]}')
     total = 0
     for is_first in [True, False]:
-        change_at_random(rng, fake, cluster, people, is_first)
+        change_at_random(rng, fake, cluster, people[:3] + people[4:], is_first)
+        # This person has no row at the provider, so every seed has a write.
+        cluster.opt_out(people[3])
         rows = map(json.loads, connector.run("--dry-run", "--show-identifiers", "-o", "json").stdout.splitlines())
         planned = [(row["identifier"], targets[row["connector"]]) for row in rows if row.get("action") == "suppress"]
         assert len(fake.writes) == total

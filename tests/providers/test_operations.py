@@ -4,7 +4,7 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from fakes import EMAIL, Generic, SendGrid, Ses, Twilio, each
+from fakes import EMAIL, Generic, Mailgun, SendGrid, Ses, Twilio, each
 from support import fetch, minutes_ago, new_email, new_phone, wait_until
 
 
@@ -98,3 +98,49 @@ def test_ledger_of_previous_format_opens_whole(fake, connect, cluster):
     # The same check detects a record that cannot be read.
     ledger.write_text('{"entry":0}\n' + ledger.read_text())
     assert connector.once()["skipped"] == {"damaged_state": 1}
+
+
+@each(Twilio)
+def test_added_number_is_read_from_the_start(fake, connect, cluster):
+    phone = fake.new_person()
+    fake.unsubscribe(phone, minutes_ago(3_000), fake.other_scope)
+    connector = connect(fake, numbers=[fake.scope])
+    assert connector.once()["imported"] == 0
+    connector.edit(f'["{fake.scope}"]', f'["{fake.scope}", "{fake.other_scope}"]')
+    assert connector.once()["imported"] == 1 and cluster.is_out(phone)
+
+
+@each(SendGrid)
+def test_failed_single_run_is_reported_and_imports_the_other_lists(fake, connect, cluster):
+    connector, person = connect(fake, name="failing"), new_email()
+    connector.once()
+    fake.unsubscribe(person, minutes_ago(1))
+    fake.read_faults = [403]
+    assert connector.run("--once", check=False).returncode == 1
+    assert "HTTP 403" in connector.status()["error"] and cluster.is_out(person)
+
+
+@each(SendGrid)
+def test_audience_is_written_without_display_names_and_must_not_be_empty(fake, connect, cluster):
+    person = new_email()
+    cluster.opt_out(person)
+    connector = connect(fake, audience=[f"Ada <{person}>"])
+    connector.once()
+    assert fake.writes == [(person, fake.scope)]
+    connector.write("audience.csv", "email\n")
+    assert connector.run("--once", check=False).returncode == 2
+
+
+@each(Mailgun)
+def test_mailgun_unsubscribe_without_a_record_counts_for_its_own_tag(fake, connect, cluster):
+    connector, person = connect(fake, scopes={fake.other_scope: ["marketing.sms"]}).start(), new_email()
+    assert connector.deliver(fake.event(person, minutes_ago(1), fake.other_scope)) == 200
+    assert cluster.is_out(person, "marketing.sms") and not cluster.is_out(person)
+
+
+@each(Generic)
+def test_event_type_that_suggests_an_opt_out_is_counted(fake, connect):
+    connector = connect(fake, name="typed").start()
+    for kind in ["null", '"contact.unsubscribed"', '"delivered"']:
+        assert connector.deliver(fake.sign(f'{{"type": {kind}}}')) == 200
+    wait_until(lambda: connector.skipped() == {"unknown_type": 2}, "the events are reported")

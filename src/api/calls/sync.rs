@@ -41,6 +41,7 @@ impl Api {
         // The identifiers are converted and checked on a clone, so that the call can yield.
         let read = self.read(&call, need, |state, at| Ok((state.clone(), at)));
         let (mut state, at) = read.await?;
+        let revision = state.revision();
         let converter = self.converter(state.token_settings(&namespace));
         self.assume(
             &call,
@@ -91,7 +92,7 @@ impl Api {
         }
         Ok(v1::CheckAudienceResponse {
             results,
-            revision: state.revision(),
+            revision,
             cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
             parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
         })

@@ -27,7 +27,10 @@ const ERRORS: [(&str, &str); 10] = [
         "view",
         "the view is missing or reads another table; {setup}",
     ),
-    ("bypass", "row security does not apply to {}"),
+    (
+        "bypass",
+        "row security does not apply to {}; remove the role's privilege, or add a member to `exempt`",
+    ),
     (
         "exposed",
         "a restricted role can read opted-out rows in {}; revoke its access or add it to `exempt`",

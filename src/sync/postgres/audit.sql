@@ -84,6 +84,18 @@ UNION SELECT 'view', '' FROM settings WHERE has_view AND NOT EXISTS (
   JOIN protected ON is_source AND refclassid = 'pg_class'::regclass AND refobjid = protected.oid
   WHERE own.nspname = 'refrain' AND own.relname = connector)
 UNION SELECT 'bypass', rolname FROM listed WHERE oid NOT IN (TABLE subjects)
+UNION SELECT 'bypass', rolname FROM pg_roles AS member, protected, settings
+WHERE NOT rolsuper AND member.oid NOT IN (TABLE subjects) AND rolname <> ALL (exempt)
+  AND EXISTS (SELECT FROM listed WHERE pg_has_role(member.oid, listed.oid, 'MEMBER'))
+  AND has_any_column_privilege(member.oid, protected.oid, 'SELECT')
+-- A foreign key that was added after the policy.
+UNION SELECT 'policy', own.wanted FROM settings, protected AS own
+JOIN pg_constraint ON conrelid = own.oid AND contype = 'f'
+JOIN protected AS parent ON parent.oid = confrelid
+WHERE array_position(source || related, parent.wanted) < array_position(source || related, own.wanted)
+  AND NOT conkey::int[] <@ ARRAY(
+    SELECT refobjsubid FROM pg_depend JOIN pg_policy ON pg_policy.oid = objid
+    WHERE classid = 'pg_policy'::regclass AND polname = own.policy AND refobjid = own.oid)
 UNION SELECT 'exposed', name FROM readable WHERE oid IN (SELECT oid FROM readers WHERE bypasses)
 UNION SELECT 'reader', rolname FROM pg_roles, relations, settings
 WHERE nspname = 'refrain_internal'

@@ -46,18 +46,17 @@ pub struct Connection {
 impl Connection {
     /// Replaces the defaults of the role and the database with those for a read-only session.
     async fn override_defaults(&self) -> Result<(), Error> {
-        let timeout = format!(
-            "SET statement_timeout = {}",
+        // Older versions lack some of these settings.
+        let settings = format!(
+            "SET statement_timeout = {}; SELECT set_config(name, value, false) FROM (VALUES \
+             ('lock_timeout', '0'), ('idle_session_timeout', '0'), ('transaction_timeout', '0'), \
+             ('idle_in_transaction_session_timeout', '0'), ('row_security', 'on'), ('jit', 'off'), \
+             ('default_transaction_isolation', 'read committed'), ('DateStyle', 'ISO'), \
+             ('default_transaction_read_only', 'on') \
+             ) AS settings (name, value) WHERE current_setting(name, true) IS NOT NULL",
             limits::READ_TIMEOUT.as_millis()
         );
-        self.client.batch_execute(&timeout).await?;
-        // Older versions lack some of these settings.
-        let settings = "SELECT set_config(name, value, false) FROM (VALUES ('lock_timeout', '0'), \
-            ('idle_session_timeout', '0'), ('transaction_timeout', '0'), ('row_security', 'on'), \
-            ('default_transaction_isolation', 'read committed'), ('jit', 'off'), \
-            ('default_transaction_read_only', 'on'), ('DateStyle', 'ISO') \
-            ) AS settings (name, value) WHERE current_setting(name, true) IS NOT NULL";
-        self.client.batch_execute(settings).await
+        self.client.batch_execute(&settings).await
     }
 }
 

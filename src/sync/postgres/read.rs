@@ -4,9 +4,12 @@
 use anyhow::Result;
 use async_stream::try_stream;
 use futures::TryStreamExt as _;
-use tokio_postgres::{Row, types::ToSql};
+use tokio_postgres::{Error, Row, error::SqlState, types::ToSql};
 
-use super::connect::{Connection, Database, describe, redact};
+use super::{
+    connect::{Connection, Database, describe, redact},
+    table::SETUP_HINT,
+};
 use crate::{
     limits::STEP_IDENTIFIERS,
     target::{Batches, Key},
@@ -63,7 +66,7 @@ impl Connection {
                 let query = if after.is_empty() { &first } else { &next };
                 let query = connection.client.prepare(query).await.map_err(describe)?;
                 let parameters: Vec<&(dyn ToSql + Sync)> = after.iter().map(|text| text as _).collect();
-                let rows = connection.client.query(&query, &parameters).await.map_err(redact)?;
+                let rows = connection.client.query(&query, &parameters).await.map_err(unreadable)?;
                 let Some(last) = rows.last() else { break };
                 after = (last.len() - key_length..last.len()).map(|at| last.get(at)).collect();
                 yield rows;
@@ -78,7 +81,7 @@ impl Connection {
             let connection = self;
             let declare = format!("DECLARE audience NO SCROLL CURSOR WITH HOLD FOR {query}");
             let declare = connection.client.prepare(&declare).await.map_err(describe)?;
-            connection.client.execute(&declare, &[]).await.map_err(redact)?;
+            connection.client.execute(&declare, &[]).await.map_err(unreadable)?;
             let fetch = format!("FETCH {STEP_IDENTIFIERS} FROM audience");
             loop {
                 let rows = connection.client.query(&fetch, &[]).await.map_err(redact)?;
@@ -102,6 +105,13 @@ impl Database {
             }
         })
     }
+}
+
+fn unreadable(error: Error) -> anyhow::Error {
+    if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) {
+        return redact(error).context(SETUP_HINT);
+    }
+    redact(error)
 }
 
 /// Returns the identifiers in the first columns of a row, without the null and empty ones.

@@ -75,9 +75,18 @@ impl Generic {
         Ok((signatures.split(' ')).any(|signature| is_equal(signature, &expected)))
     }
 
-    fn event(&self, item: &Value, request: &Request) -> Option<Event> {
+    fn event(&self, api: &Api, item: &Value, request: &Request) -> Option<Event> {
         let field = |path: &Option<String>| path.as_ref().map(|path| select(item, path));
-        if field(&self.type_path).is_some_and(|kind| !self.opt_out_types.contains(&text(kind))) {
+        if let Some(kind) = field(&self.type_path).map(text)
+            && !self.opt_out_types.contains(&kind)
+        {
+            let kind = kind.to_lowercase().replace(['_', '-', '.', ' '], "");
+            let hints = ["unsub", "optout", "optedout", "complain"];
+            let is_suspect = kind.is_empty() || hints.iter().any(|hint| kind.contains(hint));
+            let message = "events had no type, or one that suggests an opt-out but is not in \
+                           `opt_out_types`";
+            api.status
+                .skip("unknown_type", usize::from(is_suspect), message);
             return None;
         }
         let address = field(&self.identifier_path).unwrap_or(&item["data"]["identifier"]);
@@ -156,7 +165,9 @@ impl Provider for Generic {
                 ));
             }
         };
-        let events = items.iter().filter_map(|item| self.event(item, request));
+        let events = items
+            .iter()
+            .filter_map(|item| self.event(api, item, request));
         let events: Vec<_> = events.collect();
         // A wrong path must not acknowledge every opt-out without recording it.
         require(

@@ -18,7 +18,7 @@ use crate::limits;
 /// One page of a listing, and the cursor of the next page if there is one.
 pub type Page<T> = (Vec<T>, Option<String>);
 
-/// The batches of a listing. An error ends the stream.
+/// The batches of a listing. After an error, only the provider's other lists follow.
 pub type Listing<'a, T> = LocalBoxStream<'a, Result<Vec<T>>>;
 
 impl Api {

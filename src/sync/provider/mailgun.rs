@@ -69,20 +69,18 @@ impl Mailgun {
                 let message = "unsubscribes were recorded for the message's own list or tags, \
                                because the API did not return the tags that the person left";
                 api.status.skip("failed_lookup", 1, message);
-                if list.is_some() {
-                    Vec::new()
-                } else {
-                    sent.clone()
-                }
+                Vec::new()
             }
         };
         let was_sent = |tag: &str| sent.iter().any(|other| other.eq_ignore_ascii_case(tag));
         let left = left.iter().filter(|tag| *tag == ALL_TAGS || was_sent(tag));
-        let mut scopes: Vec<_> = left.map(|tag| scope(tag)).collect();
-        if scopes.is_empty() {
-            scopes.push(list.unwrap_or(Scope::Unknown));
+        let left: Vec<_> = left.map(|tag| scope(tag)).collect();
+        match list {
+            _ if !left.is_empty() => left,
+            Some(list) => vec![list],
+            None if sent.is_empty() => vec![Scope::Unknown],
+            None => sent.iter().map(|tag| scope(tag)).collect(),
         }
-        scopes
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
         api::{self, Auth, parse_url, read_secret},
         aws,
         event::Scope,
-        interface::{Profile, Provider},
+        interface::{Polling, Profile, Provider},
     },
     setting::{default_namespace, duration, seconds},
 };
@@ -212,6 +212,15 @@ impl ProviderConfig {
 
     fn is_same_name(&self, one: &str, other: &str) -> bool {
         one == other || self.profile.ignores_case && one.eq_ignore_ascii_case(other)
+    }
+
+    /// Returns a digest of the settings after whose change a log must be read again.
+    pub fn log_settings(&self) -> Option<Digest> {
+        let settings = &self.settings;
+        let fallback = self.purposes(&Scope::Unknown);
+        let shared = serde_json::json!([settings.namespace, settings.scopes, fallback]).to_string();
+        let parts = [shared.as_bytes(), self.profile.log_settings.as_bytes()];
+        (self.profile.polling == Polling::Log).then(|| digest(&parts))
     }
 
     /// Returns a key that is equal for connectors that share a provider's rate limit.

@@ -159,6 +159,8 @@ pub enum Record {
     /// The name of a scope that was not mapped when it was seen.
     Unmapped(String),
     Overflow(Overflow),
+    /// The digest of the settings with which the whole log of messages was read.
+    LogSettings(Digest),
 }
 
 #[derive(Default)]
@@ -175,6 +177,7 @@ pub struct Ledger {
     pub paused_until: u64,
     pub unmapped: BTreeSet<String>,
     pub overflow: Overflow,
+    pub log_settings: Option<Digest>,
     /// The number of records in the log.
     lines: usize,
     /// The number of lines that could not be read.
@@ -298,6 +301,7 @@ impl Ledger {
             Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
             Record::Paused(time) => self.paused_until = time,
             Record::Unmapped(name) => drop(self.unmapped.insert(name)),
+            Record::LogSettings(digest) => self.log_settings = Some(digest),
             Record::Overflow(times) => self.overflow = times,
         }
     }
@@ -321,6 +325,7 @@ impl Ledger {
             (self.nonces.iter()).map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
         let records = (entries.chain(messages).chain(nonces))
             .chain(self.unmapped.iter().cloned().map(Record::Unmapped))
+            .chain(self.log_settings.map(Record::LogSettings))
             .chain(self.checkpoint.map(Record::Checkpoint))
             .chain([
                 Record::Paused(self.paused_until),

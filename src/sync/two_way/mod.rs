@@ -35,7 +35,7 @@ use tokio::{
 
 pub use self::siblings::Siblings;
 use self::{
-    config::ProviderConfig,
+    config::{Audience, ProviderConfig},
     dry_run::Assumed,
     ledger::{Digest, Ledger, Record, digest},
     operator::StateDir,
@@ -210,7 +210,6 @@ impl<'a> Connector<'a> {
         }
         let drift: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
         (drift.iter()).try_for_each(|address| self.show(address, Action::Drift))?;
-        self.count().await?;
         Ok(self.state.borrow().totals)
     }
 
@@ -249,7 +248,7 @@ impl<'a> Connector<'a> {
         ledger.commit(record.as_slice())
     }
 
-    async fn count(&self) -> Result<()> {
+    pub async fn count(&self) -> Result<()> {
         let directory = self.directory.clone();
         let review = tokio::task::spawn_blocking(move || directory.review_backlog());
         let (to_review, wait) = review.await??;
@@ -262,6 +261,11 @@ impl<'a> Connector<'a> {
         );
         let message = "opted-out addresses have no contact at the provider; each full run retries";
         status.set_skipped("missing_contact", state.queue.missing.len(), message);
+        // A failed export often leaves only a header.
+        let is_exported = !matches!(self.config.settings.audience, Some(Audience::Provider(_)));
+        let is_empty = is_exported && state.queue.is_complete && status.report().identifiers == 0;
+        let error = anyhow!("the audience is empty, so no opt-out is written");
+        status.set("size", if is_empty { Err(error) } else { Ok(()) });
         self.count_unmapped(state.queue.withheld.len());
         let overflow = || {
             ensure!(

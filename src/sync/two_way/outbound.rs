@@ -8,6 +8,7 @@ use std::{convert::Infallible, rc::Rc, time::SystemTime};
 use anyhow::Result;
 use async_stream::try_stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use refrain_domain::{IdentifierType, normalize};
 use refrain_proto::v1::{AudienceDecision, Decision, Reason};
 use tokio::time::{Instant, sleep};
 
@@ -36,6 +37,20 @@ pub struct Needed {
     /// The revision of the opt-out, or 0 if the cluster does not report it.
     pub since: u64,
     is_direct: bool,
+}
+
+/// Removes a display name or `mailto:`, which the cluster ignores but a provider does not.
+fn bare_address(mut key: Key) -> Key {
+    let is_decorated =
+        key.value.contains(['<', ':', ',', ';']) || key.value.contains(char::is_whitespace);
+    if key.kind == "email"
+        && is_decorated
+        && let Ok(address) =
+            IdentifierType::parse("email").and_then(|kind| normalize(&kind, &key.value, None))
+    {
+        key.value = address.to_string();
+    }
+    key
 }
 
 impl Target for &Connector<'_> {
@@ -123,6 +138,11 @@ impl Connector<'_> {
     }
 
     fn audience(&self) -> Batches<Key> {
+        let extract = |keys: Vec<Key>| keys.into_iter().map(bare_address).collect();
+        self.raw_audience().map_ok(extract).boxed_local()
+    }
+
+    fn raw_audience(&self) -> Batches<Key> {
         let kind = self.config.profile.identifier_type.clone();
         let path = |file| self.config.directory.join(file);
         match &self.config.settings.audience {

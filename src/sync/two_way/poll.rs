@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use anyhow::{Result, ensure};
-use futures::TryStreamExt as _;
+use futures::StreamExt as _;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
@@ -81,7 +81,10 @@ impl Connector<'_> {
         let (started_at, polled_at) = (now(), self.state.borrow().ledger.polled_at);
         let (polling, retried) = (self.config.profile.polling, self.overflow_to_retry()?);
         let is_full = wants_full && polling != Polling::Log || self.is_always_full();
-        let previous = polled_at.or(beside);
+        // A new number, phrase or purpose also applies to earlier messages.
+        let changed = self.config.log_settings().filter(|_| beside.is_none());
+        let changed = changed.filter(|new| Some(*new) != self.state.borrow().ledger.log_settings);
+        let previous = polled_at.or(beside).filter(|_| changed.is_none());
         let extent = Poll {
             previous: previous.map(|time| retried.into_iter().flatten().fold(time, u64::min)),
             is_full,
@@ -102,6 +105,7 @@ impl Connector<'_> {
             self.commit(&lifted)?;
         }
         self.clear_overflow(retried)?;
+        self.commit(changed.map(Record::LogSettings).as_slice())?;
         // Until the first poll has finished, the ledger must not claim one.
         if beside.is_none() || polled_at.is_some() {
             self.commit(&[Record::Polled(started_at)])?;
@@ -116,7 +120,16 @@ impl Connector<'_> {
     async fn read(&self, extent: Poll, source: Source, seen: &mut BTreeSet<Digest>) -> Result<()> {
         let mut listing = self.config.provider.poll(&self.api, extent);
         let (mut count, mut logged_at) = (0, Instant::now());
-        while let Some(events) = listing.try_next().await? {
+        let mut result = Ok(());
+        while let Some(batch) = listing.next().await {
+            // A provider has several lists, and one that fails must not hide the others.
+            let events = match batch {
+                Ok(events) => events,
+                Err(error) => {
+                    result = result.and(Err(error));
+                    continue;
+                }
+            };
             count += events.len();
             ensure!(
                 count <= limits::MAX_POLLED_ROWS,
@@ -130,7 +143,7 @@ impl Connector<'_> {
             // A buffered response would otherwise keep webhooks waiting.
             tokio::task::yield_now().await;
         }
-        Ok(())
+        result
     }
 
     /// Returns the records for the suppressions that a full listing no longer contains.

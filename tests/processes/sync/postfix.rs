@@ -109,7 +109,7 @@ async fn client_without_login_cannot_detect_opt_outs() {
 
 #[tokio::test]
 async fn sendmail_and_rewritten_recipients_are_checked() {
-    let setup = "postconf mydestination=mail.shop.example \
+    let setup = "postconf mydestination=mail.shop.example smtpd_delay_reject=no \
         'alias_maps = inline:{staff=ada@example.com}' \
         'virtual_alias_maps = inline:{virtual@example.com=ada@example.com}' \
         'recipient_canonical_maps = inline:{old@example.com=ada@example.com}' \

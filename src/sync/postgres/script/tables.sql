@@ -105,15 +105,15 @@ RETURN EXISTS (
 -- from `horizon` to `future`. IDs are compared as bytes, so the range must not wrap around.
 -- Only `source` expires, because a cursor may read the other columns in a later statement.
 CREATE OR REPLACE VIEW {bitmap} AS
-SELECT CASE WHEN fresh_until > statement_timestamp() THEN bitmap_table END AS source,
+SELECT CASE WHEN fresh_until > statement_timestamp()
+    AND (SELECT count(*) FROM {chunks}) = (bitmap_last >> 13) - (bitmap_first >> 13) + 1
+  THEN bitmap_table END AS source,
   bitmap_first AS first, bitmap_last AS last,
   xidsend(bitmap_horizon::xid) AS horizon, xidsend((future & 4294967295)::text::xid) AS future,
   (SELECT string_agg(bits, '' ORDER BY chunk) FROM {chunks}) AS bits
 FROM {status}, LATERAL (SELECT pg_snapshot_xmax(pg_current_snapshot())) AS now (xid),
   LATERAL (SELECT now.xid::text::bigint + 16777216) AS later (future)
 WHERE bitmap_writer = writer
-  -- The keys of child tables can repeat those of their parent.
-  AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = bitmap_table)
   AND bitmap_horizon <= now.xid AND bitmap_horizon::text::bigint >> 32 = future >> 32;
 
 GRANT EXECUTE ON FUNCTION {stale}, {allows} TO PUBLIC;

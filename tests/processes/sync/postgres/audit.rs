@@ -5,7 +5,7 @@ use test_support::assert_contains;
 use super::{Shop, visible};
 
 /// A change, the error that it causes, and the statements that undo it with the setup script.
-const FAULTS: [(&str, &str, &str); 11] = [
+const FAULTS: [(&str, &str, &str); 12] = [
     (
         "DROP POLICY \"refrain:people\" ON customers",
         "missing, disabled or changed on public.customers",
@@ -32,6 +32,11 @@ const FAULTS: [(&str, &str, &str); 11] = [
         "ALTER ROLE analyst BYPASSRLS",
         "row security does not apply to analyst",
         "ALTER ROLE analyst NOBYPASSRLS",
+    ),
+    (
+        "CREATE ROLE member BYPASSRLS IN ROLE analyst",
+        "row security does not apply to member",
+        "DROP ROLE member",
     ),
     (
         "CREATE VIEW leak AS TABLE customers; GRANT SELECT ON leak TO analyst",
@@ -137,6 +142,9 @@ async fn related_tables_hide_rows_of_opted_out_people() {
     assert_eq!(visible(&shop.database), "1 3");
     assert_eq!(shop.database.sql("analyst", query), "1 3 1");
 
+    shop.sql("ALTER TABLE items ADD recipient bigint REFERENCES customers");
+    assert_contains(&shop.once(2), &["changed on public.items"]);
+    shop.apply();
     shop.sql("DROP POLICY \"refrain:people:related\" ON orders");
     assert_contains(&shop.once(2), &["changed on orders"]);
 }
