@@ -36,6 +36,8 @@ const NEVER_ALLOWED: u64 = 0;
 /// The rows that one run has read.
 pub struct RowSet {
     pub key_column: String,
+    /// Identifies the last application of the setup script.
+    script_id: String,
     table_oid: u32,
     horizon: String,
     /// The primary key of each row, and the hashes of its identifiers. Null repeats another one.
@@ -54,12 +56,16 @@ impl RowSet {
         // The status table of an earlier script lacks these columns. A column that replaced one of
         // the same name is not the one that the policy and the view read.
         let query = format!(
-            "SELECT chosen, attrelid, pg_snapshot_xmin(pg_current_snapshot())::text
+            "SELECT chosen, attrelid, pg_snapshot_xmin(pg_current_snapshot())::text,
+              coalesce(to_jsonb(status) ->> 'script_id', '')
             FROM {status_table} AS status, pg_attribute,
               LATERAL (SELECT to_jsonb(status) ->> 'key_column') AS script (chosen)
             WHERE to_jsonb(status) ->> 'layout' = $2 AND attrelid = to_regclass($1)
               AND attname = chosen AND has_column_privilege(attrelid, attnum, 'SELECT')
-              AND attnotnull AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = attrelid)
+              AND EXISTS (
+                SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary
+                  AND indnkeyatts = 1 AND indkey[0] = attnum)
+              AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = attrelid)
               AND NOT EXISTS (
                 SELECT FROM pg_attribute AS used
                 WHERE used.attrelid = to_regclass($1) AND used.attname = ANY ($3::text[] || chosen)
@@ -78,6 +84,7 @@ impl RowSet {
             key_column: row.get(0),
             table_oid: row.get(1),
             horizon: row.get(2),
+            script_id: row.get(3),
             keys: Vec::new(),
             hashes: Vec::new(),
             width: config.columns.len(),
@@ -146,7 +153,7 @@ pub struct Chunks {
 
 /// The description of a bitmap in the status table.
 pub struct Header {
-    pub key_column: String,
+    pub script_id: String,
     pub table_oid: u32,
     pub horizon: String,
     pub first: i64,
@@ -201,7 +208,7 @@ impl Bitmap {
         let chunks = self.compute();
         let (rows, (first, last)) = self.rows.as_ref()?;
         let header = Header {
-            key_column: rows.key_column.clone(),
+            script_id: rows.script_id.clone(),
             table_oid: rows.table_oid,
             horizon: rows.horizon.clone(),
             first: *first,

@@ -144,11 +144,11 @@ impl<'a> Table<'a> {
             let update = format!(
                 "UPDATE {status} SET bitmap_writer = writer, bitmap_table = $1, \
                  bitmap_horizon = $2::text::xid8, bitmap_first = $3, bitmap_last = $4 \
-                 WHERE key_column = $5 AND layout = $6 AND to_regclass($7)::oid = $1"
+                 WHERE script_id::text = $5 AND to_regclass($6)::oid = $1"
             );
-            let (layout, table) = (self.config.layout(), self.config.audience_source());
+            let table = self.config.audience_source();
             let Header {
-                key_column,
+                script_id,
                 table_oid,
                 horizon,
                 first,
@@ -157,7 +157,7 @@ impl<'a> Table<'a> {
             transaction
                 .execute(
                     &update,
-                    &[table_oid, horizon, first, last, key_column, &layout, &table],
+                    &[table_oid, horizon, first, last, script_id, &table],
                 )
                 .await?;
         }

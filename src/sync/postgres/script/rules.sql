@@ -45,8 +45,7 @@ BEGIN
   IF key IS NOT NULL THEN
     condition := format({bitmap_condition}, key);
   END IF;
-  UPDATE {status}
-  SET key_column = key, bitmap_writer = CASE WHEN key_column = key THEN bitmap_writer END;
+  UPDATE {status} SET key_column = key;
 
   -- The table with a column for the decision. Readers need their own access to the table.
   IF readers IS NULL THEN

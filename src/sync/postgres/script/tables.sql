@@ -60,6 +60,7 @@ CREATE TABLE IF NOT EXISTS {status} (
 );
 ALTER TABLE {status}
   ADD IF NOT EXISTS layout text,
+  ADD IF NOT EXISTS script_id uuid,
   ADD IF NOT EXISTS key_column text,
   ADD IF NOT EXISTS bitmap_writer uuid,
   ADD IF NOT EXISTS bitmap_table oid,
@@ -72,7 +73,9 @@ DELETE FROM {status} WHERE scope <> {scope};
 INSERT INTO {status} (scope) VALUES ({scope}) ON CONFLICT DO NOTHING;
 UPDATE {status} SET
   fresh_until = least(fresh_until, clock_timestamp() + interval '{freshness} seconds'),
-  bitmap_writer = CASE WHEN layout = {layout} THEN bitmap_writer END,
+  -- A migration may have replaced a column without changing any row version.
+  bitmap_writer = NULL,
+  script_id = gen_random_uuid(),
   layout = {layout};
 
 -- Called for a statement that starts after the decisions in its snapshot have expired.

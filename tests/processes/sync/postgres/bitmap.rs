@@ -124,3 +124,28 @@ async fn replica_and_restored_dump_hide_changed_rows() {
     let query = format!("\\connect copy\n{IDS}");
     assert_eq!(shop.database.sql("analyst", &query), "1 3");
 }
+
+#[tokio::test]
+async fn bitmap_ends_with_a_change_of_the_primary_key() {
+    let Some(shop) = Shop::start("").await else {
+        return;
+    };
+    shop.sql("ALTER TABLE customers ADD new_id bigint; UPDATE customers SET new_id = 5 - id");
+    shop.sql("DELETE FROM customers WHERE id = 1");
+    shop.opt_out("grace");
+    shop.once(0);
+    shop.sql(
+        "DROP VIEW refrain.people; ALTER TABLE customers DROP id CASCADE;
+        ALTER TABLE customers RENAME new_id TO id; ALTER TABLE customers ADD PRIMARY KEY (id);",
+    );
+    shop.apply();
+    assert_eq!(visible(&shop.database), "2");
+
+    shop.sql(
+        "ALTER TABLE customers ADD tenant int NOT NULL DEFAULT 1, DROP CONSTRAINT customers_pkey;
+        ALTER TABLE customers ADD PRIMARY KEY (tenant, id);
+        INSERT INTO customers (tenant, id, email) VALUES (2, 3, 'ada@example.com');",
+    );
+    shop.once(0);
+    assert_eq!(visible(&shop.database), "2 3");
+}
