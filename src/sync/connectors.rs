@@ -88,7 +88,9 @@ pub async fn run(
         let connector = async move {
             let retry = async {
                 loop {
-                    if let Err(error) = mirror_table(name, postgres, client, &status).await {
+                    if let Err(error) =
+                        Box::pin(mirror_table(name, postgres, client, &status)).await
+                    {
                         status.fail(&error);
                     }
                     sleep(limits::RETRY_DELAY).await;
@@ -225,7 +227,7 @@ async fn run_each(
     let mut results = Vec::new();
     for (name, postgres) in &config.postgres {
         let status = Rc::new(Status::new(name, "postgres", postgres.freshness, log));
-        let counts = run_table(name, postgres, client, &status, dry_run).await;
+        let counts = Box::pin(run_table(name, postgres, client, &status, dry_run)).await;
         results.push((status, counts));
     }
     // All imports come first, so that one run carries them to every other provider.

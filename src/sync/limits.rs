@@ -61,6 +61,8 @@ pub const WEBHOOK_CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
 pub const CERTIFICATE_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum duration of a write to a provider.
 pub const PROVIDER_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a write without a response gives way to a new opt-out.
+pub const SLOW_WRITE: Duration = Duration::from_secs(3);
 /// Maximum wait for a page, or for the next part of a streamed response.
 pub const PROVIDER_READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of attempts after which a read fails, or a batch of writes is split up.

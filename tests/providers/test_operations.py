@@ -3,9 +3,10 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from threading import Event
 
 from fakes import EMAIL, Generic, Mailgun, SendGrid, Ses, Twilio, each
-from support import fetch, minutes_ago, new_email, new_phone, wait_until
+from support import TIMEOUT, fetch, minutes_ago, new_email, new_phone, wait_until
 
 
 @each(Ses)
@@ -144,3 +145,61 @@ def test_event_type_that_suggests_an_opt_out_is_counted(fake, connect):
     for kind in ["null", '"contact.unsubscribed"', '"delivered"']:
         assert connector.deliver(fake.sign(f'{{"type": {kind}}}')) == 200
     wait_until(lambda: connector.skipped() == {"unknown_type": 2}, "the events are reported")
+
+
+@each(Generic)
+def test_new_receiver_gets_the_existing_opt_outs(fake, connect, serve, cluster):
+    person, other = new_email(), serve(Generic)
+    other.key = fake.key
+    cluster.opt_out(person)
+    connector = connect(fake, audience=[person])
+    connector.once()
+    connector.edit(fake.url, other.url)
+    assert [connector.once()["suppressed"] for _ in range(2)] == [1, 0]
+    assert other.suppresses(person)
+
+
+@each(Generic)
+def test_write_without_a_response_does_not_delay_a_new_opt_out(fake, connect, cluster):
+    first, second = audience = [new_email(), new_email()]
+    arrived, released, handle = Event(), Event(), fake.handle
+
+    def hang_for_first(request):
+        if first.encode() in request.body:
+            arrived.set()
+            released.wait(2 * TIMEOUT)
+        return handle(request)
+
+    fake.handle = hang_for_first
+    cluster.opt_out(first)
+    connect(fake, audience=audience).start()
+    assert arrived.wait(TIMEOUT)
+    cluster.opt_out(second)
+    wait_until(lambda: fake.suppresses(second), "the second opt-out is written")
+    released.set()
+    wait_until(lambda: fake.suppresses(first), "the first opt-out is written")
+
+
+@each(Ses)
+def test_second_unsubscribe_in_a_large_list_is_found_between_full_runs(fake, connect, cluster):
+    person, page = new_email(), fake.page
+    padding = [{"EmailAddress": f"other{number}@example.com"} for number in range(5_001)]
+
+    def padded_page(name, items, token):
+        """Adds the other contacts to the first unfiltered listing."""
+        status, body = page(name, items, token)
+        if name == "Contacts":
+            body[name], padding[:] = body[name] + padding, []
+        return status, body
+
+    fake.page, fake.members = padded_page, [person]
+    fake.unsubscribe(person, minutes_ago(30))
+    connector = connect(fake, name="large").start()
+    wait_until(lambda: cluster.is_out(person), "the unsubscribe is imported")
+    cluster.opt_in(person)
+    wait_until(lambda: int(connector.status().get("drift", 0)) == 1, "the drift is reported")
+    fake.resubscribe(person, minutes_ago(0))
+    wait_until(lambda: int(connector.status().get("drift", 0)) == 0, "the resubscribe is found")
+    fake.unsubscribe(person, minutes_ago(0))
+    wait_until(lambda: cluster.is_out(person), "the second unsubscribe is imported")
+    assert any(b"TopicFilter" in request.body for request in fake.requests)

@@ -87,20 +87,22 @@ impl PostgresConfig {
 
     /// Audits once, and records the findings in the status.
     pub async fn audit(&self, name: &str, status: &Status) {
-        let result = bounded(self.findings(name)).await.and_then(|findings| {
-            for (kind, message) in WARNINGS {
-                let names = findings.get(kind).map_or(&[][..], Vec::as_slice);
-                status.set_skipped(kind, names.len(), &format!("{message} {}", abridge(names)));
-            }
-            let errors = ERRORS.iter().filter_map(|(kind, message)| {
-                let message = message.replace("{setup}", SETUP_HINT);
-                Some(message.replace("{}", &abridge(findings.get(*kind)?)))
+        let result = bounded(Box::pin(self.findings(name)))
+            .await
+            .and_then(|findings| {
+                for (kind, message) in WARNINGS {
+                    let names = findings.get(kind).map_or(&[][..], Vec::as_slice);
+                    status.set_skipped(kind, names.len(), &format!("{message} {}", abridge(names)));
+                }
+                let errors = ERRORS.iter().filter_map(|(kind, message)| {
+                    let message = message.replace("{setup}", SETUP_HINT);
+                    Some(message.replace("{}", &abridge(findings.get(*kind)?)))
+                });
+                match errors.collect::<Vec<_>>().join("; ") {
+                    errors if errors.is_empty() => Ok(()),
+                    errors => Err(anyhow!(errors)),
+                }
             });
-            match errors.collect::<Vec<_>>().join("; ") {
-                errors if errors.is_empty() => Ok(()),
-                errors => Err(anyhow!(errors)),
-            }
-        });
         status.set("audit", result);
     }
 

@@ -67,8 +67,8 @@ impl Connection {
                 let query = connection.client.prepare(query).await.map_err(describe)?;
                 let parameters: Vec<&(dyn ToSql + Sync)> = after.iter().map(|text| text as _).collect();
                 let rows = connection.client.query(&query, &parameters).await.map_err(unreadable)?;
-                let Some(last) = rows.last() else { break };
-                after = (last.len() - key_length..last.len()).map(|at| last.get(at)).collect();
+                let Some(row) = rows.last() else { break };
+                after = (row.len() - key_length..row.len()).map(|at| row.get(at)).collect();
                 yield rows;
             }
         })

@@ -58,7 +58,8 @@ impl Source {
             while let Some(rows) = pages.try_next().await? {
                 let people = source.people(&rows)?;
                 if let (Some(row_set), Some(bitmap)) = (&mut row_set, &source.bitmap) {
-                    row_set.add(&rows, &people, &bitmap.borrow())?;
+                    let added = row_set.add(&rows, &people, &bitmap.borrow());
+                    added?;
                 }
                 if let Some(links) = &mut links {
                     links.link(&source, &people).await;

@@ -113,6 +113,12 @@ impl Provider for Generic {
     fn profile(&self) -> Profile {
         Profile {
             polling: Polling::None,
+            // A query often contains a secret, which may be rotated.
+            fingerprint: self
+                .url
+                .iter()
+                .flat_map(|url| url.split('?').take(1))
+                .collect(),
             identifier_type: self
                 .identifier_type
                 .as_deref()

@@ -53,8 +53,9 @@ pub struct Profile {
     pub replaces_records: bool,
     /// Names the suppression list that a poll reads, as far as the settings reveal it.
     pub account: Option<String>,
-    /// The provider's settings that select and interpret the messages of a `Log`.
-    pub log_settings: String,
+    /// The settings that select and interpret the messages of a `Log`, or that name the receiver
+    /// of a provider without a listing.
+    pub fingerprint: String,
     /// Whether the provider tests the webhook's URL with a GET request.
     pub accepts_probes: bool,
     /// The files that must be readable at startup, other than the API key.
@@ -78,7 +79,7 @@ impl Default for Profile {
             updates_contacts: false,
             replaces_records: false,
             account: None,
-            log_settings: String::new(),
+            fingerprint: String::new(),
             accepts_probes: false,
             files: Vec::new(),
         }

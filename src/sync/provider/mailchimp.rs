@@ -23,6 +23,10 @@ use super::{
 };
 
 #[derive(Deserialize)]
+#[allow(
+    clippy::unsafe_derive_deserialize,
+    reason = "only the stream macro is unsafe"
+)]
 pub struct Mailchimp {
     list: String,
     webhook_secret_file: Option<PathBuf>,
@@ -46,6 +50,15 @@ impl Mailchimp {
         let path = ["3.0", "lists", &self.list, "members"];
         let page = api.read(api.get(&path, &[filter, &page].concat())).await?;
         let members = rows(&page["members"])?;
+        let read = offset
+            .as_ref()
+            .and_then(|offset| offset.parse().ok())
+            .unwrap_or(0);
+        let is_short = members.is_empty() && page["total_items"].as_u64() > Some(read);
+        let message =
+            "listings ended before their `total_items`; the next full run reads them again";
+        api.status
+            .skip("incomplete_listing", usize::from(is_short), message);
         Ok((members.to_vec(), next_offset(offset.as_deref(), members)))
     }
 

@@ -62,16 +62,14 @@ impl Mailgun {
         let (api, address) = (api.with_priority(true), text(&data["recipient"]));
         let list = data["mailing-list"]["address"].as_str();
         let list = list.map(|list| Scope::Named(list.to_owned()));
-        let left = match timeout(LOOKUP_TIMEOUT, self.tags(&api, &address)).await {
-            Ok(Ok(left)) => left,
-            // The next poll adds the whole domain if the person left that.
-            _ => {
-                let message = "unsubscribes were recorded for the message's own list or tags, \
-                               because the API did not return the tags that the person left";
-                api.status.skip("failed_lookup", 1, message);
-                Vec::new()
-            }
-        };
+        let left = timeout(LOOKUP_TIMEOUT, self.tags(&api, &address)).await;
+        let left = left.ok().and_then(Result::ok);
+        // The next poll adds the whole domain if the person left that.
+        let message = "unsubscribes were recorded for the message's own list or tags, because the \
+                       API did not return the tags that the person left";
+        api.status
+            .skip("failed_lookup", usize::from(left.is_none()), message);
+        let left = left.unwrap_or_default();
         let was_sent = |tag: &str| sent.iter().any(|other| other.eq_ignore_ascii_case(tag));
         let left = left.iter().filter(|tag| *tag == ALL_TAGS || was_sent(tag));
         let left: Vec<_> = left.map(|tag| scope(tag)).collect();

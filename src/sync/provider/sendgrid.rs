@@ -22,6 +22,10 @@ use super::{
 const PAGE_SIZE: usize = 500;
 
 #[derive(Deserialize)]
+#[allow(
+    clippy::unsafe_derive_deserialize,
+    reason = "only the stream macro is unsafe"
+)]
 pub struct SendGrid {
     public_key: Option<String>,
     group: Option<u64>,

@@ -159,7 +159,7 @@ impl Provider for Twilio {
         Profile {
             auth: Auth::Basic(self.account_sid.clone()),
             has_topics: false,
-            log_settings: format!("{:?}", (&self.account_sid, &self.numbers, &self.phrases)),
+            fingerprint: format!("{:?}", (&self.account_sid, &self.numbers, &self.phrases)),
             polling: Polling::Log,
             identifier_type: "phone".to_owned(),
             files: vec![self.webhook_secret_file.clone()],

@@ -165,7 +165,7 @@ impl ProviderConfig {
                     self.purposes(&other.profile.scope).is_empty(),
                     "another connector writes to `{name}`; add scopes = {{ \"{name}\" = [] }} to \
                  ignore that scope here"
-                )
+                );
             }
             _ => bail!(
                 "another connector writes to this scope or to the whole account; if the accounts \
@@ -215,11 +215,11 @@ impl ProviderConfig {
     }
 
     /// Returns a digest of the settings after whose change a log must be read again.
-    pub fn log_settings(&self) -> Option<Digest> {
+    pub fn fingerprint(&self) -> Option<Digest> {
         let settings = &self.settings;
         let fallback = self.purposes(&Scope::Unknown);
         let shared = serde_json::json!([settings.namespace, settings.scopes, fallback]).to_string();
-        let parts = [shared.as_bytes(), self.profile.log_settings.as_bytes()];
+        let parts = [shared.as_bytes(), self.profile.fingerprint.as_bytes()];
         (self.profile.polling == Polling::Log).then(|| digest(&parts))
     }
 

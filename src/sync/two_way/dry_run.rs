@@ -94,7 +94,9 @@ impl Connector<'_> {
             if batch.is_empty() {
                 break;
             }
-            batch.iter().for_each(|address| queue.remove(address));
+            for address in &batch {
+                queue.remove(address);
+            }
             pending.extend(batch);
         }
         if !pending.is_empty() {

@@ -159,8 +159,8 @@ pub enum Record {
     /// The name of a scope that was not mapped when it was seen.
     Unmapped(String),
     Overflow(Overflow),
-    /// The digest of the settings with which the whole log of messages was read.
-    LogSettings(Digest),
+    /// The digest of the settings to which the other records refer.
+    Fingerprint(Digest),
 }
 
 #[derive(Default)]
@@ -177,7 +177,7 @@ pub struct Ledger {
     pub paused_until: u64,
     pub unmapped: BTreeSet<String>,
     pub overflow: Overflow,
-    pub log_settings: Option<Digest>,
+    pub fingerprint: Option<Digest>,
     /// The number of records in the log.
     lines: usize,
     /// The number of lines that could not be read.
@@ -254,6 +254,17 @@ impl Ledger {
         listed.chain(self.others.iter().map(|(slot, entry)| (*slot, *entry)))
     }
 
+    /// Forgets the writes to an earlier receiver, so that the new one gets all opt-outs.
+    pub fn set_receiver(&mut self, receiver: Digest) -> Result<()> {
+        if self.fingerprint == Some(receiver) {
+            return Ok(());
+        }
+        let sent = self.entries().filter(|_| self.fingerprint.is_some());
+        let records = sent.map(|(slot, entry)| entry.with(slot, State::Absent, now()));
+        let records: Vec<_> = records.chain([Record::Fingerprint(receiver)]).collect();
+        self.commit(&records)
+    }
+
     /// Makes records durable and then applies them.
     pub fn commit(&mut self, records: &[Record]) -> Result<()> {
         if let Some(mut log) = self.log.take_if(|_| !records.is_empty()) {
@@ -301,7 +312,7 @@ impl Ledger {
             Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
             Record::Paused(time) => self.paused_until = time,
             Record::Unmapped(name) => drop(self.unmapped.insert(name)),
-            Record::LogSettings(digest) => self.log_settings = Some(digest),
+            Record::Fingerprint(digest) => self.fingerprint = Some(digest),
             Record::Overflow(times) => self.overflow = times,
         }
     }
@@ -325,7 +336,7 @@ impl Ledger {
             (self.nonces.iter()).map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
         let records = (entries.chain(messages).chain(nonces))
             .chain(self.unmapped.iter().cloned().map(Record::Unmapped))
-            .chain(self.log_settings.map(Record::LogSettings))
+            .chain(self.fingerprint.map(Record::Fingerprint))
             .chain(self.checkpoint.map(Record::Checkpoint))
             .chain([
                 Record::Paused(self.paused_until),

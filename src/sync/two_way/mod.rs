@@ -127,10 +127,13 @@ impl<'a> Connector<'a> {
             limits::PROVIDER_MAX_LAG,
             log,
         ));
-        let ledger = match preview {
+        let mut ledger = match preview {
             Some(_) => Ledger::read(&directory.0)?,
             None => Ledger::open(&directory.0)?,
         };
+        if config.profile.polling == Polling::None {
+            ledger.set_receiver(digest(&[config.profile.fingerprint.as_bytes()]))?;
+        }
         let damaged = usize::try_from(ledger.damaged)?;
         status.skip(
             "damaged_state",

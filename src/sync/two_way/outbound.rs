@@ -286,7 +286,9 @@ impl Connector<'_> {
         // The person may have chosen this connector's topic and declined only the other one.
         let mut unmapped = self.unmapped.borrow_mut();
         if !origin.lists.is_empty() && origin.lists.iter().all(|list| unmapped.is_doubtful(list)) {
-            origin.lists.iter().for_each(|list| unmapped.note_use(list));
+            for list in &origin.lists {
+                unmapped.note_use(list);
+            }
             state.queue.remove(address);
             state.queue.withheld.insert(address.to_owned());
             return None;

@@ -82,8 +82,8 @@ impl Connector<'_> {
         let (polling, retried) = (self.config.profile.polling, self.overflow_to_retry()?);
         let is_full = wants_full && polling != Polling::Log || self.is_always_full();
         // A new number, phrase or purpose also applies to earlier messages.
-        let changed = self.config.log_settings().filter(|_| beside.is_none());
-        let changed = changed.filter(|new| Some(*new) != self.state.borrow().ledger.log_settings);
+        let changed = self.config.fingerprint().filter(|_| beside.is_none());
+        let changed = changed.filter(|new| Some(*new) != self.state.borrow().ledger.fingerprint);
         let previous = polled_at.or(beside).filter(|_| changed.is_none());
         let extent = Poll {
             previous: previous.map(|time| retried.into_iter().flatten().fold(time, u64::min)),
@@ -103,9 +103,16 @@ impl Connector<'_> {
                 lifted = self.lifted(&seen, started_at);
             }
             self.commit(&lifted)?;
+        } else if polling == Polling::Full {
+            // A person with a consent may resubscribe and unsubscribe again before the next full
+            // poll. The filtered listing is complete enough to show the first of these.
+            let mut lifted = self.lifted(&seen, started_at);
+            let has_drifted = |slot: &Digest| self.state.borrow().drift.contains_key(slot);
+            lifted.retain(|record| matches!(record, Record::Entry(slot, _) if has_drifted(slot)));
+            self.commit(&lifted)?;
         }
         self.clear_overflow(retried)?;
-        self.commit(changed.map(Record::LogSettings).as_slice())?;
+        self.commit(changed.map(Record::Fingerprint).as_slice())?;
         // Until the first poll has finished, the ledger must not claim one.
         if beside.is_none() || polled_at.is_some() {
             self.commit(&[Record::Polled(started_at)])?;

@@ -164,7 +164,15 @@ impl Connector<'_> {
         self.note(&before, |at, entry| {
             after_write(at, entry, State::Writing, deadline)
         })?;
-        let response = self.api.send(request).await.map_err(failed)?;
+        let interrupted = async {
+            sleep(limits::SLOW_WRITE).await;
+            self.outranked(Some(first)).await;
+        };
+        let response = tokio::select! {
+            response = self.api.send(request) => response.map_err(failed)?,
+            // The outcome is unknown, as after a timeout, so the batch stays in the queue.
+            () = interrupted => return Ok(()),
+        };
         if response.status >= 500 {
             self.note(&before, |at, entry| {
                 after_write(at, entry, State::Writing, now())
