@@ -88,7 +88,7 @@ pub const MIN_UNCONFIRMED_WRITES: u64 = 10;
 pub const NONCE_LIFETIME_MS: u64 = 6 * 86_400_000;
 /// Number of message IDs that are remembered.
 pub const MAX_MESSAGE_IDS: usize = 1_000_000;
-/// Maximum number of likely opt-outs on a review list. As many unrecognized replies fit beside them.
+/// Maximum number of likely opt-outs on a review list, and of unrecognized replies beside them.
 pub const MAX_MESSAGES_TO_REVIEW: usize = 10_000;
 /// Number of new opt-outs from lists up to which they get the priority of direct opt-outs.
 pub const MAX_URGENT_LISTED: usize = 100;

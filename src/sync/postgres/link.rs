@@ -50,7 +50,7 @@ impl Linker {
 }
 
 impl Links<'_> {
-    /// Links the new rows among `people`. An error does not stop the run, which would hide all rows.
+    /// Links the new rows among `people`. An error must not stop the run and the mirror.
     pub async fn link(&mut self, source: &Source, people: &[Vec<Key>]) {
         self.rows += people.len();
         let is_new = |keys: &&Vec<Key>| {

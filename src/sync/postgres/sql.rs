@@ -1,5 +1,5 @@
-//! Fills in the setup script and builds the audience query. Only names from the configuration file are
-//! interpolated; identifiers are always bound parameters or `COPY` data.
+//! Fills in the setup script and builds the audience query. Only names from the configuration file
+//! are interpolated; identifiers are always bound parameters or `COPY` data.
 
 use anyhow::Result;
 
