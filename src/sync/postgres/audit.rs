@@ -17,11 +17,16 @@ use crate::{
 };
 
 /// The findings that leave opt-outs unenforced, with their messages. `{}` stands for the names.
-const ERRORS: [(&str, &str); 10] = [
+const ERRORS: [(&str, &str); 11] = [
     ("layout", "the configuration has changed; {setup}"),
     (
         "policy",
         "the policy is missing, disabled or changed on {}; {setup}",
+    ),
+    (
+        "foreign_key",
+        "the policy on {} ignores a foreign key to itself or to a later table; reorder \
+         `related_tables` or add the constraint to `exempt`",
     ),
     (
         "view",

@@ -88,11 +88,14 @@ UNION SELECT 'bypass', rolname FROM pg_roles AS member, protected, settings
 WHERE NOT rolsuper AND member.oid NOT IN (TABLE subjects) AND rolname <> ALL (exempt)
   AND EXISTS (SELECT FROM listed WHERE pg_has_role(member.oid, listed.oid, 'MEMBER'))
   AND has_any_column_privilege(member.oid, protected.oid, 'SELECT')
--- A foreign key that was added after the policy.
-UNION SELECT 'policy', own.wanted FROM settings, protected AS own
+-- A foreign key that is newer than the policy, or that the policy cannot follow without recursion.
+UNION SELECT CASE WHEN is_earlier THEN 'policy' ELSE 'foreign_key' END, own.wanted
+FROM settings CROSS JOIN protected AS own
 JOIN pg_constraint ON conrelid = own.oid AND contype = 'f'
-JOIN protected AS parent ON parent.oid = confrelid
-WHERE array_position(source || related, parent.wanted) < array_position(source || related, own.wanted)
+JOIN protected AS parent ON parent.oid = confrelid, LATERAL (
+  SELECT array_position(source || related, parent.wanted)
+    < array_position(source || related, own.wanted)) AS place (is_earlier)
+WHERE NOT own.is_source AND (is_earlier OR conname <> ALL (exempt))
   AND NOT conkey::int[] <@ ARRAY(
     SELECT refobjsubid FROM pg_depend JOIN pg_policy ON pg_policy.oid = objid
     WHERE classid = 'pg_policy'::regclass AND polname = own.policy AND refobjid = own.oid)

@@ -2,9 +2,9 @@
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use futures::StreamExt as _;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
     Connector,
@@ -23,6 +23,8 @@ use crate::{
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// Duration of a full poll after which the recent changes are polled beside it.
 const SLOW_POLL: Duration = Duration::from_secs(2);
+/// Time without a batch after which a poll makes the connector unhealthy.
+const STALLED_POLL: Duration = Duration::from_secs(30);
 
 impl Connector<'_> {
     pub(super) async fn keep_polling(&self) -> Infallible {
@@ -128,7 +130,7 @@ impl Connector<'_> {
         let mut listing = self.config.provider.poll(&self.api, extent);
         let (mut count, mut logged_at) = (0, Instant::now());
         let mut result = Ok(());
-        while let Some(batch) = listing.next().await {
+        while let Some(batch) = self.watch(listing.next()).await {
             // A provider has several lists, and one that fails must not hide the others.
             let events = match batch {
                 Ok(events) => events,
@@ -151,6 +153,20 @@ impl Connector<'_> {
             tokio::task::yield_now().await;
         }
         result
+    }
+
+    /// Waits for a batch, and reports an error while it is overdue.
+    async fn watch<T>(&self, mut batch: impl Future<Output = T> + Unpin) -> T {
+        let batch = if let Ok(batch) = timeout(STALLED_POLL, &mut batch).await {
+            batch
+        } else {
+            let error =
+                anyhow!("no rows for {STALLED_POLL:?}; the provider is slow or rate-limited");
+            self.status.set("listing", Err(error));
+            batch.await
+        };
+        self.status.set("listing", Ok(()));
+        batch
     }
 
     /// Returns the records for the suppressions that a full listing no longer contains.

@@ -144,7 +144,9 @@ async fn related_tables_hide_rows_of_opted_out_people() {
 
     shop.sql("ALTER TABLE items ADD recipient bigint REFERENCES customers");
     assert_contains(&shop.once(2), &["changed on public.items"]);
+    shop.sql("ALTER TABLE orders ADD replaces int REFERENCES orders");
     shop.apply();
+    assert_contains(&shop.once(2), &["orders ignores a foreign key"]);
     shop.sql("DROP POLICY \"refrain:people:related\" ON orders");
     assert_contains(&shop.once(2), &["changed on orders"]);
 }
