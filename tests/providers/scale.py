@@ -17,6 +17,10 @@ class LargePostmark(Postmark):
 
     count = 0
 
+    def listed(self, *scopes, since=0):
+        """Omits the backlog, because the base class needs quadratic time to list written rows."""
+        return [row for row in super().listed(*scopes, since=since) if not row[0].startswith("backlog")]
+
     def dump(self, request):
         if not self.count or "fromdate" in request.query:
             return super().dump(request)
