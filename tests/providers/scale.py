@@ -51,7 +51,7 @@ def test_import_of_one_million_suppressions(serve, connect, cluster):
     connector, delays = connect(fake, poll="5m").start(), []
 
     def deliver_until_imported():
-        hook, started = fake.event(new_email(), minutes_ago(1), fake.scope), time.monotonic()
+        hook, started = fake.event(f"new{len(delays)}@example.com", minutes_ago(1), fake.scope), time.monotonic()
         assert connector.deliver(hook) == 200
         delays.append(time.monotonic() - started)
         return len(delays) % 20 == 0 and connector.status().get("last_full_run_at")
