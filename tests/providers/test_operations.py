@@ -192,7 +192,11 @@ def test_second_unsubscribe_in_a_large_list_is_found_between_full_runs(fake, con
             body[name], padding[:] = body[name] + padding, []
         return status, body
 
-    fake.page, fake.members = padded_page, [person]
+    def list_contacts(request):
+        bodies.append(request.body)
+        return Ses.list_contacts(fake, request)
+
+    bodies, fake.page, fake.list_contacts, fake.members = [], padded_page, list_contacts, [person]
     fake.unsubscribe(person, minutes_ago(30))
     connector = connect(fake, name="large").start()
     wait_until(lambda: cluster.is_out(person), "the unsubscribe is imported")
@@ -202,4 +206,4 @@ def test_second_unsubscribe_in_a_large_list_is_found_between_full_runs(fake, con
     wait_until(lambda: int(connector.status().get("drift", 0)) == 0, "the resubscribe is found")
     fake.unsubscribe(person, minutes_ago(0))
     wait_until(lambda: cluster.is_out(person), "the second unsubscribe is imported")
-    assert any(b"TopicFilter" in request.body for request in fake.requests)
+    assert any(b"TopicFilter" in body for body in bodies)
