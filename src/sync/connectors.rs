@@ -262,7 +262,10 @@ async fn run_each(
             report.error = format!("{error:#}");
         }
         let mut reported = Ok(());
-        if dry_run.is_none() && !status.is_standby() {
+        // A report would reserve the connector's name for a principal that cannot run it.
+        let cause = counts.as_ref().err().and_then(anyhow::Error::downcast_ref);
+        let is_denied = cause.map(refrain_client::Error::reason) == Some("PERMISSION_DENIED");
+        if dry_run.is_none() && !status.is_standby() && !is_denied {
             reported = client.report_connector(report.clone()).await;
         }
         summaries.push(
