@@ -1,5 +1,6 @@
 """The order of polls and writes, and rate limits."""
 
+import re
 import time
 
 from fakes import Mailchimp, Postmark, SendGrid, Ses, each
@@ -63,7 +64,8 @@ def test_pause_survives_restart(fake, connect):
     fake.read_faults, fake.rate_limit = [429], lambda: (time.time() + 4, {"Retry-After": 4})
     connector = connect(fake).start()
     ledger = connector.state / connector.name / "ledger"
-    wait_until(lambda: "paused" in ledger.read_text(), "the pause is saved")
+    # A new ledger starts with a pause of 0.
+    wait_until(lambda: re.search(r'"paused":[1-9]', ledger.read_text()), "the pause is saved")
     connector.kill()
     # The fake rejects a retry before the end of the pause.
     connector.once()
