@@ -11,7 +11,8 @@ use prost::Message as _;
 use refrain_proto::RETURN_AT_COMMIT;
 use refrain_proto::v1::{
     ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
-    ImportRows, import_opt_outs_request::Part, preference_service_client::PreferenceServiceClient,
+    ImportRowResult, ImportRows, import_opt_outs_request::Part,
+    preference_service_client::PreferenceServiceClient,
 };
 use tonic::{Request, Response, Status, metadata::MetadataValue};
 
@@ -46,6 +47,9 @@ pub struct TaggedRow {
     pub row: ImportRow,
 }
 
+/// The tag and the result of an applied row.
+pub type TaggedResult = (u64, ImportRowResult);
+
 /// An import row that the server rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportRefused {
@@ -68,8 +72,7 @@ pub struct ImportStep {
     pub rows: u64,
     /// The number of rows that produced an event.
     pub changed: u64,
-    /// The number of rows that produced no event, because the subject had already opted out or has
-    /// a more recent opt-in.
+    /// The number of rows that produced no event, because the list already had their opt-outs.
     pub unchanged: u64,
     /// The number of rows that were already imported, by an earlier run or by an attempt whose
     /// response was lost.
@@ -93,8 +96,7 @@ pub struct Import {
     pub rows: u64,
     /// The number of rows that produced an event.
     pub changed: u64,
-    /// The number of rows that produced no event, because the subject had already opted out or has
-    /// a more recent opt-in.
+    /// The number of rows that produced no event, because the list already had their opt-outs.
     pub unchanged: u64,
     /// The number of rows that were already imported.
     pub skipped: u64,
@@ -132,9 +134,10 @@ impl Client {
         &self,
         header: ImportHeader,
         rows: impl Stream<Item = TaggedRow>,
-        on_commit: impl FnMut(&ImportStep),
+        mut on_commit: impl FnMut(&ImportStep),
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
+        let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
         self.import_steps(1, header, rows, on_commit, on_step).await
     }
 
@@ -146,10 +149,24 @@ impl Client {
         &self,
         header: ImportHeader,
         rows: impl Stream<Item = TaggedRow>,
-        on_commit: impl FnMut(&ImportStep),
+        mut on_commit: impl FnMut(&ImportStep),
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
+        let on_commit = |step: &ImportStep, _: &[TaggedResult]| on_commit(step);
         self.import_steps(2, header, rows, on_commit, on_step).await
+    }
+
+    /// Like [`Self::import_pipelined`], but passes the result of each applied row to `on_commit`.
+    ///
+    /// Rows that were rejected or already imported have no result, and neither does any row below
+    /// feature level 14.
+    pub async fn import_with_results(
+        &self,
+        header: ImportHeader,
+        rows: impl Stream<Item = TaggedRow>,
+        on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
+    ) -> Result<Import, Error> {
+        self.import_steps(2, header, rows, on_commit, |_| {}).await
     }
 
     async fn import_steps(
@@ -157,7 +174,7 @@ impl Client {
         in_flight: usize,
         mut header: ImportHeader,
         rows: impl Stream<Item = TaggedRow>,
-        mut on_commit: impl FnMut(&ImportStep),
+        mut on_commit: impl FnMut(&ImportStep, &[TaggedResult]),
         on_step: impl FnMut(&ImportStep),
     ) -> Result<Import, Error> {
         self.set_namespace(&mut header.namespace);
@@ -189,10 +206,10 @@ impl Client {
             let steps = steps.map(|batch| async { self.send_step(&header, &order, batch?).await });
             let mut steps = Box::pin(steps.buffered(in_flight));
             while let Some(step) = pending.during(steps.next()).await? {
-                let (step, response) = step?;
+                let (step, results, response) = step?;
                 order.commit(step.next_row);
                 total.add(&step, response.refused);
-                on_commit(&step);
+                on_commit(&step, &results);
                 pending.push(step, response.gates_pending).await?;
             }
             Ok(())
@@ -224,7 +241,7 @@ impl Client {
         header: &ImportHeader,
         order: &StepOrder,
         batch: Batch,
-    ) -> Result<(ImportStep, ImportOptOutsResponse), Error> {
+    ) -> Result<(ImportStep, Vec<TaggedResult>, ImportOptOutsResponse), Error> {
         let (first_row, next_row) = (batch.first_row, batch.next_row());
         let rows = ImportRows {
             first_row,
@@ -242,10 +259,16 @@ impl Client {
             .send(first_row, Box::pin(once), Box::pin(in_turn))
             .await?;
         check_reached(response.next_row, next_row)?;
+        let tag = |row: u64| {
+            let offset = usize::try_from(row.checked_sub(first_row)?).ok()?;
+            batch.tags.get(offset).copied()
+        };
+        let results = response.results.iter();
+        let results = results.filter_map(|result| Some((tag(result.row)?, *result)));
+        let results = results.collect();
         let tag_rejection = |rejection: ImportRefusal| {
-            let offset = usize::try_from(rejection.row.checked_sub(first_row)?).ok()?;
             Some(ImportRefused {
-                tag: *batch.tags.get(offset)?,
+                tag: tag(rejection.row)?,
                 row: rejection.row,
                 reason: rejection.reason,
                 message: rejection.message,
@@ -264,7 +287,7 @@ impl Client {
             revision: response.revision,
             last_tag: batch.tags.last().copied().unwrap_or_default(),
         };
-        Ok((step, response))
+        Ok((step, results, response))
     }
 }
 

@@ -53,7 +53,7 @@ use prost_types::Timestamp;
 pub use builder::ClientBuilder;
 pub use check::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};
-pub use import::{Import, ImportRefused, ImportStep, TaggedRow};
+pub use import::{Import, ImportRefused, ImportStep, TaggedResult, TaggedRow};
 pub use permit::Permit;
 pub use watch::Seen;
 

@@ -117,6 +117,10 @@ features! {
     SlotReuse = 13,
     /// A command checks all of its lists before it changes any.
     AtomicListChanges = 13,
+
+    /// A write that joins two accounts says so and records an anomaly. An import reports the result
+    /// of each row, including its effect on consents.
+    SideEffects = 14,
 }
 
 /// The highest feature level that this build supports.
@@ -161,6 +165,11 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         13,
         "writes are verified against the current namespace settings without an extra round trip; \
          an empty list frees its slot; a rejected import row never takes effect",
+    ),
+    (
+        14,
+        "writes report when they join two accounts, and imports report the consents that they \
+         revoke or keep",
     ),
 ];
 

@@ -77,8 +77,8 @@ pub use monitor::{
 };
 pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
 pub use normalize::{
-    is_plain_address, is_valid_phone, load_numbering_plans, national_suffix, normalize,
-    region_for_calling_code,
+    has_national_pattern, is_plain_address, is_valid_phone, load_numbering_plans, national_suffix,
+    normalize, region_for_calling_code,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use purpose::{Purpose, default_purposes};

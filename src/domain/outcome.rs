@@ -2,7 +2,7 @@
 //! result back to that follower.
 
 use bytes::Bytes;
-use refrain_proto::persisted;
+use refrain_proto::{persisted, v1::ImportRowResult};
 
 use super::encoding::{self, DecodeError};
 use super::event::Event;
@@ -21,12 +21,14 @@ pub struct Recorded {
     pub changed: bool,
     /// When the leader received the request that produced the event.
     pub received_at: Millis,
+    /// Whether the change joined two accounts through a shared address or phone number.
+    pub joined_accounts: bool,
 }
 
 /// The result of an accepted command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandOutcome {
-    /// The result of `SetPreference`.
+    /// The result of `SetPreference`, or of a `LinkIdentifiers` that joined two accounts.
     Preference(Recorded),
     /// The result of a partially applied `SetPreference`, in which only the opt-outs were accepted.
     OptOuts {
@@ -46,14 +48,16 @@ pub enum CommandOutcome {
     Import {
         /// Number of rows that produced an event.
         changed: u64,
-        /// Number of rows that had no effect, because the subject was already opted out or had
-        /// opted in more recently.
+        /// Number of rows that produced no event.
         unchanged: u64,
         /// Number of rows that were already applied by an earlier chunk.
         skipped: u64,
         /// The row number and rejection for each row that the state machine rejected. Does not
         /// include rows that had already been rejected by the node that received the request.
         refusals: Vec<(u64, Rejection)>,
+        /// The result of each row that this chunk applied. Empty for `AppendRows`, and below feature
+        /// level 14.
+        results: Vec<ImportRowResult>,
         /// The index of the next row to send.
         next_row: u64,
         revision: Revision,

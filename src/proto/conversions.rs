@@ -18,6 +18,7 @@ macro_rules! impl_from_preferences_response {
                     receipt_missing: set.receipt_missing,
                     committed: set.committed,
                     effective: set.effective,
+                    joined_accounts: set.joined_accounts,
                     $($own: set.$own,)?
                 }
             }

@@ -1,10 +1,9 @@
 //! Linking of identifiers that belong to the same person.
 
 use refrain_auth::Permission;
-use refrain_domain::{Body, LinkIdentifiers};
+use refrain_domain::{Body, CommandOutcome, LinkIdentifiers};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
-use super::registry::RegistryOutcome;
 use crate::{
     Api, Call,
     convert::{self, RawIdentifiers, RawSubject},
@@ -37,6 +36,21 @@ impl Api {
             });
             self.write_converted(call, &converter, link, deadline).await
         });
-        Ok(RegistryOutcome::of(request_id, written.await?)?.into())
+        let (event_id, revision, joined_accounts) = match written.await? {
+            CommandOutcome::Registry {
+                event_id, revision, ..
+            } => (event_id, revision, false),
+            CommandOutcome::Preference(done) => {
+                (Some(done.event_id), done.revision, done.joined_accounts)
+            }
+            _ => return Err(Failure::Panicked),
+        };
+        Ok(LinkIdentifiersResponse {
+            event_id: convert::responses::event_id(event_id),
+            revision,
+            changed: event_id.is_some(),
+            request_id: request_id.to_string(),
+            joined_accounts,
+        })
     }
 }

@@ -440,6 +440,7 @@ impl<'a> Import<'a> {
             unchanged,
             skipped,
             refusals: rejections,
+            results,
             next_row,
             revision,
         } = outcome.await.map_err(|_| Failure::Panicked)??
@@ -468,6 +469,13 @@ impl<'a> Import<'a> {
         let remaining = limits::MAX_IMPORT_REJECTIONS - report.refusals.len();
         let reported = rejections.into_iter().take(remaining);
         report.refusals.extend(reported.map(refusal));
+        for result in &results {
+            report.kept_consent += u64::from(result.kept_consent);
+            report.revoked_consent += u64::from(result.revoked_consent);
+            report.joined_accounts += u64::from(result.joined_accounts);
+        }
+        let remaining = limits::MAX_IMPORT_CHUNK_ROWS - report.results.len();
+        report.results.extend(results.into_iter().take(remaining));
         Ok(())
     }
 }

@@ -84,7 +84,6 @@ registered! {
     RemoveNamespaceResponse {},
     ConfigureNamespaceResponse { changed },
     ConfigureAnomaliesResponse { changed },
-    LinkIdentifiersResponse { changed },
 }
 
 impl Api {

@@ -248,6 +248,7 @@ impl Api {
             confirmation_path: String::new(),
             committed: true,
             effective: true,
+            joined_accounts: done.joined_accounts,
         })
     }
 }

@@ -131,6 +131,7 @@ impl Api {
             received_at: Some(responses::timestamp(recorded.received_at)),
             request_id: convert::response_request_id(&request.request_id, signal.request_id),
             purposes: purposes.iter().map(PurposeName::to_string).collect(),
+            joined_accounts: recorded.joined_accounts,
         })
     }
 }

@@ -278,8 +278,13 @@ impl OptInArgs {
             receipt_missing: response.receipt_missing,
             committed: response.committed,
             effective: response.effective,
+            joined_accounts: response.joined_accounts,
         };
-        finish(response, "opted in to", &purposes, receipt, session)
+        let action = match &*self.list {
+            "" => "opted in to".to_owned(),
+            list => format!("removed from the list {list} for"),
+        };
+        finish(response, &action, &purposes, receipt, session)
     }
 
     fn statement(&self) -> Result<String, Failure> {
@@ -310,6 +315,11 @@ impl OptInArgs {
     }
 }
 
+/// The warning for a response with `joined_accounts`.
+pub const JOINED_ACCOUNTS: &str = "warning: this linked two accounts that share a phone number or \
+    an email address, so an opt-out by either now applies to both; if they belong to different \
+    people, use `refrain identifiers unlink`";
+
 /// Prints the result of a change, and writes its receipt if one was requested.
 fn finish(
     mut response: SetOptOutResponse,
@@ -328,12 +338,13 @@ fn finish(
     } else {
         format!("nothing changed, already {action}")
     };
-    let lines = [
+    let mut lines = vec![
         format!("{action} {}", purposes.join(", ")),
         paint.field("event", &response.event_id),
         paint.field("revision", group_digits(response.revision)),
         paint.field("received", rfc3339(response.received_at.as_ref())),
     ];
+    lines.extend(response.joined_accounts.then(|| JOINED_ACCOUNTS.to_owned()));
     let json = without(json(&response), &["receipt_missing"]);
     session.output.show(lines.join("\n"), json)?;
     write_receipt(receipt, response.revision, path, session)

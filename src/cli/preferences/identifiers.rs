@@ -54,7 +54,7 @@ impl IdentifiersCommand {
                     identifiers,
                 };
                 let response = session.client.link_identifiers(link).await?;
-                let text = if response.changed {
+                let mut text = if response.changed {
                     let linked = session.output.paint.text(Good, "linked");
                     let revision = group_digits(response.revision);
                     format!(
@@ -64,6 +64,9 @@ impl IdentifiersCommand {
                 } else {
                     "nothing changed: the identifiers are already linked".to_owned()
                 };
+                if response.joined_accounts {
+                    text = format!("{text}\n{}", super::change::JOINED_ACCOUNTS);
+                }
                 session.output.show(text, json(&response))
             }
             Self::Unlink {

@@ -1,7 +1,10 @@
 //! Encoding of command replies, which the leader returns to the node that forwarded the command.
 //! Outcomes are also stored in snapshots.
 
-use refrain_proto::persisted::{self, outcome::Kind, reply::Result as ReplyResult};
+use refrain_proto::{
+    persisted::{self, outcome::Kind, reply::Result as ReplyResult},
+    v1,
+};
 
 use super::{DecodeError, Stored, messages, pairs, required};
 use crate::{
@@ -71,7 +74,7 @@ macro_rules! outcomes {
 }
 
 outcomes! {
-    Import = ImportOutcome { changed, unchanged, skipped, refusals, next_row, revision }
+    Import = ImportOutcome { changed, unchanged, skipped, refusals, results, next_row, revision }
     OptOuts = OptOutsOutcome { recorded, purposes, refusal }
     Registry = RegistryOutcome { event_id, revision, changed, purpose }
     Erased = ErasedOutcome { event_id, revision, erased, remaining }
@@ -80,7 +83,10 @@ outcomes! {
 
 messages! {
     Recorded = persisted::PreferenceOutcome {
-        event_id, revision, changed; received_at = received_at_ms
+        event_id, revision, changed, joined_accounts; received_at = received_at_ms
+    }
+    v1::ImportRowResult = v1::ImportRowResult {
+        row, changed, kept_consent, revoked_consent, joined_accounts
     }
 }
 pairs! {

@@ -17,7 +17,7 @@ use super::rejection::Rejection;
 use crate::limits;
 
 pub use phone::{
-    has_country_code, is_valid_phone, load_numbering_plans, national_suffix,
+    has_country_code, has_national_pattern, is_valid_phone, load_numbering_plans, national_suffix,
     region_for_calling_code,
 };
 

@@ -107,6 +107,21 @@ pub fn is_valid_phone(number: &str) -> bool {
     parse_valid(number, None).is_some()
 }
 
+/// Returns whether `typed` is how its country writes `number`, which is in E.164 format.
+///
+/// A country's formats cover more numbers than its assigned ranges, so this accepts a number in a
+/// range that is newer than the bundled numbering plan.
+pub fn has_national_pattern(number: &str, typed: &str) -> bool {
+    let digits = |text: &str| -> String { text.chars().filter(char::is_ascii_digit).collect() };
+    let plans = &*PHONE_NUMBER_UTIL;
+    plans.parse(number, None).is_ok_and(|parsed| {
+        // A number that matches none of the formats is returned without separators.
+        let national = plans.format(&parsed, PhoneNumberFormat::National);
+        national.contains(|c: char| !c.is_ascii_digit())
+            && [digits(&national), digits(number)].contains(&digits(strip_fraction(typed)))
+    })
+}
+
 /// Returns whether `raw` starts with `+` and an assigned country code, and is accepted without a
 /// default country.
 pub fn has_country_code(raw: &str) -> bool {

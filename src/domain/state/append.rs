@@ -47,6 +47,7 @@ impl Apply<'_> {
             unchanged,
             skipped: 0,
             refusals,
+            results: Vec::new(),
             next_row: append.rows.len() as u64,
             revision: self.state.revision,
         })

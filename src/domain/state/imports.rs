@@ -108,7 +108,8 @@ impl Apply<'_> {
         let mut target: Option<(NamespaceId, ListRef)> = None;
         let mut plan = None;
         let (mut changed, mut unchanged, mut skipped) = (0, 0, 0);
-        let mut rejections = Vec::new();
+        let (mut rejections, mut results) = (Vec::new(), Vec::new());
+        let has_results = self.state.supports(Feature::SideEffects);
         // Most rows produce one event.
         self.events.reserve(chunk.rows.len());
         for (number, row) in (chunk.first_row..).zip(&chunk.rows) {
@@ -128,13 +129,20 @@ impl Apply<'_> {
             if let (None, Some((name, import_number))) = (&target, &import.list) {
                 target = Some(self.resolve_list(chunk, name, *import_number)?);
             }
+            let mut consents = Vec::new();
             let result = match &target {
                 Some((partition, list)) => {
                     let list_row = row.in_list(&chunk.namespace, *partition, list);
+                    if has_results {
+                        consents = self.state.consents_at_stake(&list_row, row.children);
+                    }
                     self.import_list_row(&list_row, row.children, &mut plan)
                 }
                 None => self.import_stated_row(row, &chunk.namespace, namespace_id),
             };
+            if let (true, Some(_), Ok(recorded)) = (has_results, &target, &result) {
+                results.push(self.state.row_result(number, recorded, &consents));
+            }
             match result {
                 Ok(recorded) if recorded.changed => changed += 1,
                 Ok(_) => unchanged += 1,
@@ -150,6 +158,7 @@ impl Apply<'_> {
             unchanged,
             skipped,
             refusals: rejections,
+            results,
             next_row,
             revision: self.state.revision,
         })
@@ -335,7 +344,9 @@ impl Apply<'_> {
         children: &TokensByNamespace,
         plan: &mut Option<RowPlan>,
     ) -> Result<Recorded, Rejection> {
-        let recorded = self.apply_planned_row(row, plan)?;
+        let join = self.state.find_join(row.partition, row.tokens);
+        let mut recorded = self.apply_planned_row(row, plan)?;
+        recorded.joined_accounts = self.report_join(row.namespace, join);
         if children.is_empty() {
             return Ok(recorded);
         }

@@ -371,6 +371,7 @@ impl PreferenceService for Api {
             let (event_id, revision, changed) =
                 model.set(&request.request_id, &request.identifiers, &[], true)?;
             Ok(LinkIdentifiersResponse {
+                joined_accounts: false,
                 event_id,
                 revision,
                 changed,
@@ -391,6 +392,7 @@ impl PreferenceService for Api {
             let (event_id, revision, changed) =
                 model.set(&request.request_id, &request.identifiers, &purposes, true)?;
             Ok(ReportSignalResponse {
+                joined_accounts: false,
                 event_id,
                 revision,
                 changed,

@@ -361,6 +361,15 @@ impl Generator<'_> {
         by_letter["reference"] = json!("SUP-1");
         self.call_as(ADA, ("PATCH", "/v1/default/preferences"), &by_letter)
             .await;
+        // Two accounts share a phone number.
+        for account in ["1", "2"] {
+            let identifiers = json!([
+                { "type": "account", "value": account },
+                { "type": "phone", "value": "+12025550177" }
+            ]);
+            self.set("default", identifiers, json!({ "sale": "out" }))
+                .await;
+        }
         self.add_consents().await;
         self.import_and_undo().await;
         // Write enough events after the snapshot to fill a journal bundle (256 events). On restart,

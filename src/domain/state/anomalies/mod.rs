@@ -41,8 +41,8 @@ pub struct Anomalies {
     changes: WindowCounter<Subject>,
     callers: WindowCounter<Principal>,
     repeats: WindowCounter<[u8; 16]>,
-    /// Identifiers that could not be linked to a person because that person would then have had too
-    /// many linked identifiers.
+    /// Identifiers that joined two accounts, or that would have given a person too many
+    /// identifiers.
     shared: WindowCounter<Subject>,
     imports: ImportSizes,
     /// Index of the most recent anomaly events, oldest first.
@@ -190,13 +190,14 @@ impl Apply<'_> {
         }
     }
 
-    /// Reports an anomaly for an identifier that could not be linked because the person would have
-    /// too many linked identifiers. Each identifier is reported at most once per detection window.
+    /// Reports an identifier that several people seem to share, at most once per detection window.
+    /// `max` is the limit that it exceeded: of identifiers per person, or of accounts.
     pub fn count_shared(
         &mut self,
         namespace: &Namespace,
         namespace_id: NamespaceId,
         subject: &SubjectToken,
+        max: usize,
     ) {
         let (now, window_s) = (
             self.log_time_secs(),
@@ -205,7 +206,7 @@ impl Apply<'_> {
         let key = (namespace_id, subject.token);
         let shared = &mut self.state.anomalies.shared;
         if shared.count(&key, now, window_s, 1).is_some() {
-            let max = limits::MAX_IDENTIFIERS as u64;
+            let max = max as u64;
             let anomaly = Anomaly {
                 kind: AnomalyKind::SharedIdentifier,
                 subject: Some(subject.clone()),

@@ -91,13 +91,15 @@ impl Apply<'_> {
     /// redundant, returns the existing event instead of creating one.
     pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
         self.state.drop_unusable_details(&mut change);
-        let recorded = match self.state.find_redundant(&change) {
+        let join = self.state.find_join(change.namespace_id, change.tokens);
+        let mut recorded = match self.state.find_redundant(&change) {
             Some(existing) => self.repeat_change(&change, &existing),
             None => self.record_change(&mut change)?,
         };
         if self.state.supports(Feature::LinkedIdentifiers) && !change.awaits_confirmation() {
             self.link_and_propagate(&change)?;
         }
+        recorded.joined_accounts = self.report_join(change.namespace, join);
         Ok(recorded)
     }
 
@@ -110,6 +112,7 @@ impl Apply<'_> {
             revision: existing.revision(),
             changed: false,
             received_at: existing.received_at(),
+            joined_accounts: false,
         }
     }
 
@@ -138,6 +141,7 @@ impl Apply<'_> {
             revision: event.revision,
             changed: true,
             received_at: event.received_at,
+            joined_accounts: false,
         };
         self.events.push((event, change.evidence.cloned()));
         // Anomaly detection ignores probe traffic, and evaluates an import as a whole.

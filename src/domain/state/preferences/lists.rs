@@ -14,6 +14,7 @@ use crate::{
     evidence::SealedEvidence,
     feature::Feature,
     ids::{EventId, Millis},
+    limits,
     names::{ListName, Namespace, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
     registry::PurposeId,
@@ -131,6 +132,7 @@ impl Apply<'_> {
                 revision: newest.revision(),
                 changed: false,
                 received_at: newest.received_at(),
+                joined_accounts: false,
             }
         } else {
             let affected = row.tokens.iter();
@@ -175,7 +177,7 @@ impl Apply<'_> {
         self.link_row_in_parent(row)?;
         if let Some(shared) = shared.filter(|_| !row.namespace.is_probe()) {
             let owner = self.state.namespaces.owner(row.partition);
-            self.count_shared(row.namespace, owner, &shared);
+            self.count_shared(row.namespace, owner, &shared, limits::MAX_IDENTIFIERS);
         }
         Ok(recorded)
     }
@@ -272,6 +274,7 @@ impl Apply<'_> {
             revision: event.revision,
             changed: true,
             received_at: event.received_at,
+            joined_accounts: false,
         };
         self.events.push((event, evidence.cloned()));
         Ok(recorded)

@@ -33,6 +33,7 @@ mod regions;
 mod repeats;
 mod request;
 mod row_plan;
+mod side_effects;
 mod stale_opt_ins;
 mod table;
 

@@ -14,8 +14,9 @@ use crate::{
     event::{Detail, Event, EventKind, ListRef},
     feature::Feature,
     ids::{EventId, Revision},
+    limits,
     names::{Namespace, ServiceName},
-    outcome::{CommandOutcome, Reply},
+    outcome::{CommandOutcome, Recorded, Reply},
     rejection::Rejection,
     token::SubjectToken,
 };
@@ -181,7 +182,7 @@ impl Apply<'_> {
             }
         }
         if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {
-            self.count_shared(namespace, id, &shared);
+            self.count_shared(namespace, id, &shared, limits::MAX_IDENTIFIERS);
         }
         Ok(())
     }
@@ -266,6 +267,7 @@ impl Apply<'_> {
                     whether any of the identifiers is an address that many people share",
             });
         }
+        let join = self.state.find_join(id, &link.tokens);
         let event_id = if new {
             let tokens = link.tokens.iter().map(SubjectToken::without_parent);
             let event_id = self.record_linked(&link.namespace, None, vec![tokens.collect()])?;
@@ -276,6 +278,17 @@ impl Apply<'_> {
         };
         self.link_in_parent(id, &link.tokens, &ServiceName::none())?;
         self.link_in_children(id, &link.children, &ServiceName::none())?;
+        if let Some(event_id) = event_id
+            && self.report_join(&link.namespace, join)
+        {
+            return Ok(CommandOutcome::Preference(Recorded {
+                event_id,
+                revision: self.state.revision,
+                changed: true,
+                received_at: self.state.log_time,
+                joined_accounts: true,
+            }));
+        }
         Ok(CommandOutcome::Registry {
             event_id,
             revision: self.state.revision,

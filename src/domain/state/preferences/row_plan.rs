@@ -83,6 +83,7 @@ impl Apply<'_> {
             revision: event.revision,
             changed: true,
             received_at: event.received_at,
+            joined_accounts: false,
         };
         self.events.push((event, None));
         Ok(recorded)

@@ -26,6 +26,7 @@ mod renaming;
 mod repeats;
 mod requests;
 mod restored;
+mod side_effects;
 mod signals;
 mod slots;
 mod snapshots;

@@ -64,6 +64,7 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                     revision,
                     changed,
                     received_at,
+                    joined_accounts: changed,
                 })
             }
         ),
@@ -81,6 +82,7 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                         revision,
                         changed,
                         received_at,
+                        joined_accounts: changed,
                     },
                     purposes,
                 }
@@ -92,6 +94,11 @@ fn outcomes() -> impl Strategy<Value = CommandOutcome> {
                     unchanged,
                     skipped,
                     refusals: rejections,
+                    results: vec![refrain_proto::v1::ImportRowResult {
+                        row: next_row,
+                        kept_consent: true,
+                        ..Default::default()
+                    }],
                     next_row,
                     revision,
                 }

@@ -43,7 +43,7 @@ class SetOptOutRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetOptOutResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class SetOptOutResponse(_message.Message):
     RECEIPT_MISSING_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -62,7 +63,8 @@ class SetOptOutResponse(_message.Message):
     receipt_missing: str
     committed: bool
     effective: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ...) -> None: ...
+    joined_accounts: bool
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
 
 class Evidence(_message.Message):
     __slots__ = ("statement", "ip_address", "user_agent")
@@ -113,7 +115,7 @@ class SetOptInRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
 
 class SetOptInResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -124,6 +126,7 @@ class SetOptInResponse(_message.Message):
     CONFIRMATION_PATH_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -134,7 +137,8 @@ class SetOptInResponse(_message.Message):
     confirmation_path: str
     committed: bool
     effective: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ...) -> None: ...
+    joined_accounts: bool
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
 
 class SetPreferencesRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "opt_out", "opt_in", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list", "return_at_commit", "channel", "reference")
@@ -183,7 +187,7 @@ class SetPreferencesRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetPreferencesResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -194,6 +198,7 @@ class SetPreferencesResponse(_message.Message):
     CONFIRMATION_PATH_FIELD_NUMBER: _ClassVar[int]
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -204,7 +209,8 @@ class SetPreferencesResponse(_message.Message):
     confirmation_path: str
     committed: bool
     effective: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ...) -> None: ...
+    joined_accounts: bool
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -217,16 +223,18 @@ class LinkIdentifiersRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
 
 class LinkIdentifiersResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "request_id")
+    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
     request_id: str
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ...) -> None: ...
+    joined_accounts: bool
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ...) -> None: ...
 
 class ReportSignalRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "signal", "schema_version", "service")
@@ -245,20 +253,22 @@ class ReportSignalRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ...) -> None: ...
 
 class ReportSignalResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "purposes")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "purposes", "joined_accounts")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     RECEIVED_AT_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     PURPOSES_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
     received_at: _timestamp_pb2.Timestamp
     request_id: str
     purposes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ...) -> None: ...
+    joined_accounts: bool
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ..., joined_accounts: bool = ...) -> None: ...
 
 class EraseEvidenceRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -347,7 +357,7 @@ class ImportRow(_message.Message):
     def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class ImportOptOutsResponse(_message.Message):
-    __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row", "gates_pending")
+    __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row", "gates_pending", "results", "kept_consent", "revoked_consent", "joined_accounts")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     UNCHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -357,6 +367,10 @@ class ImportOptOutsResponse(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     NEXT_ROW_FIELD_NUMBER: _ClassVar[int]
     GATES_PENDING_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    KEPT_CONSENT_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_CONSENT_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     rows: int
     changed: int
     unchanged: int
@@ -366,7 +380,25 @@ class ImportOptOutsResponse(_message.Message):
     revision: int
     next_row: int
     gates_pending: bool
-    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: bool = ...) -> None: ...
+    results: _containers.RepeatedCompositeFieldContainer[ImportRowResult]
+    kept_consent: int
+    revoked_consent: int
+    joined_accounts: int
+    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: bool = ..., results: _Optional[_Iterable[_Union[ImportRowResult, _Mapping]]] = ..., kept_consent: _Optional[int] = ..., revoked_consent: _Optional[int] = ..., joined_accounts: _Optional[int] = ...) -> None: ...
+
+class ImportRowResult(_message.Message):
+    __slots__ = ("row", "changed", "kept_consent", "revoked_consent", "joined_accounts")
+    ROW_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    KEPT_CONSENT_FIELD_NUMBER: _ClassVar[int]
+    REVOKED_CONSENT_FIELD_NUMBER: _ClassVar[int]
+    JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    row: int
+    changed: bool
+    kept_consent: bool
+    revoked_consent: bool
+    joined_accounts: bool
+    def __init__(self, row: _Optional[int] = ..., changed: bool = ..., kept_consent: bool = ..., revoked_consent: bool = ..., joined_accounts: bool = ...) -> None: ...
 
 class ImportRefusal(_message.Message):
     __slots__ = ("row", "reason", "message")

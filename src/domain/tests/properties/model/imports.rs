@@ -76,6 +76,7 @@ impl Model {
             (row, Rejection::relayed(reason, String::new(), kind))
         });
         Ok(CommandOutcome::Import {
+            results: Vec::new(),
             changed,
             unchanged,
             skipped,

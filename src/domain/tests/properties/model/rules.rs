@@ -104,6 +104,7 @@ impl Model {
         }
         let outcome = |past: &PastChange, changed| CommandOutcome::Signal {
             recorded: Recorded {
+                joined_accounts: false,
                 event_id: past.event_id,
                 revision: past.revision,
                 changed,

@@ -352,6 +352,7 @@ impl Model {
         if let Some(existing) = existing {
             let newest = existing.iter().max_by_key(|c| c.revision).unwrap();
             let outcome = CommandOutcome::Preference(Recorded {
+                joined_accounts: false,
                 event_id: newest.event_id,
                 revision: newest.revision,
                 changed: false,
@@ -384,6 +385,7 @@ impl Model {
             .collect();
         self.changes.extend(new);
         CommandOutcome::Preference(Recorded {
+            joined_accounts: false,
             event_id,
             revision: self.revision,
             changed: true,
