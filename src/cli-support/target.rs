@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     io,
     os::fd::AsFd as _,
+    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -88,6 +89,17 @@ pub fn canonical_path(path: &Path) -> io::Result<PathBuf> {
     let dir = parent_dir(path).canonicalize()?;
     let name = path.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
     Ok(dir.join(name))
+}
+
+/// Returns whether writing to `output` would overwrite `other`, also through a link. A device or a
+/// pipe is never overwritten.
+pub fn is_same_file(output: &Path, other: &Path) -> bool {
+    match (output.metadata(), other.metadata()) {
+        (Ok(one), Ok(other)) => {
+            one.is_file() && (one.dev(), one.ino()) == (other.dev(), other.ino())
+        }
+        _ => canonical_path(output).is_ok_and(|path| canonical_path(other).ok() == Some(path)),
+    }
 }
 
 /// Syncs the temporary files and renames them into place, in order. If a rename fails, the files

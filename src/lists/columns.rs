@@ -4,7 +4,7 @@ use std::fmt;
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::column_names::qualified_identifier_type;
+use super::column_names::{PHONE, qualified_identifier_type};
 
 /// The kind of data in a column that identifies a person or names purposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +39,8 @@ impl ColumnKind {
         Some(match &*simplified(name) {
             "id" => Self::Id,
             "purposes" => Self::Purposes,
+            // Refrain adds these to the rows that it denies or rejects.
+            "refraindecided" | "refrainline" | "refrainreason" => Self::Ignored,
             "sha256email" | "emailsha256" => Self::Sha256("email".to_owned()),
             "sha256phone" | "phonesha256" => Self::Sha256("phone".to_owned()),
             key => Self::Value(qualified_identifier_type(key)?.to_owned()),
@@ -108,6 +110,20 @@ pub fn name_words(name: &str) -> Vec<String> {
         spaced.push(if c.is_alphabetic() { *c } else { ' ' });
     }
     spaced.split_whitespace().map(simplified).collect()
+}
+
+/// Returns whether a name has one of the space-separated `words`.
+pub fn has_word(name: &str, words: &str) -> bool {
+    let is_listed = |word: &String| words.split_whitespace().any(|listed| listed == word);
+    name_words(name).iter().any(is_listed)
+}
+
+/// Returns whether a name suggests phone numbers, though not necessarily the person's own.
+pub fn is_phone_name(name: &str) -> bool {
+    let is_phone = |word: &String| {
+        PHONE.contains(&&**word) || word.contains("phone") || word.contains("telefo")
+    };
+    name_words(name).iter().any(is_phone)
 }
 
 /// Returns whether a cell is empty or stands for a missing value, as `N/A` and `null` do.

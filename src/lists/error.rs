@@ -12,9 +12,9 @@ pub enum TableError {
     /// The file or the mapping is invalid.
     #[error("{0}")]
     Invalid(String),
-    /// The file has several interpretations, and the user must choose one.
-    #[error("{0}")]
-    Ambiguous(Question),
+    /// The file has several interpretations, and the user must answer these questions.
+    #[error("{}", .0.iter().map(Question::to_string).collect::<Vec<_>>().join("\n"))]
+    Ambiguous(Vec<Question>),
 }
 
 impl TableError {
@@ -25,6 +25,6 @@ impl TableError {
 
 impl From<Question> for TableError {
     fn from(question: Question) -> Self {
-        Self::Ambiguous(question)
+        Self::Ambiguous(vec![question])
     }
 }

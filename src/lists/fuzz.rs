@@ -3,7 +3,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    Input, Line, Mapping, RejectedRow, Remark, ScrubReader, ScrubRow, Table,
+    Input, Line, Mapping, RejectedRow, Remark, ScrubReader, ScrubRow, Table, TableError,
     source::{Source, SourceFormat},
     utf16::Utf16Decoder,
 };
@@ -45,7 +45,7 @@ pub fn tables(data: &[u8]) {
                     line
                 }
                 Ok(Some(Line::Remark(number, _))) => number,
-                Ok(None) => break,
+                Ok(None) | Err(TableError::Ambiguous(_)) => break,
                 Err(error) => panic!("a verified file failed after line {previous}: {error}"),
             };
             assert!(number > previous, "line numbers must increase");
@@ -68,7 +68,7 @@ fn scrub(data: &[u8]) {
     while let Ok(Some(row)) = reader.next() {
         if let (ScrubRow::Person(person), None) = (row, reader.extension()) {
             assert!(!person.identifiers.is_empty());
-            let raw = person.raw;
+            let raw = person.raw.bytes;
             let offset = rest.windows(raw.len()).position(|window| window == raw);
             assert!(
                 offset.is_some(),

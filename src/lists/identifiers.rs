@@ -19,8 +19,11 @@ pub const GUESSED_ENCODING: &str = "the character encoding is unknown, so non-AS
 pub const NO_RESULT: &str =
     "the cell is a formula without a saved result; open the workbook and save it again";
 
-const WHOLE_DOMAIN: &str =
-    "the entry is a whole domain or lacks `@`; opt-outs apply only to individual addresses";
+const WHOLE_DOMAIN: &str = "the entry is a whole domain or lacks `@`; Refrain stores only \
+    individual addresses, so use `refrain scrub --suppress` to filter by domain";
+
+pub const MD5_HASH: &str = "the entry seems to be an MD5 hash; Refrain stores only SHA-256 hashes, \
+    so use `refrain scrub --suppress` to filter by MD5";
 
 /// One value in a cell, and the result of parsing it.
 pub struct Parsed {
@@ -29,6 +32,8 @@ pub struct Parsed {
     pub filler: Filler,
     /// Whether the value is a phone number that depends on an unrecognized country.
     pub has_unknown_country: bool,
+    /// Whether the value is a phone number outside the known ranges of its country.
+    pub is_new_range: bool,
 }
 
 /// Parses each value in a cell. A cell that is empty or marks a missing value has none.
@@ -39,6 +44,11 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
         _ if text == UNCALCULATED && kind.is_identifier() => vec![unsplit(text, Err(NO_RESULT))],
         ColumnKind::Value(kind) if kind == "email" && is_plain_address(text) => {
             vec![parse_value(kind, text.to_owned(), countries)]
+        }
+        ColumnKind::Value(kind) | ColumnKind::Sha256(kind)
+            if is_md5(text) && matches!(&**kind, "email" | "phone") =>
+        {
+            vec![unsplit(text, Err(MD5_HASH))]
         }
         // Google and Meta audience files store hashes in columns that are named just `email` and
         // `phone`, so detect hashes by their content.
@@ -74,6 +84,7 @@ fn unsplit(text: &str, result: Result<Identifier, &'static str>) -> Parsed {
         result,
         filler: Filler::No,
         has_unknown_country: false,
+        is_new_range: false,
     }
 }
 
@@ -88,9 +99,15 @@ fn parse_hash(kind: &str, text: &str) -> Result<Identifier, &'static str> {
 /// Validates an identifier locally, so that an invalid value can be dropped on its own. The cluster
 /// would reject the entire row.
 pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
+    let mut is_new_range = false;
     let (result, filler) = match kind {
         "phone" => {
-            let result = phones::parse(&text, countries);
+            let result = phones::parse(&text, countries).or_else(|reason| {
+                let number = phones::parse_new_range(&text, countries);
+                let number = number.filter(|_| phone_filler(&text, None) == Filler::No);
+                is_new_range = number.is_some();
+                number.ok_or(reason)
+            });
             let filler = phone_filler(&text, result.as_deref().ok());
             (result, filler)
         }
@@ -114,6 +131,7 @@ pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
     Parsed {
         result: result.map(|value| by_value(kind, value)),
         has_unknown_country: kind == "phone" && countries.is_uncertain_for(&text),
+        is_new_range,
         text,
         filler,
     }
@@ -217,6 +235,10 @@ pub fn by_hash(kind: &str, hash: [u8; 32]) -> Identifier {
 
 pub fn is_hash(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+pub fn is_md5(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 /// Adds an identifier unless an equivalent one is already present. The cluster would reject a row

@@ -1,5 +1,7 @@
 //! Reads a list as opt-outs.
 
+use std::mem::discriminant;
+
 use refrain_domain::escaped;
 use refrain_proto::v1::ImportRow;
 
@@ -9,11 +11,17 @@ use super::{
     columns::{ColumnKind, position, simplified},
     identifiers::may_be_identifier,
     import_row::{Outcome, RowReader},
-    layout::{Layout, column_name},
-    mapping::{Effect, Resolved, Survey, resolve},
+    layout::{Layout, NO_IDENTIFIER_COLUMN, column_name, no_identifier_column},
+    mapping::{Effect, Resolved, Survey, resolve, words::key},
     records::{Record, Records},
-    source::{Cancellation, Source},
+    source::{Cancellation, Source, has_only_opt_outs},
 };
+
+/// Number of rows of a stream after which its unread columns are examined again.
+const REVIEW_ROWS: u64 = 256;
+
+/// Maximum number of questions about one list.
+const QUESTIONS_MAX: usize = 32;
 
 const ENCLOSED_ROWS: RowError = (
     "ROW_QUOTE_OPEN",
@@ -37,9 +45,13 @@ pub enum Line {
 pub enum Remark {
     Comment,
     NotOptedOut,
+    /// The row may be an opt-out, depending on the answer to a question.
+    Held,
     /// The row repeats a line, for a possible placeholder or the second reading of a phone number.
     /// The identifier is imported on its own, because linking it could join different people.
     Unlinked,
+    /// A phone number is in no known range of its country, but fits the country's general pattern.
+    NewRange,
     /// The opt-out time is invalid, so the current time is used instead.
     UnusableTime(&'static str),
     /// One of the row's identifiers is invalid, ignored or possibly misread.
@@ -63,13 +75,17 @@ pub struct Table {
     /// The cells of the most recently read line.
     cells: Vec<String>,
     cancellation: Cancellation,
+    /// The questions about the list as a whole.
+    questions: Vec<Question>,
+    /// A survey of the rows read so far, if the list could not be examined in advance.
+    stream_survey: Option<Survey>,
 }
 
 impl Table {
-    /// Completes `mapping` for the list and verifies that every row has one interpretation.
+    /// Completes `mapping` for the list. Fails if no row can be imported without an answer.
     ///
-    /// A stream can be verified only up to its first 64 KiB. [`Self::next`] fails at a later row
-    /// that the mapping does not cover.
+    /// Other questions do not hold back the rows that are opt-outs under every answer.
+    /// [`Self::next`] returns them at the end of the list.
     pub fn open(input: Input, mapping: &Mapping) -> Result<Self, TableError> {
         let mut source = Source::open(input, mapping)?;
         source.convert_json(mapping)?;
@@ -84,53 +100,118 @@ impl Table {
                 .len()
                 .saturating_sub(usize::from(layout.has_header)),
         );
+        let mut titles = preamble.iter().flat_map(|record| &record.fields);
+        let is_named_opt_outs = source.is_named_opt_outs
+            || mapping
+                .sheet
+                .iter()
+                .chain(&mapping.member)
+                .any(|name| has_only_opt_outs(name))
+            || titles.any(|title| has_only_opt_outs(title));
         preamble.retain(|record| record.fields.iter().any(|field| may_be_identifier(field)));
         preamble.reverse();
 
         let is_complete = !source.is_stream() || records.is_fully_buffered();
-        let mut rows = || {
-            if source.is_stream() {
-                return Ok(records.buffered());
-            }
-            let mut rows = Records::new(source.reader())?;
-            layout.take_preamble(&mut rows, format);
-            Ok::<_, TableError>(rows)
-        };
         let mut mapping = mapping.clone();
         if layout.is_do_not_call && mapping.columns.is_empty() {
             mapping.set_column(&layout.names[0], "phone");
         }
         let resolved = resolve(&mapping, &layout.names, |time_column| {
-            Ok(Survey::take(
-                rows()?,
-                &layout.names,
-                time_column,
-                is_complete,
-            )?)
-        })?;
-        let mut reader = RowReader::new(&resolved, &layout);
-        if resolved.may_stop(&layout.names) {
-            let mut rows = rows()?;
-            while let Some(record) = rows.next()? {
-                cancellation.check()?;
-                if let Some(rule) = reader.undecided_rule(&record) {
-                    return Err(resolved
-                        .question(&layout.names, &resolved.mapping.rules[rule])
-                        .into());
-                }
+            let rows = if source.is_stream() {
+                records.buffered()
+            } else {
+                let mut rows = Records::new(source.reader())?;
+                layout.take_preamble(&mut rows, format);
+                rows
+            };
+            Ok(Survey::take(rows, &layout.names, time_column, is_complete)?)
+        });
+        let mut resolved = resolved.map_err(|error| match error {
+            TableError::Invalid(message) if message == NO_IDENTIFIER_COLUMN => {
+                no_identifier_column(&records)
             }
-        }
-        Ok(Self {
+            error => error,
+        })?;
+        resolved.selects_all &= !is_named_opt_outs;
+        let mut reader = RowReader::new(&resolved, &layout);
+        reader.selection.doubts_unmarked = resolved.doubts_unmarked;
+        let mut table = Self {
             records,
             preamble,
-            layout,
-            resolved,
             reader,
             notes,
             pending: Vec::new(),
             cells: Vec::new(),
             cancellation,
-        })
+            questions: resolved.questions.clone(),
+            stream_survey: None,
+            layout,
+            resolved,
+        };
+        table.review();
+        if !is_complete && table.resolved.has_unread_columns() {
+            table.stream_survey = Some(Survey::new(&table.layout.names, None, false));
+        }
+        Ok(table)
+    }
+
+    fn survey(&self) -> &Survey {
+        let longer = |survey: &&Survey| survey.rows > self.resolved.survey.rows;
+        let stream = self.stream_survey.as_ref().filter(longer);
+        stream.unwrap_or(&self.resolved.survey)
+    }
+
+    /// Examines the unread columns, and adds the questions that are new.
+    fn review(&mut self) {
+        let (names, survey) = (&self.layout.names, self.survey());
+        let selection = self.resolved.selection_questions(names, survey);
+        let identifiers = self.resolved.identifier_questions(names, survey);
+        self.reader.selection.doubts_unmarked |= !selection.is_empty();
+        for question in selection.into_iter().chain(identifiers) {
+            add_question(&mut self.questions, question);
+        }
+    }
+
+    /// Returns the open questions about the rows read so far.
+    fn questions(&self) -> Vec<Question> {
+        let (names, mapping) = (&self.layout.names, self.mapping());
+        let unknown = self.reader.unknown_values.iter().map(|(rule, seen)| {
+            let mut question = self.resolved.question(names, &mapping.rules[*rule]);
+            if let Question::Rows { values, .. } = &mut question {
+                // The survey omits rare values, and those after the beginning of a stream.
+                let (mut rare, _) = seen.counts(Effect::Stop);
+                rare.retain(|rare| {
+                    values
+                        .iter()
+                        .all(|known| key(&known.value) != key(&rare.value))
+                });
+                values.extend(rare);
+            }
+            question
+        });
+        let order = mapping
+            .time_column
+            .clone()
+            .filter(|_| self.reader.doubts_dates);
+        let order = order.map(|column| Question::DateOrder { column });
+        let time = self.resolved.time_question().or(order);
+        let mut questions = Vec::new();
+        let all = self.questions.iter().cloned().chain(unknown);
+        for question in all.chain(self.reader.conflicts()).chain(time) {
+            add_question(&mut questions, question);
+        }
+        questions
+    }
+
+    /// Returns the question about date columns that are not read. It matters only if a row meets a
+    /// consent, so [`Self::next`] does not raise it.
+    pub fn date_question(&self) -> Option<Question> {
+        self.resolved
+            .date_question(&self.layout.names, self.survey())
+    }
+
+    pub fn is_known_format(&self) -> bool {
+        self.resolved.export.is_some()
     }
 
     /// Returns the complete mapping. Opening the list with it gives the same result.
@@ -207,13 +288,21 @@ impl Table {
         notes
     }
 
-    /// Returns the column names, or an empty slice if the table has no header row.
-    pub fn names(&self) -> &[String] {
-        if self.layout.has_header {
-            &self.layout.names
-        } else {
-            &[]
+    /// Returns the column names. If the list has no header row, identifier columns are named after
+    /// their type, so that the names make a valid header.
+    pub fn header(&self) -> Vec<String> {
+        let mut names = self.layout.names.clone();
+        for (index, kind) in self
+            .resolved
+            .columns
+            .iter()
+            .filter(|_| !self.layout.has_header)
+        {
+            if let Some(name) = names.get_mut(*index).filter(|_| kind.is_identifier()) {
+                *name = kind.to_string();
+            }
         }
+        names
     }
 
     /// Returns the cells of the most recently read line.
@@ -226,7 +315,8 @@ impl Table {
         self.records.sha256()
     }
 
-    /// Returns the next non-empty line, or `None` at the end of the input.
+    /// Returns the next non-empty line, or `None` at the end of the input. If questions are open at
+    /// that point, fails with them instead.
     pub fn next(&mut self) -> Result<Option<Line>, TableError> {
         self.cancellation.check()?;
         if let Some(line) = self.pending.pop() {
@@ -236,9 +326,15 @@ impl Table {
             Some(record) => (record, self.layout.has_header),
             None => match self.records.next()? {
                 Some(record) => (record, false),
-                None => return Ok(None),
+                None => return self.finish().map(|()| None),
             },
         };
+        if let Some(survey) = &mut self.stream_survey {
+            survey.add(&record.fields, &self.layout.names);
+            if survey.rows % REVIEW_ROWS == 0 {
+                self.review();
+            }
+        }
         let outcome = if record.is_too_long {
             Outcome::Rejected(ROW_TOO_LONG)
         } else if is_above_header && !is_comment(&record.fields[0]) {
@@ -267,24 +363,28 @@ impl Table {
             }
             Outcome::Skipped(remark) => Line::Remark(record.line, remark),
             Outcome::Rejected(error) => Line::Rejected(RejectedRow::new(record.line, error)),
-            Outcome::UnknownValue(rule) => return Err(self.unknown_value(rule, &record).into()),
-            Outcome::UnknownDateOrder => {
-                let column = self.mapping().time_column.clone().unwrap_or_default();
-                return Err(Question::DateOrder { column }.into());
-            }
         };
         self.cells = record.fields;
         Ok(Some(line))
     }
 
-    /// Builds the question for a value that the survey did not see.
-    fn unknown_value(&self, rule: usize, record: &Record) -> Question {
-        let (names, rule) = (&self.layout.names, &self.mapping().rules[rule]);
-        let mut question = self.resolved.question(names, rule);
-        let value = position(names, &rule.column).and_then(|index| record.fields.get(index));
-        if let (Question::Rows { values, .. }, Some(value)) = (&mut question, value) {
-            values.extend(super::ValueCount::printable(value, 1, Effect::Stop));
+    fn finish(&mut self) -> Result<(), TableError> {
+        if self.stream_survey.is_some() {
+            self.review();
         }
-        question
+        let questions = self.questions();
+        if questions.is_empty() {
+            return Ok(());
+        }
+        Err(TableError::Ambiguous(questions))
+    }
+}
+
+/// Adds a question, unless the same column or subject is already in question.
+fn add_question(questions: &mut Vec<Question>, new: Question) {
+    let is_same =
+        |old: &Question| discriminant(old) == discriminant(&new) && old.column() == new.column();
+    if questions.len() < QUESTIONS_MAX && !questions.iter().any(is_same) {
+        questions.push(new);
     }
 }

@@ -1,11 +1,14 @@
 //! Interprets one row of a list under a resolved mapping.
 
+use std::collections::BTreeMap;
+
+use prost_types::Timestamp;
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_PURPOSES_PER_REQUEST};
 use refrain_domain::Region;
 use refrain_proto::v1::{Identifier, ImportRow};
 
 use super::{
-    DateOrder, Remark, RowError,
+    DateOrder, Question, Remark, RowError,
     cell::{UNCALCULATED, cell, is_comment},
     columns::ColumnKind,
     fillers::Filler,
@@ -14,9 +17,10 @@ use super::{
         is_commented_out, may_be_identifier, parse_cell, push_unique,
     },
     layout::Layout,
-    mapping::{Resolved, Selection, Verdict},
+    mapping::{Doubt, Resolved, Selection, Verdict, Watch},
     now,
     phones::{self, Countries, UNKNOWN_COUNTRY},
+    question::SeenValues,
     records::Record,
     time::{self, TimeError},
 };
@@ -31,9 +35,6 @@ pub enum Outcome {
     Row(ImportRow, Vec<Remark>, Vec<Identifier>),
     Skipped(Remark),
     Rejected(RowError),
-    /// The rule at this index does not understand the row's value.
-    UnknownValue(usize),
-    UnknownDateOrder,
 }
 
 pub struct RowReader {
@@ -42,12 +43,18 @@ pub struct RowReader {
     /// Whether a column has one identifier type for all of its cells.
     has_typed_column: bool,
     default_purposes: Vec<String>,
-    selection: Selection,
+    pub selection: Selection,
     time_column: Option<usize>,
     date_order: Option<DateOrder>,
     country_column: Option<usize>,
     is_country_guessed: bool,
     region: Option<Region>,
+    is_region_implied: bool,
+    watches: Vec<Watch>,
+    /// The values that each rule did not understand, by the index of the rule.
+    pub unknown_values: BTreeMap<usize, SeenValues>,
+    /// Whether the order or format of the dates is in question.
+    pub doubts_dates: bool,
 }
 
 impl RowReader {
@@ -65,21 +72,16 @@ impl RowReader {
             country_column: resolved.country_column,
             is_country_guessed: resolved.is_country_guessed,
             region: mapping.region,
+            is_region_implied: mapping.is_region_implied,
+            watches: resolved.watches(&layout.names),
+            unknown_values: BTreeMap::new(),
+            doubts_dates: resolved.time_question().is_some(),
         }
     }
 
-    /// Returns the rule that would stop the import at `record`. Most rows are not parsed in full.
-    pub fn undecided_rule(&mut self, record: &Record) -> Option<usize> {
-        let verdict = self
-            .selection
-            .decide(&record.fields, self.purposes(&record.fields));
-        if record.is_too_long || !matches!(verdict, Verdict::Undecided(_)) {
-            return None;
-        }
-        match self.read(record) {
-            Outcome::UnknownValue(rule) => Some(rule),
-            _ => None,
-        }
+    /// Returns the questions about the rows that were held back instead of being skipped.
+    pub fn conflicts(&self) -> impl Iterator<Item = Question> {
+        self.watches.iter().filter_map(Watch::question)
     }
 
     /// Returns whether a multiline field seems to consist of rows between two stray quotation
@@ -109,6 +111,14 @@ impl RowReader {
         // Concatenated exports repeat the header.
         if *fields == self.header {
             return Outcome::Skipped(Remark::Comment);
+        }
+        let purposes = self.purposes(fields);
+        let has_purposes = (1..=MAX_PURPOSES_PER_REQUEST).contains(&purposes.len());
+        let verdict = has_purposes.then(|| self.selection.decide(fields, purposes.clone()));
+        // Most rows of a full export are not opt-outs, so their identifiers are not parsed.
+        let is_skipped = fields.len() == self.header.len() && verdict == Some(Verdict::default());
+        if is_skipped && !is_comment(&fields[0]) {
+            return self.skip(fields, &purposes);
         }
         let mut remarks = Vec::new();
         let (mut identifiers, mut unlinked) = self.identifiers(record, &mut remarks);
@@ -142,12 +152,12 @@ impl RowReader {
             }
         }
         if identifiers.is_empty() {
-            return self.without_identifier(record, &remarks, is_shifted);
+            return Self::without_identifier(record, &remarks, is_shifted, is_skipped);
         }
         let purposes = if is_shifted {
             self.default_purposes.clone()
         } else {
-            self.purposes(fields)
+            purposes
         };
         if purposes.is_empty() {
             let message = "the line has no purpose, and no default was set with --purpose";
@@ -156,37 +166,70 @@ impl RowReader {
         if purposes.len() > MAX_PURPOSES_PER_REQUEST {
             return Outcome::Rejected(("TOO_MANY_PURPOSES", "the line has more than 64 purposes"));
         }
-        let all_purposes = is_misaligned.then(|| purposes.clone());
-        let purposes = match (self.selection.decide(fields, purposes), all_purposes) {
-            (_, Some(purposes)) if self.selection.accepts_misaligned(fields) => purposes,
-            (Verdict::OptOut(purposes), _) if !is_shifted => purposes,
-            (_, Some(_)) => {
+        let verdict = verdict.filter(|_| !is_shifted).unwrap_or_default();
+        if !is_misaligned && let Some(Doubt::UnknownValue(rule)) = verdict.doubt {
+            let value = cell(fields, self.selection.column(rule));
+            self.unknown_values.entry(rule).or_default().add(value);
+        }
+        let purposes = match (verdict.purposes.is_empty(), is_misaligned) {
+            (_, true) if self.selection.accepts_misaligned(fields) => purposes,
+            (false, _) => verdict.purposes,
+            (true, true) => {
                 let message = "the line's field count does not match the header, so its status \
                     cannot be read; quote any field that contains the separator";
                 return Outcome::Rejected(("ROW_FIELD_COUNT", message));
             }
-            (Verdict::Undecided(rule), None) => return Outcome::UnknownValue(rule),
-            (_, None) => return Outcome::Skipped(Remark::NotOptedOut),
+            (true, false) if verdict.doubt.is_some() => return Outcome::Skipped(Remark::Held),
+            (true, false) => return self.skip(fields, &purposes),
         };
         let time = self.time_column.map(|index| cell(fields, index));
         let time = time.filter(|text| !is_shifted && !time::is_missing(text));
-        let expressed_at = match time.map(|text| time::parse(text, self.date_order)) {
-            None => None,
-            Some(Ok(time)) => Some(time),
-            Some(Err(TimeError::Order)) if !is_misaligned => return Outcome::UnknownDateOrder,
-            // Without a time, the cluster would backdate the opt-out to the person's first
-            // appearance on this list.
-            Some(Err(error)) => {
-                remarks.push(Remark::UnusableTime(error.message()));
-                Some(now())
-            }
-        };
+        let expressed_at = time.and_then(|text| self.time(text, is_misaligned, &mut remarks));
         let row = ImportRow {
             identifiers,
             purposes,
             expressed_at,
         };
         Outcome::Row(row, remarks, unlinked)
+    }
+
+    /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.
+    fn skip(&mut self, fields: &[String], purposes: &[String]) -> Outcome {
+        let mut is_held = false;
+        if !self.watches.is_empty() && self.selection.meets_conditions(fields) {
+            let watches = self.watches.iter_mut();
+            for watch in watches.take_while(|watch| watch.index < fields.len()) {
+                is_held |= watch.check(fields, purposes);
+            }
+        }
+        Outcome::Skipped(if is_held {
+            Remark::Held
+        } else {
+            Remark::NotOptedOut
+        })
+    }
+
+    /// Parses the time of an opt-out.
+    ///
+    /// While the dates are in question, the earlier reading applies, because a later import can
+    /// move the time of an entry only forward.
+    fn time(
+        &mut self,
+        text: &str,
+        is_misaligned: bool,
+        remarks: &mut Vec<Remark>,
+    ) -> Option<Timestamp> {
+        let parsed = time::parse(text, self.date_order);
+        self.doubts_dates |= parsed == Err(TimeError::Order) && !is_misaligned;
+        if self.doubts_dates {
+            return time::parse_earliest(text).ok();
+        }
+        // Without a time, the cluster would backdate the opt-out to the person's first appearance
+        // on this list.
+        Some(parsed.unwrap_or_else(|error| {
+            remarks.push(Remark::UnusableTime(error.message()));
+            now()
+        }))
     }
 
     /// Returns the row's valid identifiers, and separately those that other people may share.
@@ -199,7 +242,8 @@ impl RowReader {
         let country = self
             .country_column
             .map_or("", |index| cell(&record.fields, index));
-        let countries = Countries::new(country, self.region);
+        let mut countries = Countries::new(country, self.region);
+        countries.is_default_implied = self.is_region_implied;
         let has_country = countries.iter().next().is_some();
         let (mut identifiers, mut unlinked) = (Vec::new(), Vec::new());
         for (index, kind) in &self.columns {
@@ -247,6 +291,9 @@ impl RowReader {
                             push_unique(&mut unlinked, other);
                         }
                         push_unique(&mut identifiers, identifier);
+                        if parsed.is_new_range {
+                            remarks.push(Remark::NewRange);
+                        }
                         if record.has_guessed_encoding && !parsed.text.is_ascii() {
                             remarks.push(Remark::UnusableIdentifier(GUESSED_ENCODING));
                         }
@@ -275,10 +322,10 @@ impl RowReader {
     }
 
     fn without_identifier(
-        &mut self,
         record: &Record,
         remarks: &[Remark],
         is_shifted: bool,
+        is_skipped: bool,
     ) -> Outcome {
         let fields = &record.fields;
         let is_commented_out = is_commented_out(&fields[0]);
@@ -289,10 +336,7 @@ impl RowReader {
             return Outcome::Skipped(Remark::Comment);
         }
         // A full export often has contacts without an address, and they need no attention.
-        let purposes = self.purposes(fields);
-        let is_aligned = fields.len() == self.header.len()
-            && (1..=MAX_PURPOSES_PER_REQUEST).contains(&purposes.len());
-        if is_aligned && self.selection.decide(fields, purposes) == Verdict::Skip {
+        if is_skipped {
             return Outcome::Skipped(Remark::NotOptedOut);
         }
         Outcome::Rejected(match remarks.last() {

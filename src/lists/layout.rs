@@ -8,7 +8,7 @@ use super::{
     Mapping, TableError,
     cell::unwrap_cell,
     columns::position,
-    identifiers::{detect_cell_type, is_domain, is_hash, may_be_identifier},
+    identifiers::{MD5_HASH, detect_cell_type, is_domain, is_hash, is_md5, may_be_identifier},
     mapping::named_columns,
     quoted_list,
     records::{Record, Records},
@@ -106,7 +106,7 @@ impl Layout {
             .or_else(|| Self::detect_do_not_call(records))
             .or_else(|| best(Self::detect_by_content, HEADER_SEARCH_RECORDS))
             .or_else(|| best(Self::detect_by_content, usize::MAX))
-            .ok_or_else(|| TableError::invalid(NO_IDENTIFIER_COLUMN))
+            .ok_or_else(|| no_identifier_column(records))
     }
 
     fn with_header(separator: u8, preamble: usize, header: &[String], recognized: usize) -> Self {
@@ -263,6 +263,18 @@ impl Layout {
         }
         preamble
     }
+}
+
+/// Returns the error for a list without identifiers.
+pub fn no_identifier_column(records: &Records<'_>) -> TableError {
+    let lines = records.peek(b'\n', HEADER_SEARCH_RECORDS).concat();
+    let mut cells = lines
+        .iter()
+        .flat_map(|line| line.split([',', ';', '\t', '|', '"']));
+    if cells.any(|cell| is_md5(cell.trim())) {
+        return TableError::Invalid(format!("{NO_IDENTIFIER_COLUMN}\n  {MD5_HASH}"));
+    }
+    TableError::invalid(NO_IDENTIFIER_COLUMN)
 }
 
 fn count_identifiers(record: &[String], mapping: &Mapping) -> usize {

@@ -30,6 +30,8 @@ mod record_parser;
 pub mod records;
 mod scrub;
 mod source;
+mod suppress;
+mod tally;
 mod time;
 mod unique_keys;
 mod utf16;
@@ -47,9 +49,11 @@ pub use self::{
     error::TableError,
     import::{Line, Remark, Table},
     mapping::{Effect, Mapping, Rule, Words, parse_condition, words::opt_out_statuses},
-    question::{Part, Question, ValueCount},
-    scrub::{Person, RowFormat, ScrubReader, ScrubRow},
+    question::{Cause, Part, Question, ValueCount},
+    scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow},
     source::{Cancellation, Input},
+    suppress::SuppressionList,
+    tally::Tally,
     time::DateOrder,
 };
 

@@ -1,10 +1,10 @@
 //! Partitions the rows of a list into allowed, denied and rejected rows, based on check results.
 
 use prost_types::Timestamp;
-use refrain_formats::labels::short_enum_name;
+use refrain_formats::labels::{pluralize, short_enum_name};
 use refrain_proto::v1::{CheckRequest, CheckResponse};
 
-use super::{Person, RejectedRow, RowFormat, ScrubRow};
+use super::{Person, RawRow, RejectedRow, RowFormat, ScrubRow, phones::NO_COUNTRY};
 
 /// Number of rows per check batch. Even with 16 identifiers of 512 bytes per row, a batch stays
 /// below a node's 4 MiB request limit.
@@ -18,7 +18,7 @@ pub struct PartitionedRows {
     /// The denied rows, each with the reason and decision details appended.
     pub denied: Vec<u8>,
     /// Rows that could not be checked, which appear in neither output.
-    pub rejected: Vec<RejectedRow>,
+    pub rejected: Vec<(RejectedRow, RawRow)>,
     pub counts: Counts,
 }
 
@@ -28,11 +28,28 @@ pub struct Counts {
     pub denied: u64,
     pub rejected: u64,
     pub comments: u64,
+    /// Number of the denied rows that are in a suppression file.
+    pub suppressed: u64,
+    /// Number of the rejected rows that have a phone number without a country.
+    pub without_country: u64,
+    /// Number of the allowed rows whose phone number is outside the known ranges of its country.
+    pub new_ranges: u64,
     /// The revision and time of the oldest decision, meaning the one with the lowest revision.
     pub oldest: Option<(u64, Timestamp)>,
 }
 
 impl Counts {
+    /// Returns a message about the phone numbers that were accepted by their pattern alone.
+    pub fn new_range_note(&self) -> Option<String> {
+        (self.new_ranges > 0).then(|| {
+            format!(
+                "allowed {} whose phone number is in no known range of the assumed country, but \
+                 fits its general pattern",
+                pluralize(self.new_ranges, "row")
+            )
+        })
+    }
+
     pub fn rows(&self) -> u64 {
         self.allowed + self.denied + self.rejected
     }
@@ -42,6 +59,9 @@ impl Counts {
         self.denied += other.denied;
         self.rejected += other.rejected;
         self.comments += other.comments;
+        self.suppressed += other.suppressed;
+        self.without_country += other.without_country;
+        self.new_ranges += other.new_ranges;
         let both = self.oldest.into_iter().chain(other.oldest);
         self.oldest = both.min_by_key(|oldest| oldest.0);
     }
@@ -58,7 +78,7 @@ pub fn check_requests(rows: &mut [ScrubRow], template: &CheckRequest) -> Vec<Che
             identifiers: std::mem::take(&mut person.identifiers),
             ..template.clone()
         }),
-        ScrubRow::Rejected(_) | ScrubRow::Comment => None,
+        ScrubRow::Rejected(..) | ScrubRow::Comment => None,
     };
     rows.iter_mut().filter_map(build_request).collect()
 }
@@ -83,24 +103,28 @@ impl PartitionedRows {
         for row in rows {
             match row {
                 ScrubRow::Comment => self.counts.comments += 1,
-                ScrubRow::Rejected(rejected) => self.reject(rejected),
+                ScrubRow::Rejected(rejected, raw) => self.reject(rejected, raw),
                 ScrubRow::Person(person) => match decisions.next().unwrap_or_else(missing) {
                     Ok((allowed, response)) => {
                         self.add_decision(person, allowed, &response, row_format);
                     }
-                    Err((reason, message)) => self.reject(RejectedRow {
-                        line: person.line,
-                        reason,
-                        message,
-                    }),
+                    Err((reason, message)) => self.reject(
+                        RejectedRow {
+                            line: person.line,
+                            reason,
+                            message,
+                        },
+                        person.raw,
+                    ),
                 },
             }
         }
     }
 
-    fn reject(&mut self, rejected: RejectedRow) {
+    fn reject(&mut self, rejected: RejectedRow, raw: RawRow) {
         self.counts.rejected += 1;
-        self.rejected.push(rejected);
+        self.counts.without_country += u64::from(rejected.message.ends_with(NO_COUNTRY));
+        self.rejected.push((rejected, raw));
     }
 
     fn add_decision(
@@ -117,9 +141,16 @@ impl PartitionedRows {
         };
         self.counts.add(&counts);
         match (allowed, person.identifier_error) {
+            (true, _) if person.is_suppressed => {
+                self.counts.denied += 1;
+                self.counts.suppressed += 1;
+                let row = row_format.denied(&person.raw, "SUPPRESSED", "by a suppression file");
+                self.denied.extend(row);
+            }
             (true, None) => {
                 self.counts.allowed += 1;
-                self.allowed.extend(person.raw);
+                self.counts.new_ranges += u64::from(person.has_new_range);
+                self.allowed.extend(person.raw.bytes);
             }
             (true, Some(error)) => self.reject(RejectedRow {
                 line: person.line,
@@ -128,7 +159,7 @@ impl PartitionedRows {
                     "cannot determine whether the person has opted out, because one of the row's \
                      identifiers could not be checked: {error}"
                 ),
-            }),
+            }, person.raw),
             (false, _) => {
                 self.counts.denied += 1;
                 let reason = short_enum_name(response.reason().as_str_name(), "REASON_");
@@ -137,8 +168,7 @@ impl PartitionedRows {
                     decided.push_str(" by event ");
                     decided.push_str(&response.event_id);
                 }
-                let row = row_format.append_cells(&person.raw, person.fields, [reason, &decided]);
-                self.denied.extend(row);
+                self.denied.extend(row_format.denied(&person.raw, reason, &decided));
             }
         }
     }

@@ -2,7 +2,9 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use refrain_domain::{Region, is_valid_phone, national_suffix, region_for_calling_code};
+use refrain_domain::{
+    Region, has_national_pattern, is_valid_phone, national_suffix, region_for_calling_code,
+};
 
 use super::{
     columns::{is_placeholder, simplified},
@@ -15,6 +17,9 @@ const LOST_DIGITS: &str = "the number is in scientific notation and has lost dig
 const INVALID_IN_COUNTRY: &str = "the phone number is not valid in the assumed country; add its \
     country code, or correct the row's country (see --country-column)";
 
+pub const NO_COUNTRY: &str = "the phone number has no country code; add one, or set the list's \
+    country with --region";
+
 pub const UNKNOWN_COUNTRY: &str = "the row's country is not recognized, and the phone number has \
     no country code; use an ISO country code such as MX, or exclude the column with --column \
     ignore=NAME";
@@ -26,6 +31,8 @@ pub struct Countries {
     pub default: Option<Region>,
     /// Whether the row states a country that is not recognized.
     is_row_unknown: bool,
+    /// Whether `default` is the namespace's phone country, which may not suit the list.
+    pub is_default_implied: bool,
 }
 
 impl Countries {
@@ -35,6 +42,7 @@ impl Countries {
             row: country,
             default,
             is_row_unknown: country.is_none() && !is_placeholder(row),
+            is_default_implied: false,
         }
     }
 
@@ -133,7 +141,11 @@ pub fn parse(text: &str, countries: Countries) -> Result<String, &'static str> {
     let expanded = expand_exponent(text).transpose()?;
     let text = expanded.as_deref().unwrap_or(text);
     if countries.iter().next().is_none() {
-        return normalized("phone", text, None).map(|_| text.to_owned());
+        return match normalized("phone", text, None) {
+            Ok(_) => Ok(text.to_owned()),
+            Err(_) if !has_plus(text) && digits(text).len() >= 7 => Err(NO_COUNTRY),
+            Err(reason) => Err(reason),
+        };
     }
     if has_plus(text) {
         return normalized("phone", text, countries.iter().next());
@@ -149,6 +161,33 @@ pub fn parse(text: &str, countries: Countries) -> Result<String, &'static str> {
         }
     }
     Err(error)
+}
+
+/// Accepts a national number that [`parse`] rejects only because its range may be new.
+///
+/// Bare digits are more likely another country's number, unless the country was stated.
+pub fn parse_new_range(text: &str, countries: Countries) -> Option<String> {
+    let number = normalized("phone", text, Some(countries.iter().next()?)).ok()?;
+    let is_stated = countries.row.is_some() || !countries.is_default_implied;
+    let groups = text.split(|c: char| !c.is_ascii_digit());
+    let is_grouped = groups.filter(|group| !group.is_empty()).count() > 2;
+    ((is_stated || is_grouped) && has_national_pattern(&number, text)).then_some(number)
+}
+
+/// Returns whether a cell is punctuated like a phone number, unlike an ID or an amount.
+pub fn has_phone_format(text: &str) -> bool {
+    let groups = text
+        .split([' ', '-', '.', '/'])
+        .filter(|group| !group.is_empty());
+    let lengths: Vec<usize> = groups.map(str::len).collect();
+    let is_grouped = match lengths[..] {
+        [3, 3, 4] => true,
+        _ if text.contains('.') => lengths.len() == 5,
+        _ => text.contains(' '),
+    };
+    let has_trunk_prefix = text.starts_with('0') && !text.starts_with("000");
+    (9..=15).contains(&text.bytes().filter(u8::is_ascii_digit).count())
+        && (is_grouped || has_trunk_prefix || text.starts_with(['(', '+']))
 }
 
 /// Accepts a number whose country is unknown. The cluster matches it against all numbers that end

@@ -1,11 +1,11 @@
 //! Questions that the user must answer before an ambiguous list can be imported.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
-use super::{Effect, quoted_list};
+use super::{Effect, quoted_list, time};
 
 /// Maximum number of a column's values that a message lists.
 const SHOWN_VALUES: usize = 8;
@@ -15,6 +15,7 @@ const SHOWN_VALUES: usize = 8;
 pub enum Question {
     /// A column has values that may or may not be opt-outs.
     Rows {
+        cause: Cause,
         column: String,
         values: Vec<ValueCount>,
         /// Number of rows whose value is not in `values`.
@@ -32,12 +33,67 @@ pub enum Question {
         kind: &'static str,
         columns: Vec<String>,
     },
+    /// The purpose is about calls or texts, but no phone number is read. `columns` may have them.
+    MissingPhone {
+        purpose: String,
+        columns: Vec<String>,
+    },
+    /// A column that is not read is full of identifiers of type `kind`.
+    UnreadIdentifiers { kind: &'static str, column: String },
+    /// Phone numbers lack a country code, and the list has no country.
+    Country,
+    /// No time is read, but these columns have dates.
+    UnreadDates { columns: Vec<String> },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
     Dates { column: String },
     /// The file contains several lists.
     Part { part: Part, names: Vec<String> },
+}
+
+/// The reason for asking which values of a column are opt-outs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The column is about opt-outs, but its values are not understood.
+    UnknownValue,
+    /// Every row would be an opt-out, although the column divides the rows.
+    EveryRow,
+    /// The column suggests an opt-out in rows that would be skipped.
+    Conflict,
+}
+
+/// Counts the values that caused a question, in bounded memory.
+#[derive(Default)]
+pub(crate) struct SeenValues {
+    counts: BTreeMap<String, u64>,
+    hidden: u64,
+}
+
+impl SeenValues {
+    pub fn add(&mut self, value: &str) {
+        let value = if time::read(value).is_some() {
+            "*"
+        } else {
+            value
+        };
+        if let Some(count) = self.counts.get_mut(value) {
+            *count += 1;
+        } else if self.counts.len() < 4 * SHOWN_VALUES
+            && ValueCount::printable(value, 1, Effect::Stop).is_some()
+        {
+            self.counts.insert(value.to_owned(), 1);
+        } else {
+            self.hidden += 1;
+        }
+    }
+
+    /// Returns the values that can be shown, and the number of other rows.
+    pub fn counts(&self, effect: Effect) -> (Vec<ValueCount>, u64) {
+        let counts = self.counts.iter();
+        let counts = counts.filter_map(|(value, rows)| ValueCount::printable(value, *rows, effect));
+        (counts.collect(), self.hidden)
+    }
 }
 
 /// A value of a column. It is never an identifier.
@@ -103,13 +159,54 @@ impl ValueCount {
 }
 
 impl Question {
+    /// Returns the column that the question is about, if there is only one.
+    pub fn column(&self) -> Option<&str> {
+        match self {
+            Self::Rows { column, .. }
+            | Self::Channel { column, .. }
+            | Self::UnreadIdentifiers { column, .. } => Some(column),
+            _ => None,
+        }
+    }
+
     /// Describes the ambiguity without listing a column's values.
     pub fn summary(&self) -> String {
         let name = |column: &String| format!("the column `{}`", escaped(column));
         match self {
-            Self::Rows { column, .. } => {
-                format!("cannot tell which values of {} are opt-outs", name(column))
+            Self::Rows { cause, column, .. } => match cause {
+                Cause::UnknownValue => {
+                    format!("cannot tell which values of {} are opt-outs", name(column))
+                }
+                Cause::EveryRow => format!(
+                    "every row would be opted out, but {} may say who has opted out",
+                    name(column)
+                ),
+                Cause::Conflict => format!(
+                    "{} suggests an opt-out in rows that would be skipped",
+                    name(column)
+                ),
+            },
+            Self::MissingPhone { purpose, columns } => {
+                let likely = match &columns[..] {
+                    [] => "the file seems to have none".to_owned(),
+                    _ => format!("they may be in {}", quoted_list(columns)),
+                };
+                let purpose = escaped(purpose);
+                format!("{purpose} needs phone numbers, but none are read; {likely}")
             }
+            Self::UnreadIdentifiers { kind, column } => {
+                let contents = if *kind == "email" {
+                    "email addresses"
+                } else {
+                    "phone numbers"
+                };
+                format!("{} has {contents}, but is not read", name(column))
+            }
+            Self::Country => "some phone numbers have no country code".to_owned(),
+            Self::UnreadDates { columns } => format!(
+                "the dates in {} are not read, so an opt-out counts from its first import instead",
+                quoted_list(columns)
+            ),
             Self::Channel { column, .. } => format!(
                 "according to {}, some rows may be about another channel",
                 name(column)
@@ -147,9 +244,21 @@ impl Question {
     /// Returns the CLI flags that answer the question, each with a description of its effect.
     pub fn flags(&self) -> Vec<String> {
         const ALL_ROWS: &str = "if everyone in the file has opted out, pass --all-rows";
-        let ignore = |column: &str| format!("--column {}", shell_word(&format!("ignore={column}")));
+        let typed = |kind: &str, column: &str| {
+            format!("--column {}", shell_word(&format!("{kind}={column}")))
+        };
+        let ignore = |column: &str| typed("ignore", column);
+        let each = |columns: &[String], flag: &dyn Fn(&str) -> String, separator: &str| {
+            let flags: Vec<String> = columns.iter().map(|column| flag(column)).collect();
+            flags.join(separator)
+        };
         match self {
-            Self::Rows { column, values, .. } => {
+            Self::Rows {
+                cause,
+                column,
+                values,
+                ..
+            } => {
                 let known = values
                     .iter()
                     .filter(|count| count.effect == Effect::OptedOut);
@@ -162,13 +271,41 @@ impl Question {
                     _ => (known.join(","), "add any other values that mean an opt-out"),
                 };
                 let condition = shell_word(&format!("{column}={listed}"));
+                let mut flags = vec![format!(
+                    "to select rows, pass --opted-out-if {condition} ({advice})"
+                )];
+                flags.extend((*cause != Cause::Conflict).then(|| ALL_ROWS.to_owned()));
+                let unrelated = "if the column is unrelated to opt-outs";
+                flags.push(format!("{unrelated}, pass {}", ignore(column)));
+                flags
+            }
+            Self::MissingPhone { columns, .. } if columns.is_empty() => vec![
+                "pass --column phone=NAME, or confirm another identifier with --column TYPE=NAME"
+                    .to_owned(),
+            ],
+            Self::MissingPhone { columns, .. } => vec![
+                format!(
+                    "pass {}, and --region if the numbers have no country code",
+                    each(columns, &|column| typed("phone", column), " or ")
+                ),
+                format!(
+                    "if the numbers are not the person's, pass {}",
+                    each(columns, &ignore, " ")
+                ),
+            ],
+            Self::UnreadIdentifiers { kind, column } => vec![
+                format!("to opt them out too, pass {}", typed(kind, column)),
+                format!("if they are not the person's, pass {}", ignore(column)),
+            ],
+            Self::Country => vec!["pass --region COUNTRY or --country-column NAME".to_owned()],
+            Self::UnreadDates { columns } => {
+                let time = |column: &str| format!("--time-column {}", shell_word(column));
                 vec![
-                    format!("to select rows, pass --opted-out-if {condition} ({advice})"),
-                    ALL_ROWS.to_owned(),
                     format!(
-                        "if the column is unrelated to opt-outs, pass {}",
-                        ignore(column)
+                        "if a column has the time of each opt-out, pass {}",
+                        each(columns, &time, " or ")
                     ),
+                    format!("otherwise, pass {}", each(columns, &ignore, " ")),
                 ]
             }
             Self::Channel { column, channels } => vec![
@@ -183,10 +320,7 @@ impl Question {
                 ALL_ROWS.to_owned(),
             ],
             Self::Person { kind, columns } => {
-                let flags = columns
-                    .iter()
-                    .map(|column| format!("--column {}", shell_word(&format!("{kind}={column}"))));
-                let flags = flags.collect::<Vec<_>>().join(" or ");
+                let flags = each(columns, &|column| typed(kind, column), " or ");
                 vec![format!(
                     "pass {flags}; pass several if they belong to the same person"
                 )]

@@ -74,9 +74,48 @@ pub enum Reading {
 
 /// Returns whether a cell in a time column stands for a missing value.
 pub fn is_missing(text: &str) -> bool {
-    text.starts_with("1970-01-01")
-        || text.bytes().all(|byte| b"0-:./ ".contains(&byte))
+    text.bytes().all(|byte| b"0-:./ ".contains(&byte))
         || (text.len() < 6 && is_placeholder(text))
+        || is_placeholder_date(text)
+}
+
+/// Returns whether `text` is the earliest or latest date of a database or a spreadsheet, such as
+/// `1900-01-01`, `30.12.1899` or `9999-12-31`.
+fn is_placeholder_date(text: &str) -> bool {
+    let numbers = text.split(|c: char| !c.is_ascii_digit());
+    let mut numbers = numbers.filter(|number| !number.is_empty()).take(3);
+    let is_edge = |number: &str| matches!(number, "00" | "01" | "0" | "1" | "12" | "30" | "31");
+    let mut has_edge = false;
+    let year = numbers.by_ref().find(|number| {
+        has_edge |= is_edge(number);
+        !is_edge(number)
+    });
+    let rest: Vec<&str> = match year {
+        Some("00010101" | "19000101" | "19700101" | "99991231") => return true,
+        Some("0001" | "1753" | "1899" | "1900" | "1969" | "1970" | "4501") => numbers.collect(),
+        Some("9999") if text.contains("31") => numbers.collect(),
+        _ => return false,
+    };
+    has_edge || (rest.len() == 2 && rest.into_iter().all(is_edge))
+}
+
+pub fn is_end_of_time(text: &str) -> bool {
+    (text.contains("9999") || text.contains("4501")) && is_placeholder_date(text)
+}
+
+/// Like [`parse`], but returns the earlier of the readings in either order.
+pub fn parse_earliest(text: &str) -> Result<Timestamp, TimeError> {
+    let [one, other] =
+        [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| parse(text, Some(order)));
+    match (one, other) {
+        (Ok(one), Ok(other)) => Ok(if one.seconds < other.seconds {
+            one
+        } else {
+            other
+        }),
+        (Err(TimeError::Order), other) | (Err(_), other @ Ok(_)) => other,
+        (one, _) => one,
+    }
 }
 
 /// Returns the latest instant that `text` can denote, or the current time if that is earlier.

@@ -41,7 +41,7 @@ fn read(path: &Path, send: impl Fn(Vec<Key>) -> bool) -> Result<()> {
                 batch.extend(person.identifier_error.map(|_| Key::default()));
                 batch.extend(person.identifiers.into_iter().map(key));
             }
-            ScrubRow::Rejected(_) => batch.push(Key::default()),
+            ScrubRow::Rejected(..) => batch.push(Key::default()),
             ScrubRow::Comment => {}
         }
         if batch.len() >= limits::STEP_IDENTIFIERS && !send(std::mem::take(&mut batch)) {

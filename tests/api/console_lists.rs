@@ -117,6 +117,77 @@ async fn ambiguous_file_is_imported_once_the_question_is_answered() {
 }
 
 #[tokio::test]
+async fn all_questions_and_the_date_column_are_asked_before_importing() {
+    let node = Node::start().await;
+    let file = b"email,Zgoda,Backup,Date\nada@example.com,nie,a@example.org,2020-07-01\n\
+                 bob@example.com,tak,b@example.org,2020-07-02\n";
+    let before = revision(&node).await;
+    let page = upload(&node, "import", &IMPORT, file).await;
+    let inputs = [
+        "Zgoda=nie",
+        "email=Backup",
+        r#"name="time_column" value="Date""#,
+    ];
+    assert_contains(&page, &inputs);
+    let mut fields = IMPORT.to_vec();
+    fields.extend([
+        ("answer_value", "Zgoda=nie"),
+        ("answer_column", "email=Backup"),
+    ]);
+    assert_contains(&upload(&node, "import", &fields, file).await, &inputs[2..]);
+    assert_eq!(revision(&node).await, before);
+    for answer in ["Date", ""] {
+        let answers = [("time_column", answer), ("date_column", "Date")];
+        let page = upload(&node, "import", &[&fields[..], &answers].concat(), file).await;
+        assert_contains(&page, &["Imported 1 row"]);
+    }
+    assert_eq!(
+        node.check("a@example.org", "sale").await.decision(),
+        Decision::Deny
+    );
+    assert_eq!(
+        node.check("bob@example.com", "sale").await.decision(),
+        Decision::Allow
+    );
+}
+
+#[tokio::test]
+async fn counts_are_rows_of_the_file() {
+    let node = Node::start().await;
+    let file = b"email,phone\nunknown@example.com,+12025550101\n";
+    assert_contains(
+        &upload(&node, "import", &IMPORT[..1], file).await,
+        &["1 row will be"],
+    );
+    assert_contains(
+        &upload(&node, "import", &IMPORT, file).await,
+        &["Imported 1 row: 1 new"],
+    );
+}
+
+#[tokio::test]
+async fn scrub_asks_for_the_country_and_offers_the_rejected_rows() {
+    let node = Node::start().await;
+    let file = b"email;phone\nada@example.com;(202) 555-0101\nbob at example.com;(202) 555-0102\n";
+    let fields = [("purpose", "marketing.email"), ("answer_country", "us")];
+    let page = upload(&node, "scrub", &fields[..1], file).await;
+    assert!(
+        page.contains("answer_country") && !page.contains("can be used"),
+        "{page}"
+    );
+    let page = upload(&node, "scrub", &fields, file).await;
+    assert_contains(&page, &["1 of 2 rows can be used"]);
+    let rejected = String::from_utf8(downloaded(&page, "left 2026.rejected.csv").unwrap()).unwrap();
+    assert_contains(
+        &rejected,
+        &["email;phone;refrain_reason;refrain_line\nbob at "],
+    );
+    let corrected = rejected.replace("bob at ", "bob@");
+    let page = upload(&node, "scrub", &fields, corrected.as_bytes()).await;
+    assert_contains(&page, &["1 of 1 row can be used"]);
+}
+
+#[tokio::test]
 async fn scrub_preserves_bytes_and_offers_no_download_on_error() {
     let node = Node::start().await;
     node.opt_out("ada@example.com", "sale").await;

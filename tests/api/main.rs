@@ -10,6 +10,7 @@ mod brands;
 mod cli;
 mod cli_administration;
 mod cli_lists;
+mod cli_questions;
 mod client;
 mod cluster;
 mod consent;

@@ -117,12 +117,16 @@ fn invalid_timestamp_is_reported_and_row_is_imported() {
 }
 
 #[test]
-fn ambiguous_file_sends_nothing_until_a_flag_resolves_it() {
+fn ambiguous_row_is_held_back_until_a_flag_resolves_it() {
     let node = Fake::start();
     let csv = Csv::new("email,status\na@example.com,cleaned\nb@example.com,paused\n");
     let output = csv.import(&node, "--purpose marketing.email");
     let text = stderr(&output);
-    assert_eq!((status(&output), node.calls()), (65, 0), "{text}");
+    assert_eq!(
+        (status(&output), node.model().events.len()),
+        (65, 1),
+        "{text}"
+    );
     assert_contains(
         &text,
         &["`paused` (1 row)", "--opted-out-if status=cleaned "],
@@ -260,6 +264,20 @@ fn invalid_import_id_is_usage_error() {
         "{}",
         stderr(&output)
     );
+}
+
+#[test]
+fn resume_fails_if_rows_with_a_lost_response_changed() {
+    let node = Fake::start();
+    let text = csv_with_rows(4_000);
+    let csv = Csv::new(&text);
+    let lost = Fault::ApplyThenFail(error_status(Code::Internal, "MADE_UP", "unknown"));
+    node.fail((0..4).map(|_| Fault::None).chain([lost]));
+    assert_eq!(status(&csv.import(&node, "")), 1);
+    std::fs::write(csv.path(), text.replace("p3500@", "q3500@")).unwrap();
+    let output = csv.import(&node, "");
+    assert_eq!(status(&output), 65, "{}", stdout(&output));
+    assert_contains(&stderr(&output), &["the file has changed"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! `refrain import --dry-run`: previews an import without sending anything.
 
 use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
-use refrain_lists::{Table, TableError};
+use refrain_lists::{Question, Table, TableError};
 use serde_json::json;
 
 use super::report::RowReport;
@@ -15,6 +15,8 @@ pub struct ImportPreview {
     /// The complete mapping, as TOML.
     mapping: String,
     usable: u64,
+    pub questions: Vec<Question>,
+    date_question: Option<Question>,
     /// The first few valid rows, each as a tuple of line number, masked identifiers and purposes.
     samples: Vec<(u64, Vec<String>, String)>,
 }
@@ -25,7 +27,17 @@ pub fn read(mut table: Table, report: &mut RowReport) -> Result<ImportPreview, T
         ..ImportPreview::default()
     };
     let mut previous = 0;
-    while let Some(line) = table.next()? {
+    loop {
+        let line = match table.next() {
+            Ok(Some(line)) => line,
+            Ok(None) => break,
+            Err(TableError::Ambiguous(questions)) => {
+                // The mapping selects only the certain rows, so it must not be reused.
+                (preview.questions, preview.mapping) = (questions, String::new());
+                break;
+            }
+            Err(error) => return Err(error),
+        };
         if let Some((line, row)) = report.record_line(line) {
             // A line can produce several rows.
             preview.usable += u64::from(std::mem::replace(&mut previous, line) != line);
@@ -37,6 +49,7 @@ pub fn read(mut table: Table, report: &mut RowReport) -> Result<ImportPreview, T
             }
         }
     }
+    preview.date_question = table.date_question();
     Ok(preview)
 }
 
@@ -76,9 +89,15 @@ pub fn show(preview: &ImportPreview, report: &RowReport, output: &Output) -> Com
         text.push(format!("rejected {}", pluralize(report.count(), "row")));
         text.push(report.text());
     }
-    let heading =
-        "# The mapping. Save it with --save-mapping FILE, and use it with --mapping FILE.";
-    text.push(format!("\n{heading}\n{}", preview.mapping.trim()));
+    if let Some(question) = &preview.date_question {
+        text.push(question.to_string());
+        text.extend(question.flags().iter().map(|flag| format!("  {flag}")));
+    }
+    if preview.questions.is_empty() {
+        let heading =
+            "# The mapping. Save it with --save-mapping FILE, and use it with --mapping FILE.";
+        text.push(format!("\n{heading}\n{}", preview.mapping.trim()));
+    }
     output.show(text.join("\n"), json)?;
     Ok(report.exit_status())
 }

@@ -23,8 +23,9 @@ pub struct MappingArgs {
     /// Import the rows that have one of these values in a column; may be repeated
     ///
     /// For example, `status=unsubscribed,cleaned`. Case and punctuation are ignored. An empty value
-    /// matches a blank cell, and `*` matches any other. An explicit opt-out in another column still
-    /// counts, unless that column is excluded with `--column ignore=NAME`.
+    /// matches a blank cell, and `*` matches any other. A value also matches one tag of a list such
+    /// as `vip, unsubscribed`. An explicit opt-out in another column still counts, unless that
+    /// column is excluded with `--column ignore=NAME`.
     #[arg(long, value_name = "COLUMN=VALUES", value_parser = Rule::opted_out_if)]
     opted_out_if: Vec<Rule>,
 
@@ -61,8 +62,10 @@ pub struct MappingArgs {
     mapping: Option<PathBuf>,
 
     /// Write the complete mapping to a file, for use with --mapping
+    ///
+    /// The file is written at the end, and only if the list raised no question.
     #[arg(long, value_name = "FILE")]
-    save_mapping: Option<PathBuf>,
+    pub save_mapping: Option<PathBuf>,
 }
 
 impl MappingArgs {
@@ -93,17 +96,11 @@ impl MappingArgs {
         paths.map(PathBuf::as_path)
     }
 
-    /// Writes `mapping` to the file given with `--save-mapping`, which must not be `input`.
-    pub fn save(&self, mapping: &Mapping, input: &Path) -> Result<(), Failure> {
+    /// Writes `mapping` to the file given with `--save-mapping`.
+    pub fn save(&self, mapping: &Mapping) -> Result<(), Failure> {
         let Some(path) = &self.save_mapping else {
             return Ok(());
         };
-        if path
-            .canonicalize()
-            .is_ok_and(|path| input.canonicalize().is_ok_and(|input| input == path))
-        {
-            return Err(Failure::usage("--save-mapping would overwrite the list"));
-        }
         atomic_file::overwrite(path, mapping.to_string()).map_err(Failure::file("write", path))
     }
 

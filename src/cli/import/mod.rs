@@ -7,6 +7,7 @@ mod plan;
 pub mod report;
 mod resume;
 pub mod rows;
+mod summary;
 mod undo;
 
 use std::{
@@ -19,11 +20,10 @@ use std::{
 use clap::{Args, Subcommand};
 use indicatif::ProgressDrawTarget;
 use refrain::{client::Import, proto::v1::ImportHeader};
-use refrain_cli_support::target::canonical_path;
+use refrain_cli_support::target::is_same_file;
 use refrain_domain::Region;
 use refrain_drop::{FileName, List};
-use refrain_lists::{Mapping, Table, TableError, list_name};
-use serde_json::json;
+use refrain_lists::{Mapping, Question, Table, TableError, list_name};
 
 use self::{
     mapping::MappingArgs,
@@ -31,20 +31,19 @@ use self::{
     report::RowReport,
     resume::{ResumeHeader, StepRecord},
     rows::ImportOutcome,
+    summary::ImportTotals,
     undo::UndoArgs,
 };
-use super::shared::{
-    Bad, CommandResult, Failure, Good, Session, group_digits, list_failure, open_list, pluralize,
-};
+use super::shared::{CommandResult, Failure, Session, group_digits, list_failure, open_list};
 
 const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file. An import never \
     records an opt-in. If a row has an unsubscribe time and the person opted in after that time, \
     the opt-in remains in effect.\n\nAccepts delimited text in any common encoding, .xlsx and \
     JSON, also in a .gz or .zip file. A mapping defines which columns identify the person and \
     which rows are opt-outs. It comes from the flags, from a known export format, or from the \
-    column names and values. If the file is ambiguous, the command sends nothing, prints the flag \
-    that resolves the ambiguity, and exits with status 65. Use --dry-run to see the \
-    mapping.\n\nEach rejected row is reported with its line number and the reason. If a row is \
+    column names and values. If the file is ambiguous, the command imports only the rows that \
+    are opt-outs under every answer, prints its questions with the flags that answer them, and \
+    exits with status 65. Use --dry-run to see the mapping and the questions.\n\nEach rejected row is reported with its line number and the reason. If a row is \
     rejected or has an unreadable time or country, the remaining rows are still imported and the \
     exit status is 65. A row with a valid email address is imported even if its phone number is \
     invalid.\n\nTo resume an interrupted import, run the same command again. Progress is saved \
@@ -123,7 +122,7 @@ impl ImportArgs {
         }
         let output = &session.output;
         let mut mapping = self.mapping()?;
-        self.check_report_path()?;
+        self.check_output_paths()?;
         let mut report = RowReport::create(self.report.as_deref())?;
         let (input, bar) =
             open_list(self.file(), "importing").map_err(|error| self.read_failure(&error))?;
@@ -148,7 +147,6 @@ impl ImportArgs {
             saved.region = None;
             saved.country_column.clone_from(&mapping.country_column);
         }
-        self.mapping.save(&saved, self.input_path())?;
         bar.reset_eta();
         if self.dry_run {
             bar.set_draw_target(ProgressDrawTarget::stderr());
@@ -156,7 +154,10 @@ impl ImportArgs {
             bar.finish_and_clear();
             report.finish()?;
             let preview = preview.map_err(|error| self.list_failure(&error))?;
-            return dry_run::show(&preview, &report, output);
+            let status = dry_run::show(&preview, &report, output)?;
+            self.check_answered(preview.questions)?;
+            self.mapping.save(&saved)?;
+            return Ok(status);
         }
         // `plan` may create the resume file, so call it only after the input's header has been
         // read. This prevents invalid input from leaving a resume file behind.
@@ -165,9 +166,7 @@ impl ImportArgs {
         let mut totals = ImportTotals::default();
         for record in &plan.completed_steps {
             totals.add(record);
-            record
-                .rejected_rows()
-                .for_each(|rejected| report.add(rejected));
+            report.add_step(record.rejected_rows());
         }
         let header = ImportHeader {
             import_id: plan.import_id.clone(),
@@ -180,8 +179,11 @@ impl ImportArgs {
         bar.set_draw_target(ProgressDrawTarget::stderr());
         let report = RefCell::new(report);
         let client = &session.client;
-        let outcome = rows::send(client, header, table, &report, |step, sha256| {
-            let record = StepRecord::new(step, sha256);
+        let outcome = rows::send(client, header, table, &report, |step, results, sha256| {
+            let mut record = StepRecord::new(step, sha256, totals.tally.clone());
+            for (line, result) in results {
+                record.tally.add(*line, result);
+            }
             totals.add(&record);
             totals.retried += step.skipped;
             bar.set_message(format!("{} rows", group_digits(record.next_row)));
@@ -200,23 +202,33 @@ impl ImportArgs {
         bar.finish_and_clear();
         let mut report = report.into_inner();
         let reported = report.finish();
-        if let (Ok(import), Some(error @ TableError::Ambiguous(_))) =
-            (&outcome.import, &outcome.read_error)
-        {
-            return Err(self.list_failure(error).advise(format!(
-                "the import {} stopped after {}, which remain imported; it is safe to import the \
-                 whole list again",
-                import.import_id,
-                pluralize(import.next_row, "opt-out")
-            )));
-        }
         let import = completed(&outcome, &report, &plan, default_region, session)?;
-        show_summary(import, &totals, &report, self.import_id.is_some(), session)?;
+        totals.show(import, &report, self.import_id.is_some(), session)?;
         reported?;
         if let Some(resume_file) = plan.resume_file {
             resume_file.remove()?;
         }
+        let mut dates = outcome.date_question.clone();
+        if let Some(dates) = dates.as_ref().filter(|_| totals.lacks_results()) {
+            output.note(format_args!(
+                "warning: {dates}; this cluster cannot report whether that affected a consent until \
+                 you run `refrain cluster upgrade`"
+            ));
+        }
+        dates.take_if(|_| !totals.tally.has_met_consent() && !totals.has_lost_results(import));
+        let questions = outcome.questions.iter().cloned().chain(dates).collect();
+        self.check_answered(questions).map_err(|failure| {
+            advise_on_questions(failure, import, &totals, report.held(), session)
+        })?;
+        self.mapping.save(&saved)?;
         Ok(report.exit_status())
+    }
+
+    fn check_answered(&self, questions: Vec<Question>) -> Result<(), Failure> {
+        if questions.is_empty() {
+            return Ok(());
+        }
+        Err(self.list_failure(&TableError::Ambiguous(questions)))
     }
 
     fn file(&self) -> &Path {
@@ -233,18 +245,16 @@ impl ImportArgs {
         }
     }
 
-    /// Rejects a `--report` file that would overwrite the list or a mapping file.
-    fn check_report_path(&self) -> Result<(), Failure> {
-        let resolve = |path: &Path| canonical_path(path).ok();
-        let Some(report) = self.report.as_deref().and_then(resolve) else {
-            return Ok(());
-        };
-        let mut others = self
-            .mapping
-            .paths()
-            .chain([self.input_path()])
-            .filter_map(resolve);
-        if (report.is_file() || !report.exists()) && others.any(|other| other == report) {
+    /// Rejects an output file that would overwrite the list or another file of the command.
+    fn check_output_paths(&self) -> Result<(), Failure> {
+        let (input, saved) = (self.input_path(), self.mapping.save_mapping.as_deref());
+        if saved.is_some_and(|path| is_same_file(path, input)) {
+            return Err(Failure::usage("--save-mapping would overwrite the list"));
+        }
+        let mut others = self.mapping.paths().chain([input]);
+        if let Some(report) = &self.report
+            && others.any(|other| is_same_file(report, other))
+        {
             let message = format!("{} is used more than once", report.display());
             return Err(Failure::usage(message).advise("use a different path for --report"));
         }
@@ -296,7 +306,8 @@ impl ImportArgs {
     }
 
     fn resume_header(&self, mapping: &Mapping, session: &Session) -> io::Result<ResumeHeader> {
-        let (size, head_sha256) = resume::fingerprint(&mut File::open(self.file())?)?;
+        let mut file = File::open(self.file())?;
+        let (size, head_sha256) = resume::fingerprint(&mut file)?;
         Ok(ResumeHeader {
             import_id: String::new(),
             namespace: session.flags.namespace.clone().unwrap_or_default(),
@@ -305,6 +316,7 @@ impl ImportArgs {
             phone_country: None,
             size,
             head_sha256,
+            sha256: Some(resume::hash(&mut file)?),
         })
     }
 
@@ -317,21 +329,31 @@ impl ImportArgs {
     }
 }
 
-#[derive(Default)]
-struct ImportTotals {
-    changed: u64,
-    unchanged: u64,
-    rejected: u64,
-    /// Number of rows that this run sent again because a response was lost.
-    retried: u64,
-}
-
-impl ImportTotals {
-    fn add(&mut self, record: &StepRecord) {
-        self.changed += record.changed;
-        self.unchanged += record.unchanged;
-        self.rejected += record.refused.len() as u64;
+/// Adds the state of an import that ended with questions, and the way to correct it.
+fn advise_on_questions(
+    failure: Failure,
+    import: &Import,
+    totals: &ImportTotals,
+    held: u64,
+    session: &Session,
+) -> Failure {
+    let failure = if import.next_row == 0 {
+        failure.advise("nothing was imported; answer the questions and import the list again")
+    } else if held > 0 {
+        failure.advise(
+            "the rows that depend on an answer were not imported; it is safe to import the whole \
+             list again",
+        )
+    } else {
+        failure.advise("it is safe to import the whole list again")
+    };
+    if totals.tally.revoked_consent.count == 0 && !totals.has_lost_results(import) {
+        return failure;
     }
+    failure.advise(format!(
+        "to restore a consent that this import revoked by mistake, undo it first: {}",
+        undo::command(&import.import_id, session)
+    ))
 }
 
 /// Returns the cluster's totals, or an error with advice on how to continue the import.
@@ -385,89 +407,6 @@ fn completed<'a>(
         }
         (Ok(import), None) => Ok(import),
     }
-}
-
-/// Prints the summary of a completed import. `has_import_id` is whether `--import-id` was passed.
-fn show_summary(
-    import: &Import,
-    totals: &ImportTotals,
-    report: &RowReport,
-    has_import_id: bool,
-    session: &Session,
-) -> CommandResult {
-    let output = &session.output;
-    // The cluster may have committed a batch that is not recorded in the resume file, for example
-    // if the response was lost. The rows in such a batch were imported exactly once, but `totals`
-    // does not include them. Count those rows separately.
-    let recorded = totals.changed + totals.unchanged + totals.rejected;
-    let unrecorded = import.next_row.saturating_sub(recorded);
-    // Without a resume file, there is no hash to prove that the skipped rows were sent earlier.
-    let (unverified, imported_earlier) = if has_import_id {
-        (
-            import.skipped.saturating_sub(totals.retried),
-            totals.retried,
-        )
-    } else {
-        (0, unrecorded)
-    };
-    let rejected = report.count();
-    let mut json = json!({
-        "import_id": import.import_id,
-        "rows": report.rows(),
-        "changed": totals.changed,
-        "unchanged": totals.unchanged,
-        "taken_before": imported_earlier,
-        "unverified": unverified,
-        "refused": rejected,
-        "refusals": report.json(),
-        "revision": import.revision,
-    });
-    for (name, count) in report.remark_counts() {
-        json[name] = count.into();
-    }
-    let paint = output.paint;
-    let mut lines = vec![format!(
-        "{} {} of {}: {} new",
-        paint.text(Good, "imported"),
-        group_digits(
-            report
-                .rows()
-                .saturating_sub(rejected + report.skipped() + unverified)
-        ),
-        pluralize(report.rows(), "row"),
-        group_digits(totals.changed),
-    )];
-    if totals.unchanged > 0 {
-        let unchanged = group_digits(totals.unchanged);
-        lines.push(format!(
-            "  {unchanged} unchanged: already opted out, or opted in more recently"
-        ));
-    }
-    if unverified > 0 {
-        lines.push(format!(
-            "  {} skipped because of --import-id, and not compared with the earlier input; if the \
-             input, the flags or the phone country differ, import the list again without \
-             --import-id",
-            group_digits(unverified)
-        ));
-    }
-    if imported_earlier > 0 {
-        lines.push(format!(
-            "  {} imported by an earlier run or attempt; to list any rejected rows among them, \
-             import the same input again without --import-id",
-            group_digits(imported_earlier)
-        ));
-    }
-    if totals.changed > 0 {
-        let instructions = undo::instructions(&import.import_id, session);
-        lines.extend(instructions.iter().map(|line| format!("  {line}")));
-    }
-    lines.extend(report.remarks());
-    if rejected > 0 {
-        let count = format!("rejected {}", pluralize(rejected, "row"));
-        lines.extend([paint.text(Bad, count), report.text()]);
-    }
-    output.show(lines.join("\n"), json)
 }
 
 /// Returns whether `text` is a version 7 UUID.

@@ -50,7 +50,7 @@ impl ImportArgs {
         if !self.restart
             && let Ok(PreviousRun::Same(earlier, import_id, steps)) =
                 ResumeFile::find(&resume::path_for(self.file()), header)
-            && earlier.phone_country != header.phone_country
+            && earlier.header.phone_country != header.phone_country
         {
             let local_position = steps.last().map_or(0, |record| record.next_row);
             let cluster_position = client
@@ -58,7 +58,8 @@ impl ImportArgs {
                 .await
                 .map_err(resume_failure)?;
             if cluster_position >= local_position.max(1) {
-                let (earlier, current) = (earlier.phone_country, header.phone_country.clone());
+                let (earlier, current) =
+                    (earlier.header.phone_country, header.phone_country.clone());
                 header.phone_country.clone_from(&earlier);
                 return resumed_region(earlier.as_deref(), current.as_deref(), session);
             }
@@ -115,6 +116,15 @@ impl ImportArgs {
                     if let Some(record) = completed_steps.last() {
                         self.verify_prefix(record, mapping)?;
                     }
+                    // Only the hash of the whole file covers rows that the earlier run sent but did
+                    // not record.
+                    let earlier = resume_file.header.sha256.as_ref();
+                    if cluster_position > local_position
+                        && earlier.is_some_and(|hash| Some(hash) != resume_header.sha256.as_ref())
+                    {
+                        let message = "the file has changed since the import was interrupted";
+                        return Err(Failure::data(message).advise(MISMATCH_ADVICE));
+                    }
                     if cluster_position > 0 {
                         let row = group_digits(cluster_position);
                         output.note(format_args!(
@@ -123,7 +133,7 @@ impl ImportArgs {
                     }
                     return Ok(ImportPlan {
                         import_id,
-                        resume_file: Some(resume_file),
+                        resume_file: Some(*resume_file),
                         completed_steps,
                     });
                 }

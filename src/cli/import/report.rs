@@ -50,16 +50,20 @@ pub struct RowReport {
     pending: Vec<RejectedRow>,
     retained: Vec<RejectedRow>,
     count: u64,
+    last_rejected_line: u64,
     rows: u64,
     /// Rows with an invalid timestamp. These rows are imported with the current time instead.
     untimed: LineWarnings,
     /// Invalid identifiers that were ignored because the same row also has a valid identifier.
     unusable: LineWarnings,
+    new_ranges: LineWarnings,
     /// Whether one of the `unusable` identifiers requires a correction of the list.
     has_missed_identifier: bool,
     /// Identifiers that were imported without a link because they may belong to someone else.
     unlinked: u64,
     subscribed: u64,
+    /// Rows that depend on the answer to a question.
+    held: u64,
     comments: u64,
     /// The first error encountered while writing the report file. After an error, nothing more is
     /// written, but rejected rows are still counted.
@@ -99,6 +103,16 @@ impl RowReport {
         }
     }
 
+    /// Adds the rows that the cluster rejected in one step. A line that was sent as several rows
+    /// counts once.
+    pub fn add_step(&mut self, rows: impl Iterator<Item = RejectedRow>) {
+        for rejected in rows {
+            if std::mem::replace(&mut self.last_rejected_line, rejected.line) != rejected.line {
+                self.add(rejected);
+            }
+        }
+    }
+
     /// Counts a parsed line and records its warnings. Returns the line number and row if the row
     /// should be imported.
     pub fn record_line(&mut self, line: Line) -> Option<(u64, ImportRow)> {
@@ -133,6 +147,8 @@ impl RowReport {
             Remark::Comment => self.comments += 1,
             Remark::Unlinked => self.unlinked += 1,
             Remark::NotOptedOut => self.subscribed += 1,
+            Remark::NewRange => self.new_ranges.add(line, "check that the country is right"),
+            Remark::Held => self.held += 1,
             Remark::UnusableTime(reason) => self.untimed.add(line, reason),
             Remark::UnusableIdentifier(reason) => self.unusable.add(line, reason),
             Remark::MissedIdentifier(reason) => {
@@ -142,9 +158,13 @@ impl RowReport {
         }
     }
 
-    /// Returns the number of rows that were skipped because they are not opt-outs.
+    /// Returns the number of rows that are not opt-outs or were held back.
     pub fn skipped(&self) -> u64 {
-        self.subscribed
+        self.subscribed + self.held
+    }
+
+    pub fn held(&self) -> u64 {
+        self.held
     }
 
     /// Formats the skipped rows and warnings as lines of text. Categories with a count of zero are
@@ -153,6 +173,8 @@ impl RowReport {
         let counted = |count, noun| (count > 0).then(|| pluralize(count, noun));
         let subscribed = counted(self.subscribed, "row")
             .map(|rows| format!("skipped {rows} marked as subscribed or otherwise not opted out"));
+        let held = counted(self.held, "row")
+            .map(|rows| format!("held back {rows} until the questions are answered"));
         let comments =
             counted(self.comments, "comment").map(|comments| format!("skipped {comments}"));
         let untimed = counted(self.untimed.count, "row").map(|rows| {
@@ -172,17 +194,31 @@ impl RowReport {
         let unlinked = counted(self.unlinked, "identifier").map(|identifiers| {
             format!("imported {identifiers} separately, because of a possible placeholder or an uncertain country")
         });
-        let skipped = subscribed.into_iter().chain(comments).chain(unlinked);
-        skipped.chain(untimed).chain(unusable).collect()
+        let skipped = subscribed
+            .into_iter()
+            .chain(held)
+            .chain(comments)
+            .chain(unlinked);
+        let new_ranges = counted(self.new_ranges.count, "phone number").map(|numbers| {
+            format!("accepted {numbers} in no known range, by the country's general pattern")
+        });
+        let new_ranges = new_ranges.into_iter().chain(self.new_ranges.lines());
+        skipped
+            .chain(untimed)
+            .chain(unusable)
+            .chain(new_ranges)
+            .collect()
     }
 
     /// Returns the number of skipped rows and warnings in each category, paired with the category's
     /// JSON field name.
-    pub fn remark_counts(&self) -> [(&'static str, u64); 4] {
+    pub fn remark_counts(&self) -> [(&'static str, u64); 6] {
         [
             ("untimed", self.untimed.count),
             ("unusable", self.unusable.count),
             ("subscribed", self.subscribed),
+            ("new_ranges", self.new_ranges.count),
+            ("held", self.held),
             ("comments", self.comments),
         ]
     }

@@ -9,7 +9,7 @@ use std::{
 
 use refrain::client::ImportStep;
 use refrain_base::atomic_file;
-use refrain_lists::RejectedRow;
+use refrain_lists::{RejectedRow, Tally};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -18,8 +18,8 @@ use super::rows::rejected_rows;
 /// Number of leading bytes that are hashed for a file's fingerprint.
 const HEAD_BYTES: u64 = 64 << 10;
 
-/// First line of the resume file. An import is resumed only if every field except `import_id`
-/// and `phone_country` matches.
+/// First line of the resume file. An import is resumed only if every field except `import_id`,
+/// `phone_country` and `sha256` matches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumeHeader {
     pub import_id: String,
@@ -35,6 +35,9 @@ pub struct ResumeHeader {
     pub size: u64,
     /// Hex-encoded SHA-256 of the first 64 KiB of the input file.
     pub head_sha256: String,
+    /// Hex-encoded SHA-256 of the whole input file. `None` in files written by earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sha256: Option<String>,
 }
 
 /// Line appended to the resume file after an import step (one batch of rows) has been committed.
@@ -51,13 +54,15 @@ pub struct StepRecord {
     /// Line number, reason and message of each row that the cluster rejected. Rows rejected by the
     /// local parser are not stored, because a resumed import parses the file again.
     pub refused: Vec<(u64, String, String)>,
+    /// The results of this step and of all earlier ones.
+    #[serde(default)]
+    pub tally: Tally,
 }
 
 pub struct ResumeFile {
     path: PathBuf,
     file: File,
-    /// The header's [`ResumeHeader::phone_country`].
-    pub phone_country: Option<String>,
+    pub header: ResumeHeader,
 }
 
 /// Result of looking for a resume file from an earlier run.
@@ -67,7 +72,7 @@ pub enum PreviousRun {
     None,
     /// The resume file matches this import. Contains the open file, the import ID and the completed
     /// steps.
-    Same(ResumeFile, String, Vec<StepRecord>),
+    Same(Box<ResumeFile>, String, Vec<StepRecord>),
     /// The resume file is for a different input or different flags, or cannot be parsed.
     Other,
 }
@@ -83,6 +88,15 @@ pub fn fingerprint(file: &mut File) -> io::Result<(u64, String)> {
     Ok((size, hex::encode(Sha256::digest(&head))))
 }
 
+/// Returns the hex-encoded SHA-256 of the rest of the file.
+pub fn hash(file: &mut File) -> io::Result<String> {
+    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 64 << 10]);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        hasher.update(&buffer[..count]);
+    }
+    Ok(hex::encode(hasher.finalize()))
+}
+
 /// Returns the path of the resume file for `file`, such as `list.csv.refrain-import`.
 pub fn path_for(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
@@ -91,8 +105,7 @@ pub fn path_for(file: &Path) -> PathBuf {
 }
 
 impl ResumeFile {
-    /// Opens the resume file at `path` and compares its header with `expected`, ignoring
-    /// `import_id` and `phone_country`.
+    /// Opens the resume file at `path` and compares its header with `expected`.
     pub fn find(path: &Path, expected: &ResumeHeader) -> io::Result<PreviousRun> {
         let file = match OpenOptions::new().read(true).write(true).open(path) {
             Ok(file) => file,
@@ -130,6 +143,7 @@ impl ResumeFile {
         let same = ResumeHeader {
             import_id: header.import_id.clone(),
             phone_country: header.phone_country.clone(),
+            sha256: header.sha256.clone(),
             ..expected.clone()
         };
         if header == same {
@@ -137,15 +151,9 @@ impl ResumeFile {
             file.set_len(valid_len)?;
             file.seek(SeekFrom::End(0))?;
             let path = path.to_owned();
-            return Ok(PreviousRun::Same(
-                Self {
-                    path,
-                    file,
-                    phone_country: header.phone_country,
-                },
-                header.import_id,
-                records,
-            ));
+            let import_id = header.import_id.clone();
+            let resume_file = Box::new(Self { path, file, header });
+            return Ok(PreviousRun::Same(resume_file, import_id, records));
         }
         Ok(if records.is_empty() && !malformed {
             PreviousRun::None
@@ -159,7 +167,7 @@ impl ResumeFile {
         Ok(Self {
             path: path.to_owned(),
             file: OpenOptions::new().append(true).open(path)?,
-            phone_country: header.phone_country.clone(),
+            header: header.clone(),
         })
     }
 
@@ -178,7 +186,7 @@ impl ResumeFile {
 }
 
 impl StepRecord {
-    pub fn new(step: &ImportStep, sha256: Option<[u8; 32]>) -> Self {
+    pub fn new(step: &ImportStep, sha256: Option<[u8; 32]>, tally: Tally) -> Self {
         Self {
             next_row: step.next_row,
             sha256: sha256.map(hex::encode).unwrap_or_default(),
@@ -187,6 +195,7 @@ impl StepRecord {
             refused: rejected_rows(step)
                 .map(|row| (row.line, row.reason, row.message))
                 .collect(),
+            tally,
         }
     }
 
@@ -215,6 +224,7 @@ mod tests {
             phone_country: None,
             size,
             head_sha256: "00".to_owned(),
+            sha256: None,
         }
     }
 
@@ -229,6 +239,7 @@ mod tests {
                 "PURPOSE_UNKNOWN".to_owned(),
                 "no such purpose".to_owned(),
             )],
+            tally: Tally::default(),
         }
     }
 

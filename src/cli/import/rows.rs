@@ -7,10 +7,10 @@ use std::{
 
 use futures::stream;
 use refrain::{
-    client::{Client, Error, Import, ImportStep, TaggedRow},
+    client::{Client, Error, Import, ImportStep, TaggedResult, TaggedRow},
     proto::v1::ImportHeader,
 };
-use refrain_lists::{Line, RejectedRow, Table, TableError};
+use refrain_lists::{Line, Question, RejectedRow, Table, TableError};
 use tokio::sync::mpsc;
 
 use super::report::RowReport;
@@ -26,27 +26,31 @@ pub struct ImportOutcome {
     pub import: Result<Import, Error>,
     /// The error that prevented reading the input to the end, if any.
     pub read_error: Option<TableError>,
+    /// The questions that are open at the end of the input.
+    pub questions: Vec<Question>,
+    /// See [`Table::date_question`].
+    pub date_question: Option<Question>,
 }
 
 /// Imports `table` from the beginning, skipping rows that an earlier run already imported.
 ///
 /// Any row that is rejected, either locally or by the cluster, is added to `report`. After each
-/// batch of rows is committed, `on_step` is called with the SHA-256 of the file up to and including
-/// the batch's last row.
+/// batch of rows is committed, `on_step` is called with the results of its rows and the SHA-256
+/// of the file up to and including its last row.
 pub async fn send(
     client: &Client,
     header: ImportHeader,
     table: Table,
     report: &RefCell<RowReport>,
-    mut on_step: impl FnMut(&ImportStep, Option<[u8; 32]>),
+    mut on_step: impl FnMut(&ImportStep, &[TaggedResult], Option<[u8; 32]>),
 ) -> ImportOutcome {
-    let read_error = Cell::new(None);
+    let end = Cell::new((None, None));
     // The hash of the file up to each recent row, newest first, and the number of rows read.
     let hashes = RefCell::new((VecDeque::new(), 0_u64));
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
         loop {
             match receiver.recv().await? {
-                Ok((line, sha256)) => {
+                Read::Line(line, sha256) => {
                     let Some((tag, row)) = report.borrow_mut().record_line(line) else {
                         continue;
                     };
@@ -56,25 +60,30 @@ pub async fn send(
                     *read += 1;
                     return Some((TaggedRow { tag, row }, receiver));
                 }
-                Err(error) => {
-                    read_error.set(Some(error));
+                Read::End(error, date_question) => {
+                    end.set((error, date_question));
                     return None;
                 }
             }
         }
     });
-    let on_step = |step: &ImportStep| {
-        for rejected in rejected_rows(step) {
-            report.borrow_mut().add(rejected);
-        }
+    let on_step = |step: &ImportStep, results: &[TaggedResult]| {
+        report.borrow_mut().add_step(rejected_rows(step));
         let (recent, read) = &*hashes.borrow();
         let age = usize::try_from(read - step.next_row).ok();
-        on_step(step, age.and_then(|age| recent.get(age).copied()));
+        on_step(step, results, age.and_then(|age| recent.get(age).copied()));
     };
-    let import = client.import_pipelined(header, rows, on_step, |_| {}).await;
+    let import = client.import_with_results(header, rows, on_step).await;
+    let (error, date_question) = end.take();
+    let (read_error, questions) = match error {
+        Some(TableError::Ambiguous(questions)) => (None, questions),
+        error => (error, Vec::new()),
+    };
     ImportOutcome {
         import,
-        read_error: read_error.take(),
+        read_error,
+        questions,
+        date_question,
     }
 }
 
@@ -87,24 +96,28 @@ pub fn rejected_rows(step: &ImportStep) -> impl Iterator<Item = RejectedRow> + '
     })
 }
 
-/// A parsed line, and the SHA-256 of the file up to the end of that line.
-type HashedLine = Result<(Line, [u8; 32]), TableError>;
+enum Read {
+    /// A parsed line, and the SHA-256 of the file up to the end of that line.
+    Line(Line, [u8; 32]),
+    /// The last message, with any error and the question about unread dates.
+    End(Option<TableError>, Option<Question>),
+}
 
 /// Reads the table on a blocking thread, because reading from a disk or pipe can block.
-fn spawn_reader(mut table: Table) -> mpsc::Receiver<HashedLine> {
+fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     tokio::task::spawn_blocking(move || {
-        while let Some(line) = table.next().transpose() {
-            let failed = line.is_err();
-            let sha256 = table.sha256();
-            if sender
-                .blocking_send(line.map(|line| (line, sha256)))
-                .is_err()
-                || failed
-            {
-                return;
+        let error = loop {
+            match table.next() {
+                Ok(Some(line)) => sender
+                    .blocking_send(Read::Line(line, table.sha256()))
+                    .ok()?,
+                end => break end.err(),
             }
-        }
+        };
+        sender
+            .blocking_send(Read::End(error, table.date_question()))
+            .ok()
     });
     receiver
 }

@@ -61,7 +61,7 @@ pub fn instructions(import_id: &str, session: &Session) -> Vec<String> {
     [heading.to_owned()].into_iter().chain(steps).collect()
 }
 
-fn command(import_id: &str, session: &Session) -> String {
+pub fn command(import_id: &str, session: &Session) -> String {
     match session.flags.namespace.as_deref() {
         None | Some("" | "default") => format!("refrain import undo {import_id}"),
         Some(namespace) => format!("refrain import undo {import_id} --namespace {namespace}"),

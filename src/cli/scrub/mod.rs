@@ -17,7 +17,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::proto::v1::CheckRequest;
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
-    Mapping, ScrubReader, ScrubRow,
+    Mapping, ScrubReader, ScrubRow, SuppressionList, TableError,
     partition::{Counts, PartitionedRows, ROWS_PER_BATCH},
 };
 use tokio::{
@@ -30,7 +30,7 @@ use super::{
     import::report::RowReport,
     shared::{
         CallerArgs, CommandResult, Failure, PhoneCountry, Session, TableArgs, exit, group_digits,
-        list_failure, open_list, shutdown_signal,
+        list_failure, open_list, pluralize, shutdown_signal,
     },
 };
 
@@ -65,6 +65,13 @@ pub struct ScrubArgs {
 
     #[command(flatten)]
     table: TableArgs,
+
+    /// Also deny the people in this suppression file; may be repeated
+    ///
+    /// The file has one entry per line: an email address, a phone number, a whole domain
+    /// (`@example.com`), or an MD5 or SHA-256 hash. It is applied locally and is not stored.
+    #[arg(long, value_name = "FILE")]
+    suppress: Vec<PathBuf>,
 
     /// Output file for allowed rows, or `-` for standard output [default: FILE.allowed.csv, or
     /// standard output when reading standard input]
@@ -107,15 +114,18 @@ impl ScrubArgs {
             .map_err(&read_failure)?
             .map(|metadata| metadata.mode());
         let mut mapping = self.table.apply(Mapping::default());
+        mapping.purposes = vec![self.purpose.clone()];
         if mapping.region.is_none() {
             let country = PhoneCountry::read(&session.client, session).await;
             mapping.region = country.require_response()?.announce(output);
+            mapping.is_region_implied = true;
         }
         let people = ScrubReader::open(input, &mapping)
             .map_err(|error| list_failure("scrub", &self.file, &error))?;
         for note in people.notes() {
             output.note(note);
         }
+        let suppressed = self.read_suppression_files(&mapping, session)?;
         // Install the signal handler first, so that an interrupt does not leave temporary files
         // behind.
         let stopped = shutdown_signal()?;
@@ -129,7 +139,7 @@ impl ScrubArgs {
         let mut counts = Counts::default();
         let sorted = tokio::select! {
             sorted = self.scrub_rows(
-                session, people, &targets, &mut report, &mut counts, &bar
+                session, (people, suppressed), &targets, &mut report, &mut counts, &bar
             ) => sorted,
             () = stopped => Err(Failure::other("interrupted")),
         };
@@ -156,6 +166,37 @@ impl ScrubArgs {
         Ok(status)
     }
 
+    fn read_suppression_files(
+        &self,
+        mapping: &Mapping,
+        session: &Session,
+    ) -> Result<Option<SuppressionList>, Failure> {
+        let mut list = None;
+        for path in &self.suppress {
+            if is_pipe(path) && is_pipe(&self.file) {
+                return Err(Failure::usage(
+                    "only one list can be read from standard input",
+                ));
+            }
+            let (input, _) = open_list(path, "reading").map_err(Failure::file("read", path))?;
+            let list: &mut SuppressionList = list.get_or_insert_default();
+            let entries = list
+                .read(input, mapping.region)
+                .map_err(|error| match error {
+                    TableError::Ambiguous(_) => {
+                        Failure::data(format!("{}: {error}", path.display()))
+                            .advise("save each list as a file of its own")
+                    }
+                    error => list_failure("scrub", path, &error),
+                })?;
+            let (lines, path) = (pluralize(entries, "line"), path.display());
+            session
+                .output
+                .note(format_args!("suppressing {lines} of {path}"));
+        }
+        Ok(list)
+    }
+
     fn input_name(&self) -> String {
         if is_pipe(&self.file) {
             "standard input".to_owned()
@@ -169,7 +210,7 @@ impl ScrubArgs {
     async fn scrub_rows(
         &self,
         session: &Session,
-        mut people: ScrubReader,
+        (mut people, suppressed): (ScrubReader, Option<SuppressionList>),
         targets: &ScrubOutputs,
         report: &mut RowReport,
         counts: &mut Counts,
@@ -184,7 +225,7 @@ impl ScrubArgs {
         };
         let form = people.row_format();
         let preamble = people.preamble();
-        let (rows, reader) = spawn_reader(people, preamble.rows);
+        let (rows, reader) = spawn_reader(people, preamble.rows, suppressed);
         let header = PartitionedRows {
             allowed: preamble.original,
             denied: preamble.with_added_columns,
@@ -206,7 +247,7 @@ impl ScrubArgs {
         let mut next = header;
         loop {
             counts.add(&next.counts);
-            for rejected in std::mem::take(&mut next.rejected) {
+            for (rejected, _) in std::mem::take(&mut next.rejected) {
                 report.add(rejected);
             }
             match targets.write(next).await {
@@ -235,14 +276,18 @@ impl ScrubArgs {
 fn spawn_reader(
     mut people: ScrubReader,
     first: Vec<ScrubRow>,
+    suppressed: Option<SuppressionList>,
 ) -> (mpsc::Receiver<ScrubRow>, JoinHandle<io::Result<()>>) {
     let (sender, receiver) = mpsc::channel(ROWS_PER_BATCH);
     let reader = spawn_blocking(move || {
         let mut first = first.into_iter();
-        while let Some(row) = first
+        while let Some(mut row) = first
             .next()
             .map_or_else(|| people.next(), |row| Ok(Some(row)))?
         {
+            if let (ScrubRow::Person(person), Some(list)) = (&mut row, &suppressed) {
+                person.look_up(list);
+            }
             if sender.blocking_send(row).is_err() {
                 break;
             }

@@ -27,6 +27,8 @@ impl ScrubSummary {
             "rows": counts.rows(),
             "allowed": counts.allowed,
             "denied": counts.denied,
+            "suppressed": counts.suppressed,
+            "new_ranges": counts.new_ranges,
             "refused": counts.rejected,
             "refusals": report.json(),
             "comments": counts.comments,
@@ -51,6 +53,11 @@ impl ScrubSummary {
                 path_suffix(targets.denied.as_ref())
             ),
         ];
+        if counts.suppressed > 0 {
+            let count = group_digits(counts.suppressed);
+            lines.push(format!("    {count} only because of --suppress"));
+        }
+        lines.extend(counts.new_range_note().map(|note| format!("  {note}")));
         if let (Some(revision), Some(time)) = (revision, time) {
             lines.push(format!(
                 "  as of revision {}, {time}",

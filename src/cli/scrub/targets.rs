@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use refrain_cli_support::target::{Target, canonical_path, finish, is_pipe};
+use refrain_cli_support::target::{Target, canonical_path, finish, is_pipe, is_same_file};
 use refrain_lists::partition::PartitionedRows;
 use tokio::task::spawn_blocking;
 
@@ -41,14 +41,23 @@ impl ScrubArgs {
         let denied = self.denied.clone();
         let denied = denied.or_else(|| (!from_pipe).then(|| sibling_path("denied")));
         let paths = [Some(&allowed), denied.as_ref(), self.report.as_ref()];
-        let mut used_paths = vec![canonical_path(&self.file).unwrap_or_default()];
+        let inputs = self.suppress.iter().chain([&self.file]);
+        let inputs = inputs.map(|path| {
+            if is_pipe(path) {
+                Path::new("/dev/stdin")
+            } else {
+                path
+            }
+        });
+        let (inputs, mut used_paths): (Vec<&Path>, _) = (inputs.collect(), Vec::new());
         for path in paths.into_iter().flatten() {
             let resolved = if is_pipe(path) {
                 PathBuf::from("standard output")
             } else {
                 canonical_path(path).map_err(Failure::file("write", path))?
             };
-            if used_paths.contains(&resolved) && !resolved.starts_with("/dev") {
+            let is_input = !is_pipe(path) && inputs.iter().any(|input| is_same_file(path, input));
+            if is_input || (used_paths.contains(&resolved) && !resolved.starts_with("/dev")) {
                 let message = format!("{} is used more than once", resolved.display());
                 return Err(Failure::usage(message)
                     .advise("use a different path for the input and for each output"));

@@ -6,7 +6,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use refrain_cli_support::target::is_pipe;
 use refrain_domain::Region;
-use refrain_lists::{Input, Mapping, TableError};
+use refrain_lists::{Input, Mapping, Question, TableError};
 
 use super::{Failure, progress};
 
@@ -95,16 +95,31 @@ pub fn open_list(path: &Path, label: &str) -> io::Result<(Input, ProgressBar)> {
 
 /// Converts an error from reading the list at `path` for the subcommand `command`.
 pub fn list_failure(command: &str, path: &Path, error: &TableError) -> Failure {
-    let failure = if is_pipe(path) {
-        Failure::data(format!("standard input: {error}"))
+    let name = if is_pipe(path) {
+        "standard input".to_owned()
     } else {
-        Failure::data(format!("{}: {error}", path.display()))
+        path.display().to_string()
     };
     match error {
-        TableError::Ambiguous(question) => {
-            question.flags().into_iter().fold(failure, Failure::advise)
-        }
-        TableError::Invalid(_) => failure.advise(format!("see `refrain {command} --help`")),
-        TableError::Unreadable(_) => failure,
+        TableError::Ambiguous(questions) => match &questions[..] {
+            [question] => {
+                let failure = Failure::data(format!("{name}: {question}"));
+                question.flags().into_iter().fold(failure, Failure::advise)
+            }
+            _ => {
+                let failure = Failure::data(format!("{name} raises {} questions", questions.len()));
+                let describe = |(number, question): (u32, &Question)| {
+                    let flags = question.flags().join("\n  ");
+                    format!("{number}. {question}\n  {flags}").replace('\n', "\n   ")
+                };
+                (1..)
+                    .zip(questions)
+                    .map(describe)
+                    .fold(failure, Failure::advise)
+            }
+        },
+        TableError::Invalid(_) => Failure::data(format!("{name}: {error}"))
+            .advise(format!("see `refrain {command} --help`")),
+        TableError::Unreadable(_) => Failure::data(format!("{name}: {error}")),
     }
 }

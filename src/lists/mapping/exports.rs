@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use serde::Deserialize;
 
 use super::Mapping;
-use crate::columns::simplified;
+use crate::columns::{ColumnKind, simplified};
 
 /// The text of each data file.
 const FILES: &[&str] = include!(concat!(env!("OUT_DIR"), "/exports.rs"));
@@ -53,6 +53,47 @@ pub fn recognize(names: &[String]) -> Option<&'static Export> {
         .iter()
         .filter(matches)
         .max_by_key(|export| export.header.len())
+}
+
+/// Returns the format that the column names would match if one of them had not been changed.
+pub fn resemble(names: &[String]) -> Option<&'static Export> {
+    /// Minimum length of a column name that identifies a product on its own.
+    const DISTINCTIVE_BYTES: usize = 16;
+    let keys: Vec<String> = names.iter().map(|name| simplified(name)).collect();
+    let is_close = |export: &&Export| {
+        let header = export.header.iter();
+        let matched = header
+            .filter(|name| keys.contains(&simplified(name)))
+            .count();
+        let known = names.iter().filter(|name| export.knows(name));
+        let known: Vec<&String> = known
+            .filter(|name| ColumnKind::by_name(name).is_none())
+            .collect();
+        matched + 1 == export.header.len()
+            && (matched >= 3
+                || known.len() >= 3
+                || known
+                    .iter()
+                    .any(|name| simplified(name).len() >= DISTINCTIVE_BYTES))
+    };
+    EXPORTS
+        .iter()
+        .filter(is_close)
+        .max_by_key(|export| export.header.len())
+}
+
+impl Export {
+    /// Returns whether the format mentions a column.
+    pub fn knows(&self, name: &str) -> bool {
+        let rules = self.mapping.rules.iter().map(|rule| &rule.column);
+        let mut known = self
+            .header
+            .iter()
+            .chain(self.mapping.columns.keys())
+            .chain(rules);
+        let key = simplified(name);
+        known.any(|known| simplified(known) == key)
+    }
 }
 
 #[cfg(test)]

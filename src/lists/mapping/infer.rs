@@ -33,6 +33,8 @@ pub struct Context<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Confidence {
     Certain,
+    /// The values fit, but the name is not conclusive. The rule yields to the user's rules.
+    Likely,
     /// The rule's opt-outs count, but it must not skip rows.
     Doubtful,
     /// The column may be unrelated or may mean the opposite, so none of its values count.
@@ -80,8 +82,14 @@ impl<'a> Context<'a> {
             column: name.clone(),
             ..Rule::default()
         };
-        let Some(confidence) = self.fill(&mut rule, meaning, is_certain, column) else {
-            return Vec::new();
+        let is_vague = !is_certain
+            && matches!(named_role, Role::OptOutFlag | Role::Detail)
+            && meaning == named_role
+            && !roles::is_plain_detail(name);
+        let confidence = match self.fill(&mut rule, meaning, is_certain, column) {
+            Some(Confidence::Certain) if is_vague => Confidence::Likely,
+            Some(confidence) => confidence,
+            None => return Vec::new(),
         };
         let with_purpose = |purpose: Option<&str>| {
             let purpose = purpose.map(str::to_owned);

@@ -2,8 +2,10 @@
 //!
 //! The user's settings take precedence over a known export format, and inference fills in the rest.
 
+mod conflicts;
 mod exports;
 mod infer;
+mod markers;
 mod person;
 mod resolve;
 mod roles;
@@ -12,6 +14,7 @@ mod rule_set;
 mod scope;
 mod selection;
 mod survey;
+mod unread;
 pub mod words;
 
 use std::{
@@ -26,11 +29,14 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 #[cfg(test)]
 pub use self::exports::EXPORTS;
 pub use self::{
+    conflicts::Watch,
     person::{candidate_columns, country_column, named_columns},
     resolve::{Resolved, resolve},
     rule::{Effect, Rule, Words, parse_condition},
-    selection::{Selection, Verdict},
+    scope::needs_phone,
+    selection::{Doubt, Selection, Verdict},
     survey::Survey,
+    unread::missing_phone,
 };
 use super::{DateOrder, TableError, columns::name_key};
 

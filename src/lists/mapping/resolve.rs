@@ -1,16 +1,19 @@
 //! Completes the user's mapping from a known export format and by inference.
 
+use std::collections::HashSet;
+
 use refrain_domain::escaped;
 
 use super::{
-    Mapping, Rule, Survey, check_entries,
+    Mapping, Rule, Survey, Watch, Words, check_entries,
     exports::{self, Export},
     person::{Columns, country_column, infer_columns, named_columns},
-    rule_set::{self, RuleBuilder},
+    roles,
+    rule_set::{self, RuleBuilder, RuleSet},
     survey::ColumnSurvey,
 };
 use crate::{
-    Question, TableError,
+    Cause, Question, TableError,
     column_names::TIME,
     columns::{ColumnKind, position, simplified},
     layout::{NO_IDENTIFIER_COLUMN, column_name},
@@ -19,6 +22,8 @@ use crate::{
 /// A complete mapping for one list.
 pub struct Resolved {
     pub mapping: Mapping,
+    /// The settings that the user chose.
+    pub(super) user: Mapping,
     pub columns: Columns,
     pub time_column: Option<usize>,
     pub country_column: Option<usize>,
@@ -28,6 +33,16 @@ pub struct Resolved {
     pub survey: Survey,
     /// Messages for the user about columns and values that had no effect.
     pub notes: Vec<String>,
+    /// The questions about the rules. The rules select only rows that do not depend on the answers.
+    pub questions: Vec<Question>,
+    /// Whether a row that no cell marks as an opt-out must wait for the answers.
+    pub doubts_unmarked: bool,
+    /// Whether every row is an opt-out only because it is in a list of unknown contents.
+    pub selects_all: bool,
+    /// The indexes of the columns that have no effect, or only through explicit opt-outs in text.
+    /// Omits those that are ignored on purpose.
+    pub(super) unread: Vec<usize>,
+    withheld: Vec<Rule>,
 }
 
 /// Resolves `user` for a list whose columns are `names`. `take_survey` summarizes the rows, given
@@ -96,13 +111,34 @@ pub fn resolve(
     for (column, values) in &user.only_if {
         notes.extend(builder.absent_values(column, values));
     }
-    mapping.rules = if mapping.all_rows {
-        Vec::new()
+    let set = if mapping.all_rows {
+        RuleSet::default()
     } else {
         builder.build(export_rules.unwrap_or_default(), &mut notes)?
     };
-    let resolved = Resolved {
+    mapping.rules = set.rules;
+    mapping.only_if.extend(set.conditions);
+
+    let rules = mapping
+        .rules
+        .iter()
+        .filter(|rule| rule.words != Some(Words::Marker));
+    let named = rules
+        .chain(&set.withheld)
+        .map(|rule| &rule.column)
+        .chain(mapping.only_if.keys());
+    let used = named.filter_map(|name| position(names, name));
+    let used = used
+        .chain(columns.iter().map(|column| column.0))
+        .chain(set.unrelated);
+    let used: HashSet<usize> = used.chain(time_column).chain(country_column).collect();
+    let is_known_list = export.is_some_and(|export| !export.lists_everyone)
+        || columns
+            .iter()
+            .any(|column| column.1 == ColumnKind::Purposes);
+    Ok(Resolved {
         mapping,
+        user: user.clone(),
         columns,
         time_column,
         country_column,
@@ -110,9 +146,14 @@ pub fn resolve(
         export,
         survey,
         notes,
-    };
-    resolved.check_dates()?;
-    Ok(resolved)
+        questions: set.questions,
+        doubts_unmarked: set.doubts_unmarked,
+        selects_all: set.selects_all && !is_known_list,
+        unread: (0..names.len())
+            .filter(|index| !used.contains(index))
+            .collect(),
+        withheld: set.withheld,
+    })
 }
 
 /// Returns a warning for each column of a custom type that contains mostly email addresses.
@@ -188,32 +229,47 @@ impl Resolved {
         &self.survey.columns[position(names, &rule.column).unwrap_or_default()]
     }
 
-    /// Returns whether some row may have a value that stops the import.
-    pub fn may_stop(&self, names: &[String]) -> bool {
-        let mut rules = self.mapping.rules.iter();
-        rules.any(|rule| rule_set::may_stop(rule, self.column(names, rule)))
+    pub fn has_unread_columns(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Returns the columns to examine in each row that is not an opt-out, in ascending order.
+    pub fn watches(&self, names: &[String]) -> Vec<Watch> {
+        let withheld = self.withheld.iter();
+        let withheld =
+            withheld.filter_map(|rule| Some(Watch::for_rule(position(names, &rule.column)?, rule)));
+        let unread = self
+            .unread
+            .iter()
+            .filter(|index| !roles::is_about_past(&names[**index]));
+        let unread = unread.filter_map(|index| {
+            let column = Some(&self.survey.columns[*index]).filter(|_| self.survey.is_complete);
+            Watch::for_column(*index, &names[*index], column, self.row_purposes())
+        });
+        let mut watches: Vec<Watch> = withheld.chain(unread).collect();
+        watches.sort_by_key(|watch| watch.index);
+        watches
+    }
+
+    /// Returns the purposes of every row, or none if the rows have their own.
+    fn row_purposes(&self) -> &[String] {
+        let has_own = (self.columns.iter()).any(|column| column.1 == ColumnKind::Purposes);
+        if has_own { &[] } else { &self.mapping.purposes }
     }
 
     /// Builds the question that asks which values of the rule's column are opt-outs.
     pub fn question(&self, names: &[String], rule: &Rule) -> Question {
-        rule_set::question(rule, self.column(names, rule))
+        rule_set::question(Cause::UnknownValue, rule, self.column(names, rule))
     }
 
-    fn check_dates(&self) -> Result<(), Question> {
-        let (Some(column), dates) = (self.mapping.time_column.clone(), &self.survey.dates) else {
-            return Ok(());
-        };
-        if dates.conflicts_with(self.mapping.date_format) {
-            let is_mixed = dates.has_day_first && dates.has_month_first;
-            return Err(if is_mixed {
-                Question::Dates { column }
-            } else {
-                Question::DateOrder { column }
-            });
+    /// Returns the question about a time column that cannot be read reliably.
+    pub fn time_question(&self) -> Option<Question> {
+        let (column, dates) = (self.mapping.time_column.clone()?, &self.survey.dates);
+        let is_mixed = dates.has_day_first && dates.has_month_first;
+        if dates.conflicts_with(self.mapping.date_format) && !is_mixed {
+            return Some(Question::DateOrder { column });
         }
-        if dates.unreadable > dates.readable {
-            return Err(Question::Dates { column });
-        }
-        Ok(())
+        let is_inconsistent = dates.conflicts_with(self.mapping.date_format);
+        (is_inconsistent || dates.unreadable > dates.readable).then_some(Question::Dates { column })
     }
 }

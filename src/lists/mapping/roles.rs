@@ -1,6 +1,6 @@
 //! Recognizes the columns that are about subscription, consent or suppression by their names.
 
-use super::scope;
+use super::{markers, scope};
 use crate::{
     column_names::TIME,
     columns::{name_words, simplified},
@@ -39,6 +39,8 @@ const QUALIFIERS: &str = "all and any attributes bulk channels commercial commun
 const UNRELATED: &str = "before count default double former id initial ip link method name number old \
     original page prev previous previously prior rate score soft source title token total url \
     version";
+/// Words that show that a column is not about the person's present choice.
+const PAST: &str = "before default former initial old original prev previous previously prior";
 const ANNOTATIONS: &str =
     "comment comments description feedback first last note notes reason tag tags";
 const DETAILS: &str = "at date datetime on reason time timestamp";
@@ -54,6 +56,10 @@ const OPT_OUT_WORDS: &str = "allow do don no not opt opted out t";
 /// Words that reverse a name about consent, as in `Consent withdrawn`.
 const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refused remove removed \
     revoked suspended withdrawn";
+
+/// Words that suggest an opt-out flag, but are too vague for a rule.
+const NEGATIVE_WORDS: &str = "banned bloctel ctps disabled disturb dnd exclude excluded halt mps \
+    muted paused removed robinson stop stopped suspended tps";
 
 const CAUSE_STEMS: &str = "complain hardbounce spam";
 const CONSENT_STEMS: &str = "abonn consent contactable einwilligung emailable mailable marketing \
@@ -90,6 +96,17 @@ impl Name {
         })
     }
 
+    /// Returns whether the name has an opt-out stem. `Do Not Modify` does not count, because it
+    /// prohibits nothing that concerns the person.
+    fn is_opt_out(&self) -> bool {
+        let joined = self.0.concat();
+        let mut prohibitions = joined.match_indices("don").map(|(at, _)| &joined[at..]);
+        let is_unrelated = self.has_stem("donot dont")
+            && !prohibitions.any(markers::is_prohibition)
+            && scope::topics(&self.0).is_empty();
+        self.has_stem(OPT_OUT_STEMS) && !is_unrelated
+    }
+
     /// Returns whether every word is a qualifier, a topic, in `lists`, or contains one of `stems`.
     fn is_plain(&self, lists: &[&str], stems: &str) -> bool {
         self.0.iter().all(|word| {
@@ -99,6 +116,35 @@ impl Name {
                 || stems.split_whitespace().any(|stem| word.contains(stem))
         })
     }
+}
+
+pub fn names_opt_out(name: &str) -> bool {
+    Name(name_words(name)).is_opt_out()
+}
+
+/// Returns whether a name consists only of words about an opt-out and its time or reason.
+pub fn is_plain_detail(name: &str) -> bool {
+    Name(name_words(name)).is_plain(&[OPT_OUT_WORDS, DETAILS], OPT_OUT_STEMS)
+}
+
+/// Returns whether a column could state a person's present choice about one of `purposes`. An empty
+/// list stands for every purpose.
+pub fn may_concern(name: &str, purposes: &[String]) -> bool {
+    let name = Name(name_words(name));
+    !name.has(PAST) && !name.has(OTHER_SUBJECTS) && scope::concerns(&name.0, true, purposes)
+}
+
+pub fn is_about_past(name: &str) -> bool {
+    Name(name_words(name)).has(PAST)
+}
+
+/// Returns whether a name suggests a flag that is set for an opt-out of one of `purposes`.
+pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
+    let name = Name(name_words(name));
+    name.has(NEGATIVE_WORDS)
+        && !name.has(UNRELATED)
+        && !name.has(OTHER_SUBJECTS)
+        && scope::concerns(&name.0, false, purposes)
 }
 
 /// Returns the role that a column's name suggests, and whether the name alone establishes it.
@@ -124,7 +170,7 @@ pub fn classify(name: &str) -> (Role, bool) {
         "newsletter" | "subscription" | "subscriptions" => return (Role::ConsentFlag, false),
         _ => {}
     }
-    let is_opt_out = name.has_stem(OPT_OUT_STEMS);
+    let is_opt_out = name.is_opt_out();
     let has_topic = !scope::topics(&name.0).is_empty();
     let is_consent = name.has_stem(CONSENT_STEMS)
         || (name.has("accepts allow allowed can ok") && (has_topic || name.has("contact")));

@@ -4,7 +4,11 @@ use std::collections::HashMap;
 
 use serde::Deserialize;
 
-use super::words::{Word, key};
+use super::{
+    markers,
+    roles::{self, Role},
+    words::{Word, key},
+};
 
 /// The value that stands for every non-blank value in a rule.
 pub const ANY_VALUE: &str = "*";
@@ -146,6 +150,8 @@ pub struct Matcher {
     listed: HashMap<String, Effect>,
     words: Option<Words>,
     other: Effect,
+    /// Whether the column is named as the time of an opt-out.
+    is_time: bool,
 }
 
 impl Matcher {
@@ -169,6 +175,7 @@ impl Matcher {
         Self {
             listed,
             words: rule.words,
+            is_time: roles::classify(&rule.column).0 == Role::Detail,
             other,
         }
     }
@@ -184,11 +191,20 @@ impl Matcher {
         if let Some(effect) = self.listed.get(&key) {
             return *effect;
         }
+        let is_listed_tag = |tag| self.listed.get(&self::key(tag)) == Some(&Effect::OptedOut);
+        if self.words.is_none()
+            && text.contains([',', ';', '|', '\n'])
+            && markers::tags(text)
+                .filter(|tag| !tag.is_empty())
+                .any(is_listed_tag)
+        {
+            return Effect::OptedOut;
+        }
         let word = match self.words {
             Some(Words::Message) if Word::is_stop_keyword(&key) => Word::OptOut,
             // Dynamics writes `Allow` and `Do Not Allow`.
             Some(Words::OptOutFlag) if key == "allow" => Word::No,
-            Some(Words::OptOutFlag) | None => Word::classify_with_dates(text, &key),
+            Some(Words::OptOutFlag) | None => Word::classify_with_dates(text, &key, self.is_time),
             Some(_) => Word::classify(text, &key),
         };
         if word == Word::Blank {

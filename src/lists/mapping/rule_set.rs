@@ -4,18 +4,21 @@ use refrain_domain::escaped;
 use refrain_formats::labels::pluralize;
 
 use super::{
-    Effect, Mapping, Rule, Survey, check_entries,
-    exports::Export,
+    Effect, Mapping, Rule, Survey, Words, check_entries,
+    exports::{self, Export},
     infer::{Confidence, Context},
+    markers,
     person::Columns,
+    roles::{self, Role},
     rule::{ANY_VALUE, Matcher},
     scope,
     survey::ColumnSurvey,
+    unread,
     words::{Word, key},
 };
 use crate::{
-    Question, TableError, ValueCount,
-    columns::{ColumnKind, position},
+    Cause, Question, TableError, ValueCount,
+    columns::{ColumnKind, position, simplified},
 };
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
@@ -30,89 +33,187 @@ pub struct RuleBuilder<'a> {
     pub export: Option<&'a Export>,
 }
 
+/// The complete rules of a list, and the doubts about them.
+#[derive(Default)]
+pub struct RuleSet {
+    pub rules: Vec<Rule>,
+    /// Inferred rules that are not applied. Their opt-outs only raise a question.
+    pub withheld: Vec<Rule>,
+    /// The indexes of the columns that are about other purposes.
+    pub unrelated: Vec<usize>,
+    /// Conditions that apply until the user decides on the channel of each row.
+    pub conditions: Vec<(String, Vec<String>)>,
+    pub questions: Vec<Question>,
+    /// Whether a row that no cell marks as an opt-out must wait for the answers.
+    pub doubts_unmarked: bool,
+    /// Whether neither the user nor a rule tells the rows apart.
+    pub selects_all: bool,
+}
+
 impl RuleBuilder<'_> {
-    /// Returns the complete rules, and appends messages for the user to `notes`.
+    /// Builds the rules, and appends messages for the user to `notes`.
     pub fn build(
         &self,
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
-    ) -> Result<Vec<Rule>, TableError> {
+    ) -> Result<RuleSet, TableError> {
         let is_ignored = |rule: &Rule| {
             let index = position(self.names, &rule.column);
             index.is_some_and(|index| self.columns.contains(&(index, ColumnKind::Ignored)))
         };
-        let mut rules = self.mapping.rules.clone();
-        rules.retain(|rule| !is_ignored(rule));
-        for rule in rules.iter().filter(|rule| rule.words.is_none()) {
+        let mut set = RuleSet::default();
+        set.rules.clone_from(&self.mapping.rules);
+        set.rules.retain(|rule| !is_ignored(rule));
+        for rule in set.rules.iter().filter(|rule| rule.words.is_none()) {
             notes.extend(self.absent_values(&rule.column, &rule.opted_out));
         }
-        let has_user_rules = !rules.is_empty();
-        let candidates = self.candidates(&rules, export_rules, notes)?;
+        let has_user_rules = !set.rules.is_empty();
+        let candidates = self.candidates(&mut set, export_rules, notes)?;
+        let doubtful = self.add_candidates(&mut set, candidates);
+        let has_selection = !self.mapping.only_if.is_empty()
+            || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
+        set.selects_all = !has_selection && !has_user_rules;
+        if has_user_rules {
+            return Ok(set);
+        }
+        self.find_renamed_columns(&mut set, !has_selection);
+        if !self.mapping.only_if.is_empty() {
+            return Ok(set);
+        }
+        if !has_selection {
+            set.doubts_unmarked |= !doubtful.is_empty();
+            set.questions.extend(doubtful);
+            if !set.doubts_unmarked {
+                notes.extend(set.rules.iter().filter_map(|rule| self.blank_times(rule)));
+            }
+        }
+        let is_uncovered = |purpose: &&String| {
+            scope::is_marketing(purpose)
+                && !(set.rules.iter()).any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
+        };
+        if let Some(export) = self.export.filter(|export| export.lists_everyone)
+            && let Some(purpose) = self.mapping.purposes.iter().find(is_uncovered)
+        {
+            set.questions.push(Question::Purpose {
+                export: export.name.clone(),
+                purpose: purpose.clone(),
+            });
+            set.doubts_unmarked = true;
+        }
+        Ok(set)
+    }
 
+    /// Adds the candidates that can be trusted to the user's rules. Returns the questions about the
+    /// others, which matter only if no rule tells the rows apart.
+    fn add_candidates(
+        &self,
+        set: &mut RuleSet,
+        candidates: Vec<(Rule, Confidence)>,
+    ) -> Vec<Question> {
+        let has_user_rules = !set.rules.is_empty();
+        // An answer about a stage or a tag says nothing about the unknown values of a status.
+        let has_only_hints = set.rules.iter().all(|rule| {
+            let mut values = rule.opted_out.iter();
+            roles::is_negative_flag(&rule.column, &[])
+                || (matches!(
+                    roles::classify(&rule.column).0,
+                    Role::Unknown | Role::Annotation
+                ) && values.all(|value| markers::find(value, &[]).is_some()))
+        });
         let covers_email = candidates.iter().any(|(rule, _)| {
             scope::applies(rule.purpose.as_deref(), "marketing.email")
                 && self.distinguishes_rows(rule)
         });
-        let mut doubtful = None;
+        let skipping = candidates.iter().filter(|(rule, confidence)| {
+            *confidence == Confidence::Certain && skips_rows(rule, self.column(rule))
+        });
+        let scopes: Vec<Option<String>> = skipping.map(|(rule, _)| rule.purpose.clone()).collect();
+        let has_channel = scopes
+            .iter()
+            .flatten()
+            .any(|scope| scope.starts_with("marketing."));
+        let mut doubtful = Vec::new();
         for (mut rule, confidence) in candidates {
             let column = self.column(&rule);
+            let ask = |rule: &Rule| question(Cause::UnknownValue, rule, column);
             // Accepting one purpose does not exempt a person from an opt-out of everything.
             let is_partial = rule.purpose.is_some()
                 && self.mapping.purposes.iter().any(|purpose| purpose == "*");
             if !has_user_rules && is_partial && skips_rows(&rule, column) {
-                return Err(question(&rule, column).into());
+                set.questions.push(ask(&rule));
             }
-            if confidence != Confidence::Certain {
-                doubtful.get_or_insert_with(|| question(&rule, column));
+            if matches!(confidence, Confidence::Doubtful | Confidence::Guess) {
+                doubtful.push(ask(&rule));
             }
             if confidence == Confidence::Guess {
                 continue;
             }
-            if has_user_rules
+            let marks_all = rule.other == Effect::OptedOut && !column.has(Word::Blank);
+            let is_contradicted = has_user_rules || (marks_all && !scopes.is_empty());
+            // Next to the status of one channel, a status with an unknown name may be another's.
+            let is_unnamed = rule.words == Some(Words::Status)
+                && roles::classify(&rule.column).0 == Role::Unknown;
+            if (confidence != Confidence::Certain && is_contradicted) || (is_unnamed && has_channel)
+            {
+                set.withheld.push(rule);
+                continue;
+            }
+            let asks_further =
+                has_only_hints && confidence == Confidence::Certain && skips_rows(&rule, column);
+            if (has_user_rules && !asks_further)
                 || confidence == Confidence::Doubtful
                 || (!covers_email && self.is_side_channel(&rule))
             {
                 keep_only_opt_outs(&mut rule, column);
             }
             list_values(&mut rule, column);
-            rules.push(rule);
+            set.rules.push(rule);
         }
-        if has_user_rules || !self.mapping.only_if.is_empty() {
-            return Ok(rules);
-        }
-        if let Some(question) =
-            doubtful.filter(|_| !rules.iter().any(|rule| self.distinguishes_rows(rule)))
-        {
-            return Err(question.into());
-        }
-        if !rules.iter().any(|rule| self.distinguishes_rows(rule)) {
-            notes.extend(rules.iter().filter_map(|rule| self.blank_times(rule)));
-        }
-        let is_uncovered = |purpose: &&String| {
-            scope::is_marketing(purpose)
-                && !rules
-                    .iter()
-                    .any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
+        doubtful
+    }
+
+    /// Asks about each unread column that could replace a missing column of a known export.
+    fn find_renamed_columns(&self, set: &mut RuleSet, selects_all: bool) {
+        let Some(export) = self.export.or_else(|| exports::resemble(self.names)) else {
+            return;
         };
-        match (self.export, self.mapping.purposes.iter().find(is_uncovered)) {
-            (Some(export), Some(purpose)) if export.lists_everyone => Err(Question::Purpose {
-                export: export.name.clone(),
-                purpose: purpose.clone(),
+        let keys: Vec<String> = self.names.iter().map(|name| simplified(name)).collect();
+        let rules = export.mapping.rules.iter();
+        let missing = rules.filter(|rule| !keys.contains(&simplified(&rule.column)));
+        let purposes = &self.mapping.purposes;
+        let is_related = |rule: &&Rule| {
+            (purposes.iter()).any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
+        };
+        let missing: Vec<&Rule> = missing.filter(is_related).collect();
+        for (index, (name, column)) in self.names.iter().zip(&self.survey.columns).enumerate() {
+            let is_own = |rule: &Rule| rule.column == *name && rule.words != Some(Words::Marker);
+            if missing
+                .iter()
+                .any(|rule| unread::fits(rule, column, selects_all))
+                && self.columns.iter().all(|column| column.0 != index)
+                && !set.rules.iter().any(is_own)
+                && !export.knows(name)
+                && roles::may_concern(name, purposes)
+            {
+                let rule = Rule {
+                    column: name.clone(),
+                    ..Rule::default()
+                };
+                set.questions
+                    .push(question(Cause::UnknownValue, &rule, column));
+                set.doubts_unmarked = true;
             }
-            .into()),
-            _ => Ok(rules),
         }
     }
 
     /// Returns the rules of the export and of inference that concern the requested purposes.
     fn candidates(
         &self,
-        user_rules: &[Rule],
+        set: &mut RuleSet,
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<(Rule, Confidence)>, TableError> {
-        let taken = user_rules
-            .iter()
+        let taken = (set.rules.iter())
             .chain(&export_rules)
             .map(|rule| &rule.column);
         let taken = taken
@@ -131,10 +232,11 @@ impl RuleBuilder<'_> {
         for index in (0..self.names.len()).filter(|index| !taken.contains(index)) {
             if let Some(channels) = context.related_channels(index, purposes) {
                 let column = self.names[index].clone();
-                return Err(Question::Channel { column, channels }.into());
+                set.conditions.push((column.clone(), channels.clone()));
+                set.questions.push(Question::Channel { column, channels });
             }
             candidates.extend(context.infer(index));
-            check_entries(user_rules.len() + candidates.len(), "rules")?;
+            check_entries(set.rules.len() + candidates.len(), "rules")?;
         }
         if self
             .columns
@@ -159,9 +261,11 @@ impl RuleBuilder<'_> {
         };
         let (related, unrelated): (Vec<_>, Vec<_>) = candidates.into_iter().partition(applies);
         for (rule, _) in unrelated {
-            if Matcher::new(&rule).can_skip()
-                && related.iter().all(|(other, _)| other.column != rule.column)
-            {
+            if related.iter().any(|(other, _)| other.column == rule.column) {
+                continue;
+            }
+            set.unrelated.extend(position(self.names, &rule.column));
+            if Matcher::new(&rule).can_skip() {
                 let (name, scope) = (
                     escaped(&rule.column),
                     rule.purpose.as_deref().unwrap_or("other purposes"),
@@ -225,7 +329,10 @@ impl RuleBuilder<'_> {
         if column.is_truncated || !self.survey.is_complete {
             return Vec::new();
         }
-        let keys: Vec<String> = column.values().iter().map(|value| key(value.0)).collect();
+        let values_and_tags = column.values().into_iter();
+        let values_and_tags =
+            values_and_tags.flat_map(|value| markers::tags(value.0).chain([value.0]));
+        let keys: Vec<String> = values_and_tags.map(key).collect();
         let is_absent =
             |value: &&String| Word::of(value) != Word::Blank && !keys.contains(&key(value));
         let warning = |value: &String| {
@@ -255,15 +362,8 @@ fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
     values.any(|value| matcher.effect(value) == Effect::NotOptedOut)
 }
 
-/// Returns whether some row may have a value that stops the import.
-pub fn may_stop(rule: &Rule, column: &ColumnSurvey) -> bool {
-    let matcher = Matcher::new(rule);
-    let is_unknown = |value: &(&str, u64)| matcher.effect(value.0) == Effect::Stop;
-    rule.other == Effect::Stop && (column.is_truncated || column.values().iter().any(is_unknown))
-}
-
 /// Builds the question that asks which values of the rule's column are opt-outs.
-pub fn question(rule: &Rule, column: &ColumnSurvey) -> Question {
+pub fn question(cause: Cause, rule: &Rule, column: &ColumnSurvey) -> Question {
     let matcher = Matcher::new(rule);
     let mut values = column.printable_values(&matcher);
     let mut hidden = column.total() - values.iter().map(|count| count.rows).sum::<u64>();
@@ -276,6 +376,7 @@ pub fn question(rule: &Rule, column: &ColumnSurvey) -> Question {
         }
     }
     Question::Rows {
+        cause,
         column: rule.column.clone(),
         values,
         hidden,

@@ -108,6 +108,41 @@ pub fn applies(scope: Option<&str>, purpose: &str) -> bool {
         || (scope == "sale" && is_sale(standard))
 }
 
+/// Returns whether text with these words may be about one of `purposes`, or about any if there are
+/// none. Text that names no topic is about marketing, unless it `is_general`.
+pub fn concerns(words: &[String], is_general: bool, purposes: &[String]) -> bool {
+    // `DNC` stands for both "do not call" and "do not contact".
+    let words: Vec<String> = words
+        .iter()
+        .filter(|word| *word != "dnc")
+        .cloned()
+        .collect();
+    let is_about = |topic| purposes.iter().any(|purpose| applies(Some(topic), purpose));
+    purposes.is_empty()
+        || match &topics(&words)[..] {
+            [] => is_general || is_about(MARKETING),
+            topics => topics.iter().copied().any(is_about),
+        }
+}
+
+/// Returns whether `purpose` is about calls or text messages.
+pub fn needs_phone(purpose: &str) -> bool {
+    matches!(
+        standard_purpose(purpose),
+        "marketing.fax" | "marketing.phone" | "marketing.sms" | "marketing.whatsapp"
+    )
+}
+
+/// Returns whether a check for one of `purposes` could use an identifier of type `kind`, which is
+/// `email` or `phone`. An empty list stands for every purpose.
+pub fn may_need(kind: &str, purposes: &[String]) -> bool {
+    let is_other_channel = |purpose: &String| match kind {
+        "email" => needs_phone(purpose),
+        _ => standard_purpose(purpose) == "marketing.email",
+    };
+    purposes.is_empty() || !purposes.iter().all(is_other_channel)
+}
+
 pub fn is_marketing(purpose: &str) -> bool {
     is_within(standard_purpose(purpose), MARKETING)
 }

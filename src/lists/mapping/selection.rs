@@ -13,13 +13,21 @@ use crate::{cell::cell, columns::position};
 /// Maximum number of purposes whose applicable rules are cached.
 const CACHED_PURPOSES_MAX: usize = 256;
 
-#[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// The row is an opt-out of these purposes.
-    OptOut(Vec<String>),
-    Skip,
+/// The decision about a row. With neither purposes nor a doubt, the row is not an opt-out.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// The purposes that the row certainly opts out of.
+    pub purposes: Vec<String>,
+    /// The reason that the row may opt out of further purposes.
+    pub doubt: Option<Doubt>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Doubt {
     /// The rule at this index does not understand the row's value.
-    Undecided(usize),
+    UnknownValue(usize),
+    /// No cell marks an opt-out, and being on the list may not be one.
+    Unmarked,
 }
 
 pub struct Selection {
@@ -28,6 +36,8 @@ pub struct Selection {
     rules: Vec<BoundRule>,
     /// The indexes of the rules that apply to each purpose.
     applicable: HashMap<String, Vec<usize>>,
+    /// Whether the list may include people who have not opted out, although no rule says so.
+    pub doubts_unmarked: bool,
 }
 
 struct BoundRule {
@@ -53,7 +63,20 @@ impl Selection {
                 .collect(),
             rules: rules.collect(),
             applicable: HashMap::new(),
+            doubts_unmarked: false,
         }
+    }
+
+    /// Returns the index of the column that a rule reads.
+    pub fn column(&self, rule: usize) -> usize {
+        self.rules[rule].column
+    }
+
+    pub fn meets_conditions(&self, fields: &[String]) -> bool {
+        self.conditions.iter().all(|(column, accepted)| {
+            let key = key(cell(fields, *column));
+            (!key.is_empty() && accepted.contains(&None)) || accepted.contains(&Some(key))
+        })
     }
 
     /// Decides for which of `purposes` a row is an opt-out.
@@ -61,17 +84,14 @@ impl Selection {
     /// For each purpose, an opt-out in any cell wins, followed by "not opted out". A row about
     /// which no rule says anything is an opt-out, because it is on the list.
     pub fn decide(&mut self, fields: &[String], purposes: Vec<String>) -> Verdict {
-        let is_met = |(column, accepted): &(usize, HashSet<Option<String>>)| {
-            let key = key(cell(fields, *column));
-            (!key.is_empty() && accepted.contains(&None)) || accepted.contains(&Some(key))
-        };
-        if !self.conditions.iter().all(is_met) {
-            return Verdict::Skip;
+        if !self.meets_conditions(fields) {
+            return Verdict::default();
         }
-        if self.rules.is_empty() {
-            return Verdict::OptOut(purposes);
+        if self.rules.is_empty() && !self.doubts_unmarked {
+            let doubt = None;
+            return Verdict { purposes, doubt };
         }
-        let mut opted_out = Vec::new();
+        let (mut opted_out, mut doubt) = (Vec::new(), None);
         for purpose in purposes {
             self.cache(&purpose);
             let effects = self.applicable[&purpose].iter().map(|index| {
@@ -97,15 +117,19 @@ impl Selection {
             let keeps_channel = with(Effect::NotOptedOut).any(|index| is_other(&index));
             match &left {
                 Some(left) if left.is_empty() => match with(Effect::Stop).next() {
-                    Some(index) => return Verdict::Undecided(index),
+                    Some(index) => doubt = Some(Doubt::UnknownValue(index)),
                     None if with(Effect::NotOptedOut).next().is_some() => {}
+                    None if self.doubts_unmarked => doubt = doubt.or(Some(Doubt::Unmarked)),
                     None => opted_out.push(purpose),
                 },
                 // The person left some channels and stayed in others.
-                Some(left) if keeps_channel => match with(Effect::Stop).find(is_other) {
-                    Some(index) => return Verdict::Undecided(index),
-                    None => opted_out.extend(left.iter().map(|scope| (*scope).clone())),
-                },
+                Some(left) if keeps_channel => {
+                    doubt = with(Effect::Stop)
+                        .find(is_other)
+                        .map(Doubt::UnknownValue)
+                        .or(doubt);
+                    opted_out.extend(left.iter().map(|scope| (*scope).clone()));
+                }
                 _ => opted_out.push(purpose),
             }
         }
@@ -113,10 +137,9 @@ impl Selection {
             let mut seen = HashSet::new();
             opted_out.retain(|purpose| seen.insert(purpose.clone()));
         }
-        if opted_out.is_empty() {
-            Verdict::Skip
-        } else {
-            Verdict::OptOut(opted_out)
+        Verdict {
+            purposes: opted_out,
+            doubt,
         }
     }
 
@@ -135,7 +158,8 @@ impl Selection {
 
     /// Returns whether a row is an opt-out even though its cells may be in the wrong columns.
     pub fn accepts_misaligned(&self, fields: &[String]) -> bool {
-        let can_skip = self.rules.iter().any(|rule| rule.matcher.can_skip());
+        let can_skip =
+            self.doubts_unmarked || self.rules.iter().any(|rule| rule.matcher.can_skip());
         self.conditions.is_empty()
             && (!can_skip || fields.iter().any(|field| Word::of(field).is_opt_out()))
     }

@@ -2,7 +2,7 @@
 //!
 //! Inference uses only the parts of the summary that do not depend on the order of the rows.
 
-use std::{borrow::Cow, collections::HashMap, io};
+use std::{collections::HashMap, io};
 
 use super::{
     roles::{self, Role},
@@ -14,6 +14,7 @@ use crate::{
     cell::{is_comment, unwrap_cell},
     columns::ColumnKind,
     identifiers::{is_domain, resembles_number},
+    phones::has_phone_format,
     records::Records,
     time::{self, Reading},
 };
@@ -23,6 +24,9 @@ const VALUES_MAX: usize = 64;
 
 /// Maximum length in bytes of a value that is counted.
 const VALUE_BYTES_MAX: usize = 80;
+
+/// Number of leading cells of a column that are tested for formats that are slow to recognize.
+const SAMPLE_CELLS: u64 = 50;
 
 /// Maximum number of columns beyond the header that are searched for identifiers.
 const EXTRA_COLUMNS_MAX: usize = 8;
@@ -35,6 +39,9 @@ pub struct Survey {
     pub dates: DateSurvey,
     /// False if the survey covers only the beginning of a stream.
     pub is_complete: bool,
+    /// Whether each column is named as an identifier column.
+    is_identifier: Vec<bool>,
+    time_column: Option<usize>,
 }
 
 #[derive(Default)]
@@ -58,6 +65,20 @@ pub struct ColumnSurvey {
     /// Whether `values` omits some values.
     pub is_truncated: bool,
     may_have_dates: bool,
+    is_time: bool,
+    sample: Sample,
+}
+
+/// The formats of a column's first cells, other than missing values.
+#[derive(Default)]
+struct Sample {
+    cells: u64,
+    dates: u64,
+    /// Number of plain numbers that could be dates, such as Unix times.
+    numeric_dates: u64,
+    phone_formats: u64,
+    /// Number of cells other than dates that have enough digits for a phone number.
+    long_numbers: u64,
 }
 
 /// A summary of the time column.
@@ -71,38 +92,38 @@ pub struct DateSurvey {
 }
 
 impl Survey {
-    /// Reads all of `records`. `names` are the column names.
+    /// Starts an empty survey. `names` are the column names.
+    pub fn new(names: &[String], time_column: Option<usize>, is_complete: bool) -> Self {
+        let column = |name: &String| ColumnSurvey {
+            may_have_dates: matches!(
+                roles::classify(name).0,
+                Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail
+            ),
+            is_time: roles::classify(name).0 == Role::Detail,
+            ..ColumnSurvey::default()
+        };
+        let is_named =
+            |name: &String| matches!(ColumnKind::by_name(name), Some(ColumnKind::Value(_)));
+        Self {
+            rows: 0,
+            aligned_rows: 0,
+            columns: names.iter().map(column).collect(),
+            dates: DateSurvey::default(),
+            is_complete,
+            is_identifier: names.iter().map(is_named).collect(),
+            time_column,
+        }
+    }
+
+    /// Reads all of `records`.
     pub fn take(
         records: Records<'_>,
         names: &[String],
         time_column: Option<usize>,
         is_complete: bool,
     ) -> io::Result<Self> {
-        let column = |name: &String| ColumnSurvey {
-            may_have_dates: matches!(
-                roles::classify(name).0,
-                Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail
-            ),
-            ..ColumnSurvey::default()
-        };
-        let mut survey = Self {
-            rows: 0,
-            aligned_rows: 0,
-            columns: names.iter().map(column).collect(),
-            dates: DateSurvey::default(),
-            is_complete,
-        };
-        let is_named =
-            |name: &String| matches!(ColumnKind::by_name(name), Some(ColumnKind::Value(_)));
-        let is_identifier: Vec<bool> = names.iter().map(is_named).collect();
-        records.scan(|fields| {
-            let is_header = fields.iter().map(|field| field.trim()).eq(names);
-            let is_note =
-                is_comment(&fields[0]) && !fields.iter().any(|field| field.contains(['@', '+']));
-            if !is_header && !is_note && fields.iter().any(|field| !field.trim().is_empty()) {
-                survey.add(fields, &is_identifier, time_column);
-            }
-        })?;
+        let mut survey = Self::new(names, time_column, is_complete);
+        records.scan(|fields| survey.add(fields, names))?;
         // The cells that short rows lack are blank. Counting them here keeps the cost of a row
         // independent of the width of the header.
         for column in &mut survey.columns[..names.len()] {
@@ -111,12 +132,18 @@ impl Survey {
         Ok(survey)
     }
 
-    fn add(&mut self, fields: &[Cow<'_, str>], is_identifier: &[bool], time_column: Option<usize>) {
-        let width = is_identifier.len();
-        let is_aligned = fields
-            .iter()
-            .skip(width)
-            .all(|field| field.trim().is_empty());
+    /// Adds a record, unless it is empty, a comment or a repeated header.
+    pub fn add(&mut self, fields: &[impl AsRef<str>], names: &[String]) {
+        let texts = || fields.iter().map(|field| field.as_ref().trim());
+        let is_note = fields
+            .first()
+            .is_some_and(|first| is_comment(first.as_ref()))
+            && !texts().any(|text| text.contains(['@', '+']));
+        if texts().eq(names) || is_note || texts().all(str::is_empty) {
+            return;
+        }
+        let width = names.len();
+        let is_aligned = texts().skip(width).all(str::is_empty);
         let seen = fields.len().min(width + EXTRA_COLUMNS_MAX);
         if self.columns.len() < seen {
             self.columns.resize_with(seen, ColumnSurvey::default);
@@ -124,14 +151,14 @@ impl Survey {
         self.rows += 1;
         self.aligned_rows += u64::from(is_aligned);
         for (index, (column, field)) in self.columns.iter_mut().zip(fields).enumerate() {
-            let text = unwrap_cell(field);
+            let text = unwrap_cell(field.as_ref());
             let has_identifier = column.add_shape(text);
             if !is_aligned || index >= width {
                 continue;
             }
-            if Some(index) == time_column && self.dates.add(text) {
+            if Some(index) == self.time_column && self.dates.add(text) {
                 column.add_opaque(Word::Date);
-            } else if has_identifier && (is_identifier[index] || !column.may_have_dates) {
+            } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates) {
                 column.add_opaque(Word::Unknown);
             } else {
                 column.add_value(text);
@@ -147,11 +174,18 @@ impl ColumnSurvey {
             return false;
         }
         self.filled += 1;
+        if self.sample.cells < SAMPLE_CELLS && !time::is_missing(text) {
+            self.sample.add(text);
+        }
         self.typed_ids += u64::from(text.contains(':'));
         let host = text.split_once('@').map(|(_, host)| host);
         // Exclude sentences and serialized objects that mention an address.
         let is_prose = || {
-            text.split(' ').filter(|word| !word.contains('@')).count() > 3 || text.starts_with('{')
+            text.split(' ').filter(|word| !word.contains('@')).count() > 3
+                || text.starts_with('{')
+                || text
+                    .lines()
+                    .any(|line| !line.is_empty() && !line.contains('@'))
         };
         if host.is_some_and(|host| host.contains('.')) && !is_prose() {
             self.addresses += 1;
@@ -179,7 +213,7 @@ impl ColumnSurvey {
         }
         let key = key(text);
         let word = if self.may_have_dates {
-            Word::classify_with_dates(text, &key)
+            Word::classify_with_dates(text, &key, self.is_time)
         } else {
             Word::classify(text, &key)
         };
@@ -225,6 +259,30 @@ impl ColumnSurvey {
         self.has_only(&[])
     }
 
+    /// Returns whether most of the first cells are dates. `counts_numbers` includes plain numbers.
+    pub fn has_dates(&self, counts_numbers: bool) -> bool {
+        let numeric = if counts_numbers {
+            self.sample.numeric_dates
+        } else {
+            0
+        };
+        (self.sample.dates + numeric) * 2 > self.sample.cells
+    }
+
+    /// Returns whether most of the first cells are punctuated like phone numbers.
+    pub fn has_phone_format(&self) -> bool {
+        self.sample.phone_formats * 2 > self.sample.cells
+    }
+
+    pub fn has_long_numbers(&self) -> bool {
+        self.numbers + self.sample.long_numbers > 0
+    }
+
+    /// Returns the first cell that resembles an identifier.
+    pub fn example(&self) -> Option<&str> {
+        self.first_identifier.as_deref()
+    }
+
     /// Returns the recorded values and their counts, most common first.
     pub fn values(&self) -> Vec<(&str, u64)> {
         let mut values: Vec<_> = self
@@ -240,6 +298,25 @@ impl ColumnSurvey {
     pub fn printable_values(&self, matcher: &Matcher) -> Vec<ValueCount> {
         let count = |(value, rows)| ValueCount::printable(value, rows, matcher.effect(value));
         self.values().into_iter().filter_map(count).collect()
+    }
+}
+
+impl Sample {
+    fn add(&mut self, text: &str) {
+        self.cells += 1;
+        let is_date = text.len() <= VALUE_BYTES_MAX
+            && match time::read(text) {
+                Some(Reading::Either { .. }) => true,
+                Some(_) => time::parse(text, None).is_ok(),
+                None => false,
+            };
+        if is_date && text.replace(',', ".").parse::<f64>().is_err() {
+            self.dates += 1;
+            return;
+        }
+        self.numeric_dates += u64::from(is_date);
+        self.phone_formats += u64::from(resembles_number(text) && has_phone_format(text));
+        self.long_numbers += u64::from(text.bytes().filter(u8::is_ascii_digit).count() >= 7);
     }
 }
 

@@ -82,6 +82,21 @@ const VOCABULARY: &[(Word, &str)] = &[
     (Word::Keyword, "help info join start unstop"),
 ];
 
+/// Yes and no in further languages and notations. They only reveal that a column is a flag, so they
+/// are too weak for a rule.
+const OTHER_FLAGS: [(bool, &str); 2] = [
+    (
+        true,
+        "active aktiv allow allowed ano co enabled evet granted igaz igen ita jah joo kylla \
+         oo ok prawda sant sand taip tak tosi ya ναι так כן نعم بله हाँ ใช่ はい 是 有 可 예 네 ○ ◯ 〇",
+    ),
+    (
+        false,
+        "disabled ei epatosi falsk falskt falsz hamis hayır hayir hindi inactive inaktiv \
+         khong ne nem nie nu tidak όχι не ні לא لا خیر नहीं ไม่ いいえ 否 無 无 不可 아니요 아니오 × ✗ ✘ ❌",
+    ),
+];
+
 /// Parts of longer values that denote an opt-out, as in `USER_SUPPRESSED`.
 const OPT_OUT_STEMS: &[&str] = &[
     "blacklist",
@@ -127,6 +142,18 @@ pub fn key(text: &str) -> String {
             .collect();
     }
     key
+}
+
+/// Returns whether `text` means yes or no, or `None` if it is not a flag value.
+pub fn flag(text: &str) -> Option<bool> {
+    let wanted = key(text);
+    match Word::exact(&wanted) {
+        Some(word @ (Word::Yes | Word::No)) => Some(word == Word::Yes),
+        _ => OTHER_FLAGS
+            .iter()
+            .find(|(_, values)| values.split_whitespace().any(|value| key(value) == wanted))
+            .map(|entry| entry.0),
+    }
 }
 
 /// Returns the status values that mean an opt-out, in lowercase ASCII without spaces.
@@ -180,8 +207,12 @@ impl Word {
     }
 
     /// Like [`Self::classify`], but also recognizes dates, which is slower.
-    pub fn classify_with_dates(text: &str, key: &str) -> Self {
+    ///
+    /// `9999-12-31` is blank only in a column that `is_time` of an event. Elsewhere, as in
+    /// `Suppressed until`, it means "forever".
+    pub fn classify_with_dates(text: &str, key: &str, is_time: bool) -> Self {
         match Self::classify(text, key) {
+            Self::Unknown if !is_time && time::is_end_of_time(text) => Self::Date,
             Self::Unknown if time::is_missing(text) => Self::Blank,
             Self::Unknown if time::read(text).is_some() => Self::Date,
             word => word,

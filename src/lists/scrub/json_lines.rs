@@ -5,12 +5,12 @@ use std::io::{self, BufRead, BufReader, Read};
 use refrain_base::limits::MAX_MAPPING_ENTRIES;
 use serde_json::Value;
 
-use super::row::{RowLayout, ScrubRow, parse_row};
+use super::row::{RawRow, RowLayout, ScrubRow, parse_row};
 use crate::{
-    Mapping, ROW_TOO_LONG, RowError,
+    Mapping, ROW_TOO_LONG, RejectedRow, RowError,
     columns::{ColumnKind, position},
     identifiers::detect_type,
-    mapping::{country_column, named_columns},
+    mapping::named_columns,
     records::{RECORD_BYTES_MAX, Record},
     unique_keys::{DUPLICATE_KEY, UniqueKeys},
 };
@@ -23,6 +23,9 @@ const TOO_MANY_FIELDS: RowError = (
     "ROW_TOO_LONG",
     "the object has too many fields; export only the fields that the recipient of the list needs",
 );
+
+const NO_PHONE_FIELD: &str = "the purpose needs a phone number, but no field is known to have one; \
+    name the field with --column phone=NAME, or confirm another identifier with --column TYPE=NAME";
 
 pub struct JsonLinesReader {
     reader: BufReader<Box<dyn Read + Send>>,
@@ -55,9 +58,17 @@ impl JsonLinesReader {
     }
 
     fn row(&mut self, raw: Vec<u8>) -> io::Result<ScrubRow> {
-        let reject = |reason, message| Ok(ScrubRow::rejected(self.lines, (reason, message)));
+        let line = self.lines;
+        let rejected = |error| {
+            let bytes = raw.clone();
+            ScrubRow::Rejected(RejectedRow::new(line, error), RawRow { bytes, fields: 0 })
+        };
+        let reject = |reason, message| Ok(rejected((reason, message)));
         if raw.len() > RECORD_BYTES_MAX {
-            return Ok(ScrubRow::rejected(self.lines, ROW_TOO_LONG));
+            return Ok(ScrubRow::Rejected(
+                RejectedRow::new(line, ROW_TOO_LONG),
+                RawRow::default(),
+            ));
         }
         let object = match serde_json::from_slice(&raw) {
             Ok(UniqueKeys(Value::Object(object))) => Value::Object(object),
@@ -84,7 +95,7 @@ impl JsonLinesReader {
             fields.push(value);
         });
         if flattened.is_none() {
-            return Ok(ScrubRow::rejected(self.lines, TOO_MANY_FIELDS));
+            return Ok(rejected(TOO_MANY_FIELDS));
         }
         let mut required = self
             .mapping
@@ -101,7 +112,7 @@ impl JsonLinesReader {
         let mut columns = named_columns(&names, &self.mapping);
         columns.retain(|column| column.1 != ColumnKind::Purposes);
         if columns.len() > MAX_MAPPING_ENTRIES {
-            return Ok(ScrubRow::rejected(self.lines, TOO_MANY_FIELDS));
+            return Ok(rejected(TOO_MANY_FIELDS));
         }
         // Without a field that is named as one, any address or number is the person's identifier.
         let types: Vec<&str> = columns
@@ -121,12 +132,7 @@ impl JsonLinesReader {
         });
         let found: Vec<_> = found.collect();
         columns.extend(found);
-        let layout = RowLayout {
-            country_column: country_column(&names, &columns, &self.mapping),
-            columns,
-            width: names.len(),
-            region: self.mapping.region,
-        };
+        let layout = RowLayout::new(&names, columns, &self.mapping);
         let record = Record {
             line: self.lines,
             fields,
@@ -135,7 +141,17 @@ impl JsonLinesReader {
             has_unclosed_quote: false,
             is_too_long: false,
         };
-        Ok(parse_row(&layout, record))
+        let mut row = parse_row(&layout, record);
+        // A stream cannot be examined in advance, so each object must show that it has no number.
+        if let ScrubRow::Person(person) = &mut row
+            && layout.phone_names.len() > 1
+            && !layout.phone_names.contains(&true)
+            && self.mapping.columns.is_empty()
+            && (person.identifiers.iter()).all(|identifier| identifier.r#type == "email")
+        {
+            person.identifier_error.get_or_insert(NO_PHONE_FIELD);
+        }
+        Ok(row)
     }
 }
 

@@ -12,10 +12,10 @@ use refrain_domain::escaped;
 use self::{
     json_lines::JsonLinesReader,
     row::{RowLayout, parse_row},
-    row_format::ADDED_COLUMNS,
+    row_format::{DENIED_COLUMNS, REJECTED_COLUMNS},
 };
 pub use self::{
-    row::{Person, ScrubRow},
+    row::{Person, RawRow, ScrubRow},
     row_format::RowFormat,
 };
 use super::{
@@ -24,12 +24,13 @@ use super::{
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{Survey, candidate_columns, check_entries, country_column, named_columns},
+    mapping::{Survey, candidate_columns, check_entries, missing_phone, named_columns},
     records::{BYTE_ORDER_MARK, Record, Records},
     source::{Cancellation, Source, SourceFormat},
 };
 
-/// A reader for a list to be scrubbed. It uses only the parts of a mapping that locate identifiers.
+/// A reader for a list to be scrubbed. It uses only the purpose of a mapping and the parts that
+/// locate identifiers.
 pub struct ScrubReader {
     rows: Rows,
     row_format: RowFormat,
@@ -51,6 +52,8 @@ pub struct Preamble {
     pub original: Vec<u8>,
     /// The preamble with two column names appended to the header. Written before the denied rows.
     pub with_added_columns: Vec<u8>,
+    /// The same for the rejected rows.
+    pub with_rejection_columns: Vec<u8>,
     /// The lines that precede the first data row and appear to contain an identifier. They are
     /// omitted from both the allowed and the denied output.
     pub rows: Vec<ScrubRow>,
@@ -186,12 +189,10 @@ fn locate_identifiers(
     if !columns.iter().any(|column| column.1.is_identifier()) {
         return Err(TableError::invalid(NO_IDENTIFIER_COLUMN));
     }
-    Ok(RowLayout {
-        country_column: country_column(names, &columns, mapping),
-        columns,
-        width: names.len(),
-        region: mapping.region,
-    })
+    match missing_phone((names, &sample), &columns, mapping, true) {
+        Some(question) => Err(question.into()),
+        None => Ok(RowLayout::new(names, columns, mapping)),
+    }
 }
 
 fn describe(layout: &RowLayout, names: &[String]) -> String {
@@ -224,6 +225,7 @@ impl Preamble {
         Self {
             original: bom.to_vec(),
             with_added_columns: bom.to_vec(),
+            with_rejection_columns: bom.to_vec(),
             rows: Vec::new(),
         }
     }
@@ -237,17 +239,14 @@ impl Preamble {
             } else if is_comment(&record.fields[0]) && !is_address(&record.fields[0]) {
                 self.rows.push(ScrubRow::Comment);
             } else {
-                self.rows
-                    .push(ScrubRow::rejected(record.line, ROW_ABOVE_FIRST));
+                self.rows.push(ScrubRow::rejected(record, ROW_ABOVE_FIRST));
             }
         }
-        if let Some(Record { raw, fields, .. }) = header {
-            self.with_added_columns.extend(row_format.append_cells(
-                &raw,
-                fields.len(),
-                ADDED_COLUMNS,
-            ));
-            self.original.extend(raw);
+        if let Some(header) = header.map(RawRow::from) {
+            let append = |names: [&str; 2]| row_format.append_cells(&header, names, names);
+            self.with_added_columns.extend(append(DENIED_COLUMNS));
+            self.with_rejection_columns.extend(append(REJECTED_COLUMNS));
+            self.original.extend(header.bytes);
         }
     }
 }

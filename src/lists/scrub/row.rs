@@ -5,16 +5,17 @@ use refrain_domain::Region;
 use refrain_proto::v1::Identifier;
 
 use crate::{
-    ROW_TOO_LONG, RejectedRow, RowError,
+    Mapping, ROW_TOO_LONG, RejectedRow, RowError, SuppressionList,
     cell::{cell, is_comment, unwrap_cell},
-    columns::{ColumnKind, is_placeholder},
+    columns::{ColumnKind, is_phone_name, is_placeholder},
     fillers::Filler,
     identifiers::{
         GUESSED_ENCODING, by_value, detect_cell_type, is_address, may_be_identifier, parse_cell,
-        parse_value, push_unique,
+        parse_value, push_unique, resembles_number,
     },
+    mapping::{country_column, needs_phone},
     normalize::normalized,
-    phones::{self, Countries, UNKNOWN_COUNTRY},
+    phones::{self, Countries, NO_COUNTRY, UNKNOWN_COUNTRY},
     records::Record,
 };
 
@@ -22,7 +23,7 @@ use crate::{
 pub enum ScrubRow {
     Person(Person),
     /// A row whose identifiers could not be determined.
-    Rejected(RejectedRow),
+    Rejected(RejectedRow, RawRow),
     /// A comment line.
     Comment,
 }
@@ -36,15 +37,43 @@ pub struct Person {
     /// allowed: the invalid identifier cannot be checked, and the person may have opted out under
     /// it.
     pub identifier_error: Option<&'static str>,
-    /// The row's original bytes.
-    pub raw: Vec<u8>,
+    /// Whether the person is in a suppression file.
+    pub is_suppressed: bool,
+    /// Whether a phone number is outside the known ranges of its country.
+    pub has_new_range: bool,
+    pub raw: RawRow,
+}
+
+impl Person {
+    /// Compares the person with a suppression list. A row that cannot be compared is never allowed.
+    pub fn look_up(&mut self, list: &SuppressionList) {
+        match list.contains(&self.identifiers) {
+            Ok(is_listed) => self.is_suppressed = is_listed,
+            Err(error) => self.identifier_error = self.identifier_error.or(Some(error)),
+        }
+    }
+}
+
+/// A row as it appears in the input.
+#[derive(Debug, Default, PartialEq)]
+pub struct RawRow {
+    pub bytes: Vec<u8>,
     /// Number of fields in the row.
     pub fields: usize,
 }
 
+impl From<Record> for RawRow {
+    fn from(record: Record) -> Self {
+        Self {
+            fields: record.fields.len(),
+            bytes: record.raw,
+        }
+    }
+}
+
 impl ScrubRow {
-    pub(super) fn rejected(line: u64, error: RowError) -> Self {
-        Self::Rejected(RejectedRow::new(line, error))
+    pub(super) fn rejected(record: Record, error: RowError) -> Self {
+        Self::Rejected(RejectedRow::new(record.line, error), record.into())
     }
 }
 
@@ -56,21 +85,39 @@ pub struct RowLayout {
     pub width: usize,
     pub country_column: Option<usize>,
     pub region: Option<Region>,
+    is_region_implied: bool,
+    /// If the purpose is about calls or texts, whether each column is named like one with phone
+    /// numbers. Otherwise empty.
+    pub phone_names: Vec<bool>,
+}
+
+impl RowLayout {
+    pub fn new(names: &[String], columns: Vec<(usize, ColumnKind)>, mapping: &Mapping) -> Self {
+        let is_for_phones = mapping.purposes.iter().any(|purpose| needs_phone(purpose));
+        let phone_names = names.iter().take_while(|_| is_for_phones);
+        Self {
+            country_column: country_column(names, &columns, mapping),
+            columns,
+            width: names.len(),
+            region: mapping.region,
+            is_region_implied: mapping.is_region_implied,
+            phone_names: phone_names.map(|name| is_phone_name(name)).collect(),
+        }
+    }
 }
 
 /// Extracts the identifiers from a record.
 pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
     let (columns, width) = (&layout.columns, layout.width);
-    let rejected = |error| ScrubRow::rejected(record.line, error);
     if record.is_too_long {
-        return rejected(ROW_TOO_LONG);
+        return ScrubRow::rejected(record, ROW_TOO_LONG);
     }
     if record.has_unclosed_quote {
         // Reject the row. Another CSV parser might treat the following lines as part of this row,
         // and would then see data that differs from the data that was checked.
         let error = "a quoted field has no closing quotation mark, or has extra text after the \
             closing quotation mark";
-        return rejected(("ROW_QUOTE_OPEN", error));
+        return ScrubRow::rejected(record, ("ROW_QUOTE_OPEN", error));
     }
     let country = layout
         .country_column
@@ -79,27 +126,33 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
         countries: Countries::new(country, layout.region),
         ..IdentifierCollector::default()
     };
+    collector.countries.is_default_implied = layout.is_region_implied;
     collector.scan_identifier_columns(columns, &record);
     let has_column = columns.iter().any(|column| column.1.is_identifier());
     if !collector.identifiers.is_empty() || collector.identifier_error.is_some() || !has_column {
         collector.scan_other_columns(columns, width, &record);
+        collector.find_unchecked_numbers(layout, &record);
     }
     match (collector.identifiers.len(), collector.identifier_error) {
-        (0, Some(error)) => rejected(("IDENTIFIER_INVALID", error)),
+        (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
         (0, None) if record.fields.first().is_some_and(|field| is_comment(field)) => {
             ScrubRow::Comment
         }
-        (0, None) => rejected(("ROW_WITHOUT_IDENTIFIER", "the line has no identifier")),
+        (0, None) => ScrubRow::rejected(
+            record,
+            ("ROW_WITHOUT_IDENTIFIER", "the line has no identifier"),
+        ),
         (1..=MAX_IDENTIFIERS, identifier_error) => ScrubRow::Person(Person {
             line: record.line,
             identifiers: collector.identifiers,
             identifier_error,
-            fields: record.fields.len(),
-            raw: record.raw,
+            is_suppressed: false,
+            has_new_range: collector.has_new_range,
+            raw: record.into(),
         }),
         _ => {
             let error = "the line has more than 16 identifiers";
-            rejected(("TOO_MANY_IDENTIFIERS", error))
+            ScrubRow::rejected(record, ("TOO_MANY_IDENTIFIERS", error))
         }
     }
 }
@@ -109,6 +162,7 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
 struct IdentifierCollector {
     identifiers: Vec<Identifier>,
     identifier_error: Option<&'static str>,
+    has_new_range: bool,
     countries: Countries,
 }
 
@@ -134,6 +188,7 @@ impl IdentifierCollector {
                     }
                     Err(error) => self.identifier_error = Some(error),
                 }
+                self.has_new_range |= parsed.is_new_range;
                 if parsed.has_unknown_country {
                     self.identifier_error = Some(UNKNOWN_COUNTRY);
                 }
@@ -225,6 +280,26 @@ impl IdentifierCollector {
                 }
                 _ => self.scan_free_text(text),
             }
+        }
+    }
+
+    /// In a list for calls or texts that has no country, flags a national number in a column
+    /// without a type. The number may be dialed, but it cannot be checked.
+    fn find_unchecked_numbers(&mut self, layout: &RowLayout, record: &Record) {
+        let mut cells = layout
+            .phone_names
+            .iter()
+            .take(record.fields.len())
+            .enumerate();
+        let is_unchecked = |(index, is_named): (usize, &bool)| {
+            let text = cell(&record.fields, index);
+            resembles_number(text)
+                && (*is_named || phones::has_phone_format(text))
+                && layout.columns.iter().all(|column| column.0 != index)
+                && detect_cell_type(text, None).is_none()
+        };
+        if self.countries.iter().next().is_none() && cells.any(is_unchecked) {
+            self.identifier_error = Some(NO_COUNTRY);
         }
     }
 

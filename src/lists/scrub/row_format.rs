@@ -3,8 +3,11 @@
 use encoding_rs::{Encoding, UTF_16BE};
 use serde_json::json;
 
-/// Names of the appended columns.
-pub const ADDED_COLUMNS: [&str; 2] = ["refrain_reason", "refrain_decided"];
+use super::RawRow;
+
+/// Names of the columns that are appended to denied and to rejected rows.
+pub const DENIED_COLUMNS: [&str; 2] = ["refrain_reason", "refrain_decided"];
+pub const REJECTED_COLUMNS: [&str; 2] = ["refrain_reason", "refrain_line"];
 
 /// The format in which a list's rows are written.
 #[derive(Debug, Clone, Copy)]
@@ -20,15 +23,40 @@ pub enum RowFormat {
 }
 
 impl RowFormat {
-    /// Appends two cells to the unparsed row `raw`. `fields` is the number of fields that the row
-    /// already has. The new cells must be ASCII, so that they are valid in the row's encoding.
-    pub fn append_cells(self, raw: &[u8], fields: usize, added: [&str; 2]) -> Vec<u8> {
+    /// Appends the reason for a denial and the details of the decision to a row.
+    pub fn denied(self, row: &RawRow, reason: &str, decided: &str) -> Vec<u8> {
+        self.append_cells(row, DENIED_COLUMNS, [reason, decided])
+    }
+
+    /// Appends the reason for a rejection and the line number to a row.
+    pub fn rejected(self, row: &RawRow, message: &str, line: u64) -> Vec<u8> {
+        if matches!(self, Self::JsonLines) && !row.bytes.trim_ascii().ends_with(b"}") {
+            return row.bytes.clone();
+        }
+        // Without a header, the message is scanned for identifiers when the row is scrubbed again.
+        let message = message.replace("`@`", "an at sign");
+        let message = message.replace(|c: char| !c.is_ascii() || "@+".contains(c), "");
+        let mut row = self.append_cells(row, REJECTED_COLUMNS, [&message, &line.to_string()]);
+        // A line that was too long is not kept, so it lacks its line ending.
+        if let Self::Delimited { utf_16, .. } = self
+            && ![b"\n", b"\r"]
+                .iter()
+                .any(|end| row.ends_with(&encoded(*end, utf_16)))
+        {
+            row.extend(encoded(b"\n", utf_16));
+        }
+        row
+    }
+
+    /// Appends two cells to a row. They must be ASCII, so that they are valid in its encoding.
+    pub(super) fn append_cells(self, row: &RawRow, names: [&str; 2], added: [&str; 2]) -> Vec<u8> {
+        let (raw, fields) = (&row.bytes[..], row.fields);
         match self {
             Self::JsonLines => {
                 let end = raw.iter().rposition(|byte| *byte == b'}');
                 let (object, end) = raw.split_at(end.unwrap_or(raw.len()));
                 let [reason, decided] = added.map(|value| json!(value));
-                let [first, second] = ADDED_COLUMNS;
+                let [first, second] = names;
                 let suffix = format!(",\"{first}\":{reason},\"{second}\":{decided}");
                 [object, suffix.as_bytes(), end].concat()
             }

@@ -52,8 +52,8 @@ fn scrub_outputs(text: &[u8]) -> (Vec<u8>, Vec<u8>) {
         let ScrubRow::Person(person) = row else {
             panic!("{row:?}");
         };
-        allowed.extend(&person.raw);
-        denied.extend(form.append_cells(&person.raw, person.fields, ["WHY", "when"]));
+        allowed.extend(&person.raw.bytes);
+        denied.extend(form.denied(&person.raw, "WHY", "when"));
     }
     (allowed, denied)
 }
@@ -133,7 +133,11 @@ fn added_cells_pad_short_rows_and_follow_long_rows() {
         width: 1,
         utf_16: None,
     };
-    assert_eq!(form.append_cells(b"a\n", 1, ["b c", "d"]), b"a \"b c\" d\n");
+    let row = RawRow {
+        bytes: b"a\n".to_vec(),
+        fields: 1,
+    };
+    assert_eq!(form.denied(&row, "b c", "d"), b"a \"b c\" d\n");
 }
 
 #[test]
@@ -276,7 +280,7 @@ fn invalid_rows_are_rejected_with_line_numbers() {
     ] {
         let found = rows(&mut open(text.as_bytes()));
         let found = found.iter().map(|row| match row {
-            ScrubRow::Rejected(rejected) => format!("{} {}", rejected.line, rejected.reason),
+            ScrubRow::Rejected(rejected, _) => format!("{} {}", rejected.line, rejected.reason),
             ScrubRow::Comment => "comment".to_owned(),
             ScrubRow::Person(person) => identifier_values(person).0.concat(),
         });
@@ -296,7 +300,7 @@ fn preamble_lines_with_identifiers_are_omitted_from_output() {
     assert!(
         matches!(
             &preamble.rows[..],
-            [ScrubRow::Rejected(rejected), ScrubRow::Comment] if rejected.line == 1
+            [ScrubRow::Rejected(rejected, _), ScrubRow::Comment] if rejected.line == 1
         ),
         "{:?}",
         preamble.rows
@@ -308,7 +312,7 @@ fn preamble_lines_with_identifiers_are_omitted_from_output() {
     let text = format!("# a comment\n{line}{line}");
     let mut reader = open(text.as_bytes());
     assert_eq!(reader.preamble().original, b"# a comment\n");
-    let is_rejected = |row: &ScrubRow| matches!(row, ScrubRow::Rejected(_));
+    let is_rejected = |row: &ScrubRow| matches!(row, ScrubRow::Rejected(..));
     assert!(rows(&mut reader).iter().all(is_rejected));
     // Dates and counts in the preamble are not identifiers.
     let text = b"Date;2026-12-22;22.12.2026 10:00\nRows;1\nwho;why\nada@example.com;spam\n";
@@ -355,7 +359,7 @@ fn columns_can_be_mapped_and_ignored() {
     assert!(open(table, &[("email", "Mail")]).is_err());
     let row = open(object, &[("email", "Mail")]).unwrap().next().unwrap();
     assert!(
-        matches!(row, Some(ScrubRow::Rejected(rejected)) if rejected.reason == "ROW_WITHOUT_COLUMN")
+        matches!(row, Some(ScrubRow::Rejected(rejected, _)) if rejected.reason == "ROW_WITHOUT_COLUMN")
     );
 }
 

@@ -75,7 +75,7 @@ pub fn select_member(
 }
 
 fn ask(names: &[String]) -> TableError {
-    TableError::Ambiguous(Question::Part {
+    TableError::from(Question::Part {
         part: Part::Member,
         names: names.to_vec(),
     })
@@ -87,6 +87,16 @@ pub fn member_names(zip: &Zip) -> Result<Vec<String>, TableError> {
     names
         .map(|name| Ok(name.map_err(unreadable)?.into_owned()))
         .collect()
+}
+
+/// Returns the names of the members that could be lists.
+pub fn data_members(zip: &Zip) -> Result<Vec<String>, TableError> {
+    let mut names = member_names(zip)?;
+    names.retain(|name| is_data(name));
+    if names.len() > MAX_INSPECTED_MEMBERS {
+        return Err(ask(&names));
+    }
+    Ok(names)
 }
 
 /// Returns false for directories and for the metadata files that macOS adds.

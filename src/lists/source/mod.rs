@@ -27,7 +27,7 @@ use self::{
 pub use super::layout::SourceFormat;
 use super::{
     Mapping, Part, Question, TableError,
-    columns::{name_words, simplified},
+    columns::{has_word, name_words, simplified},
     identifiers::{detect_type, may_be_identifier},
     layout::Layout,
     mapping::words::Word,
@@ -154,6 +154,10 @@ pub struct Source {
     pub was_packed: bool,
     /// Messages for the user about the sheets and archive members that were read or skipped.
     pub notes: Vec<String>,
+    /// Whether the list is a sheet or an archive member whose name says that it has opt-outs.
+    pub is_named_opt_outs: bool,
+    /// Whether the file has other sheets or members, which are not read.
+    pub has_skipped_parts: bool,
 }
 
 impl Source {
@@ -172,6 +176,27 @@ impl Source {
         )))
     }
 
+    /// Unpacks every member of a ZIP archive, with its name, or else the only list in `input`.
+    pub fn open_all(mut input: Input) -> Result<Vec<(Option<String>, Self)>, TableError> {
+        if matches!(input.content.file_type()?, FileType::Zip) {
+            let stored = input.content.into_stored(&input.budget)?;
+            let zip = archive::open(stored.clone())?;
+            input.content = Content::Stored(stored);
+            if !workbook::is_workbook(&zip) {
+                let open = |name: String| {
+                    let mapping = Mapping {
+                        member: Some(name.clone()),
+                        ..Mapping::default()
+                    };
+                    let source = archive::select_member(zip.clone(), &input.budget, &mapping, 1)?;
+                    Ok((Some(name), source))
+                };
+                return archive::data_members(&zip)?.into_iter().map(open).collect();
+            }
+        }
+        Ok(vec![(None, Self::open(input, &Mapping::default())?)])
+    }
+
     fn new(content: Content, budget: &Budget, format: SourceFormat) -> Self {
         Self {
             content,
@@ -179,6 +204,8 @@ impl Source {
             format,
             was_packed: false,
             notes: Vec::new(),
+            is_named_opt_outs: false,
+            has_skipped_parts: false,
         }
     }
 
@@ -274,6 +301,12 @@ fn is_subscriber_list(name: &str) -> bool {
     words.iter().any(is_subscribed) && !is_opt_out_list(name)
 }
 
+/// Returns whether a title or a name says that a list has opt-outs and nobody else.
+pub fn has_only_opt_outs(title: &str) -> bool {
+    is_opt_out_list(title)
+        && !has_word(title, "active incl including non status subscribed without")
+}
+
 fn is_opt_out_list(name: &str) -> bool {
     let is_opt_out =
         |word: &str| matches!(Word::of(word), Word::OptOut | Word::Ended | Word::Bounce);
@@ -314,6 +347,8 @@ fn select_part(
             Err(Question::Part { part, names }.into())
         }
         (Some(mut source), [name]) => {
+            source.is_named_opt_outs |= has_only_opt_outs(name);
+            source.has_skipped_parts |= !skipped.is_empty() || !hidden.is_empty();
             if part == Part::Member || !skipped.is_empty() {
                 source
                     .notes

@@ -56,3 +56,43 @@ fn selected_column_replaces_that_of_the_export() {
     let columns = &table.mapping().columns;
     assert_eq!((columns.get("From"), &*columns["To"]), (None, "phone"));
 }
+
+/// Renames a column in the sample of an export. In JSON, it renames the last part of the path.
+fn renamed(sample: &str, column: &str, word: &str) -> String {
+    if sample.starts_with(['[', '{']) {
+        let field = column.rsplit('.').next().unwrap();
+        return sample.replace(&format!("\"{field}\":"), &format!("\"{word}\":"));
+    }
+    let (header, rows) = sample.split_once('\n').unwrap();
+    let names = header
+        .split(',')
+        .map(|name| if name == column { word } else { name });
+    format!("{}\n{rows}", names.collect::<Vec<_>>().join(","))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    #[test]
+    fn renamed_deciding_column_gives_the_same_people_or_a_question(word in "[Qq][xz][a-z]{2,8}") {
+        let mut faults = Vec::new();
+        for export in &*EXPORTS {
+            let rules = export.mapping.rules.iter().map(|rule| &rule.column);
+            for column in rules.chain(export.mapping.only_if.keys()) {
+                let text = renamed(&export.sample, column, &word);
+                for (purpose, expected) in &export.expect {
+                    let mapping = options(&[purpose]);
+                    if !examine(input(&text), &mapping).1.is_empty() {
+                        continue;
+                    }
+                    let rows = opted_out(&text, &mapping);
+                    let is_expected = |(row, value): (&String, &String)| row.contains(value);
+                    if rows.len() != expected.len() || !rows.iter().zip(expected).all(is_expected) {
+                        faults.push(format!("{}, {column}, {purpose}: {rows:?}", export.name));
+                    }
+                }
+            }
+        }
+        prop_assert!(faults.is_empty(), "{:#?}", faults);
+    }
+}

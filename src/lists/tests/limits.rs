@@ -112,7 +112,7 @@ fn json_with_long_keys_or_many_fields_is_bounded() {
     let (key, items) = ("k".repeat(30_000), joined(10_000, |_| "1".to_owned()));
     let line = format!(r#"{{"email":"a@example.com","{key}":[{items}]}}"#);
     let row = ScrubReader::open(input(line), &options).unwrap().next();
-    assert!(matches!(row, Ok(Some(ScrubRow::Rejected(_)))));
+    assert!(matches!(row, Ok(Some(ScrubRow::Rejected(..)))));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn number_with_unknown_country_is_not_linked() {
 #[test]
 fn order_number_with_unknown_country_is_allowed() {
     let text = "email,order,country\na@example.com,1002345678,Other\n";
-    assert_eq!(scrubbed(text, &mapping(SMS, "region = 'US'")).len(), 1);
+    assert_eq!(scrubbed(text, &mapping(EMAIL, "region = 'US'")).len(), 1);
 }
 
 #[test]

@@ -2,12 +2,14 @@
 
 mod exports;
 mod formats;
+mod guards;
 mod identifiers;
 mod limits;
 mod losses;
 mod packed;
 mod properties;
 mod selection;
+mod suppress;
 mod times;
 
 use proptest::{collection::vec, prelude::*};
@@ -23,6 +25,9 @@ use super::{
 
 const EMAIL: &str = "marketing.email";
 const SMS: &str = "marketing.sms";
+
+/// Confirms that a list for texts identifies people by email address.
+const BY_EMAIL: &str = "columns = { email = 'email' }";
 
 fn options(purposes: &[&str]) -> Mapping {
     Mapping {
@@ -51,20 +56,49 @@ fn error(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
         .to_string()
 }
 
-/// Returns the question about a file, followed by the flags that answer it.
+/// Returns the lines of a list, and the questions that it raises.
 #[track_caller]
-fn question(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
-    match open(text, mapping) {
-        Err(TableError::Ambiguous(question)) => {
-            format!("{question}\n{}", question.flags().join("\n"))
+fn examine(input: Input, mapping: &Mapping) -> (Vec<Line>, Vec<Question>) {
+    let mut lines = Vec::new();
+    let result = Table::open(input, mapping).and_then(|mut table| {
+        while let Some(line) = table.next()? {
+            lines.push(line);
         }
+        Ok(())
+    });
+    match result {
+        Ok(()) => (lines, Vec::new()),
+        Err(TableError::Ambiguous(questions)) => (lines, questions),
         Err(error) => panic!("{error}"),
-        Ok(table) => panic!("no question:\n{}", table.mapping()),
     }
 }
 
+/// Returns the questions about a file, each followed by the flags that answer it.
+#[track_caller]
+fn question(text: impl AsRef<[u8]>, mapping: &Mapping) -> String {
+    let (_, questions) = examine(input(&text), mapping);
+    assert!(
+        !questions.is_empty(),
+        "no question:\n{}",
+        String::from_utf8_lossy(text.as_ref())
+    );
+    let describe = |question: &Question| format!("{question}\n{}\n", question.flags().join("\n"));
+    questions.iter().map(describe).collect()
+}
+
+/// Builds a list from a header and rows without their first column, which holds `a@example.com`,
+/// `b@example.com` and so on.
+fn list(header: &str, rows: &[&str]) -> String {
+    let rows = ('a'..)
+        .zip(rows)
+        .map(|(name, row)| format!("{name}@example.com,{row}\n"));
+    std::iter::once(format!("email,{header}\n"))
+        .chain(rows)
+        .collect()
+}
+
 fn read_all(mut table: Table) -> Vec<Line> {
-    std::iter::from_fn(|| table.next().unwrap()).collect()
+    std::iter::from_fn(|| table.next().unwrap_or_else(|error| panic!("{error}"))).collect()
 }
 
 fn read(text: &[u8], purposes: &[&str]) -> Vec<Line> {

@@ -112,10 +112,11 @@ fn render(columns: &Columns, rows: impl IntoIterator<Item = usize>) -> String {
     std::iter::once(0).chain(rows).map(line).collect()
 }
 
-/// Returns each identifier and purpose that is opted out, or `None` if the import does not start.
+/// Returns each identifier and purpose that is opted out, or `None` if the import does not succeed.
 fn outcome(text: &str, mapping: &Mapping) -> Option<BTreeSet<(String, String)>> {
     let mut found = BTreeSet::new();
-    for line in read_all(open(text, mapping).ok()?) {
+    let mut table = open(text, mapping).ok()?;
+    while let Some(line) = table.next().ok()? {
         if let Line::Row(_, row, _) = line {
             for identifier in &row.identifiers {
                 found.extend(
@@ -159,12 +160,11 @@ proptest! {
     fn scrub_allows_no_row_that_was_imported(columns in list(), mut mapping in settings()) {
         let text = render(&columns, 1..=ROWS);
         mapping.all_rows = true;
-        let Ok(table) = open(&text, &mapping) else {
+        let (Ok(_), Ok(mut reader)) = (open(&text, &mapping), ScrubReader::open(input(&text), &mapping)) else {
             return Ok(());
         };
-        let mut reader = ScrubReader::open(input(&text), &mapping).unwrap();
         let checked: Vec<ScrubRow> = std::iter::from_fn(|| reader.next().unwrap()).collect();
-        for line in read_all(table) {
+        for line in examine(input(&text), &mapping).0 {
             let Line::Row(line, row, _) = line else { continue };
             let is_allowed = |checked: &ScrubRow| {
                 matches!(checked, ScrubRow::Person(person) if person.line == line
@@ -178,7 +178,8 @@ proptest! {
     #[test]
     fn saved_mapping_gives_the_same_result(columns in list(), mapping in settings()) {
         let text = render(&columns, 1..=ROWS);
-        if let Ok(table) = open(&text, &mapping) {
+        if outcome(&text, &mapping).is_some() {
+            let table = open(&text, &mapping).unwrap();
             let saved = Mapping::parse(&table.mapping().to_string()).unwrap();
             prop_assert_eq!(outcome(&text, &mapping), outcome(&text, &saved), "{}\n{}", text, saved);
         }

@@ -4,17 +4,6 @@ use std::io::Cursor;
 
 use super::*;
 
-/// Builds a list from a header and rows without their first column, which holds `a@example.com`,
-/// `b@example.com` and so on.
-fn list(header: &str, rows: &[&str]) -> String {
-    let rows = ('a'..)
-        .zip(rows)
-        .map(|(name, row)| format!("{name}@example.com,{row}\n"));
-    std::iter::once(format!("email,{header}\n"))
-        .chain(rows)
-        .collect()
-}
-
 #[test]
 fn unambiguous_columns_select_rows() {
     let cases: &[(&str, &[&str], &str)] = &[
@@ -245,14 +234,22 @@ fn columns_apply_only_to_their_own_purpose() {
         ("newsletter", "bd"),
         ("sale", "abcd"),
     ] {
-        assert_eq!(initials(&shop, &options(&[purpose])), expected, "{purpose}");
+        assert_eq!(
+            initials(&shop, &mapping(purpose, BY_EMAIL)),
+            expected,
+            "{purpose}"
+        );
     }
     let purposes = |requested: &[&str]| {
         let of_row = |line| match line {
             Line::Row(_, row, _) => row.purposes.join(" "),
             _ => String::new(),
         };
-        read(shop.as_bytes(), requested)
+        let mapping = Mapping {
+            purposes: options(requested).purposes,
+            ..mapping(SMS, BY_EMAIL)
+        };
+        read_all(open(&shop, &mapping).unwrap())
             .into_iter()
             .map(of_row)
             .collect::<Vec<_>>()
@@ -359,28 +356,23 @@ fn whole_file_is_examined_before_the_first_row() {
     assert_eq!(initials(&text, &options(&[EMAIL])), "a");
     assert!(question(format!("{text}b@example.com,odd\n"), &options(&[EMAIL])).contains("`odd`"));
     // A stream offers only its beginning, in which `Active` could mean either.
-    let stream = Table::open(Input::stream(Cursor::new(text)), &options(&[EMAIL]));
-    assert!(matches!(stream, Err(TableError::Ambiguous(_))));
+    let (_, questions) = examine(Input::stream(Cursor::new(text)), &options(&[EMAIL]));
+    assert!(questions[0].to_string().contains("`Active`"));
 }
 
 #[test]
-fn stream_stops_at_first_value_outside_the_mapping() {
+fn stream_holds_back_only_the_rows_outside_the_mapping() {
     let rows = (0..4_000).map(|number| format!("p{number}@example.com,subscribed\n"));
     let text = format!(
         "email,status\n{}a@example.com,cleaned\nb@example.com,odd\nc@example.com,cleaned\n",
         rows.collect::<String>()
     );
-    let mut table = Table::open(Input::stream(Cursor::new(text)), &options(&[EMAIL])).unwrap();
-    let mut imported = Vec::new();
-    let error = loop {
-        match table.next() {
-            Ok(Some(Line::Row(line, ..))) => imported.push(line),
-            Ok(line) => assert!(line.is_some()),
-            Err(error) => break error.to_string(),
-        }
-    };
-    assert_eq!(imported, [4_002]);
-    assert!(error.contains("`odd`"), "{error}");
+    let (lines, questions) = examine(Input::stream(Cursor::new(text)), &options(&[EMAIL]));
+    assert!(matches!(
+        lines[4_000..],
+        [Line::Row(..), Line::Remark(_, Remark::Held), Line::Row(..)]
+    ));
+    assert!(questions[0].to_string().contains("`odd`"), "{questions:?}");
 }
 
 #[test]

@@ -10,8 +10,12 @@ use refrain_auth::{Permission, Requirements};
 use refrain_base::limits;
 use refrain_domain::PurposeName;
 use refrain_formats::labels::{group_digits, pluralize};
-use refrain_lists::{Line, Mapping, RejectedRow, Remark, Table, list_name};
-use refrain_proto::v1::{ImportHeader, ImportRefusal, ImportRow, ImportRows, identifier::Form};
+use refrain_lists::{
+    Line, Mapping, Question, RejectedRow, Remark, Table, TableError, Tally, csv_line, list_name,
+};
+use refrain_proto::v1::{
+    ImportHeader, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRows, identifier::Form,
+};
 
 use super::{
     question,
@@ -43,7 +47,10 @@ pub async fn handle(visitor: Visitor, request: Request) -> Response {
 struct ImportSummary {
     mapping: Mapping,
     columns: Markup,
+    /// Number of lines to import, and of the rows that they are sent as.
     usable: u64,
+    rows: u64,
+    date_question: Option<Question>,
     preview: Vec<(u64, ImportRow)>,
     /// For each distinct warning, the first line on which it occurs and the total number of
     /// occurrences.
@@ -60,7 +67,8 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     };
     let summary = upload.blocking(|form| {
         let mapping = form.mapping()?;
-        summarize(form.open(Table::open, &mapping)?, mapping, authorize)
+        let table = form.open(Table::open, &mapping)?;
+        summarize(table, mapping, form.requests_import(), authorize)
     });
     let summary = summary.await?;
     if upload.form.requests_import() {
@@ -87,7 +95,10 @@ fn preview(summary: &ImportSummary) -> Markup {
         @if summary.usable > 0 {
             (table("Row preview", &["Line", "Identifiers", "Purposes"], rows))
         }
-        (question::answers(&summary.mapping))
+        @match &summary.date_question {
+            Some(dates) => (question::inputs(std::slice::from_ref(dates), &summary.mapping)),
+            None => (question::answers(&summary.mapping)),
+        }
     }
 }
 
@@ -116,29 +127,45 @@ fn identifiers_cell(row: &ImportRow) -> Markup {
     )
 }
 
-/// Validates every row. `authorize` is called for each purpose that the rows name.
+/// Validates every row, and fails with a form if the list raises questions. `authorize` is called
+/// for each purpose that the rows name.
 fn summarize(
     mut table: Table,
     mapping: Mapping,
+    is_import: bool,
     authorize: impl Fn(&PurposeName) -> Result<(), Failure>,
 ) -> Result<ImportSummary, UploadError> {
     let columns = html! {
         @for note in table.notes() { p { (with_code_spans(&capitalize(&note))) "." } }
         details { summary { "Mapping" } pre { (table.mapping().to_string()) } }
     };
+    let added = ["refrain_line", "refrain_reason"].map(str::to_owned);
+    // The byte order mark lets spreadsheet applications detect UTF-8.
+    let header = format!(
+        "\u{feff}{}",
+        csv_line(added.into_iter().chain(table.header()))
+    );
     let mut summary = ImportSummary {
         mapping,
         columns,
         usable: 0,
+        rows: 0,
+        date_question: table.date_question(),
         preview: Vec::new(),
         remarks: BTreeMap::new(),
-        rejections: RejectedRows::new(table.names()),
+        rejections: RejectedRows::new("refused.csv".to_owned(), header.into_bytes()),
     };
     let mut authorized = HashSet::new();
-    while let Some(line) = table.next().map_err(invalid_file)? {
+    let mut questions = loop {
+        let line = match table.next() {
+            Ok(Some(line)) => line,
+            Ok(None) => break Vec::new(),
+            Err(TableError::Ambiguous(questions)) => break questions,
+            Err(error) => return Err(invalid_file(error)),
+        };
         let (line, remarks) = match line {
             Line::Rejected(rejected) => {
-                summary.rejections.add(rejected, table.cells());
+                summary.reject(rejected, table.cells());
                 continue;
             }
             Line::Remark(line, remark) => (line, vec![remark]),
@@ -154,7 +181,8 @@ fn summarize(
                         }
                     }
                 }
-                summary.usable += 1;
+                summary.rows += 1;
+                summary.usable += u64::from(remarks != [Remark::Unlinked]);
                 if summary.preview.len() < PREVIEW_ROWS {
                     summary.preview.push((line, row));
                 }
@@ -162,24 +190,55 @@ fn summarize(
             }
         };
         for remark in remarks {
-            let message = match remark {
-                Remark::Comment => "skipped because the line is a comment".to_owned(),
-                Remark::Unlinked => "an identifier may belong to someone else, so it is imported separately from the rest of the row".to_owned(),
-                Remark::NotOptedOut => "skipped because the row is not an opt-out".to_owned(),
-                Remark::UnusableTime(reason) => {
-                    format!(
-                        "the timestamp is invalid ({reason}), so the time of the import is used \
-                         instead, which overrides any newer consent"
-                    )
-                }
-                Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => {
-                    format!("some of the row's identifiers might not be opted out ({reason})")
-                }
-            };
-            summary.remarks.entry(message).or_insert((line, 0)).1 += 1;
+            summary
+                .remarks
+                .entry(describe(remark))
+                .or_insert((line, 0))
+                .1 += 1;
+        }
+    };
+    // The dates of a known format are left unread on purpose, so they are only offered.
+    if !table.is_known_format() && (is_import || !questions.is_empty()) {
+        questions.extend(summary.date_question.clone());
+    }
+    if questions.is_empty() {
+        return Ok(summary);
+    }
+    Err(UploadError(question::render(&questions, &summary.mapping)))
+}
+
+impl ImportSummary {
+    fn reject(&mut self, rejected: RejectedRow, cells: &[String]) {
+        let line = rejected.line.to_string();
+        self.rejections.add(rejected, |reason| {
+            let cells = cells.iter().map(String::as_str);
+            csv_line([&*line, reason].into_iter().chain(cells)).into_bytes()
+        });
+    }
+}
+
+fn describe(remark: Remark) -> String {
+    match remark {
+        Remark::Comment => "skipped because the line is a comment".to_owned(),
+        Remark::Unlinked => "an identifier may belong to someone else, so it is imported \
+            separately from the rest of the row"
+            .to_owned(),
+        Remark::NotOptedOut | Remark::Held => {
+            "skipped because the row is not an opt-out".to_owned()
+        }
+        Remark::NewRange => {
+            "a phone number is in no known range, but was accepted because it fits \
+            the country's general pattern"
+                .to_owned()
+        }
+        Remark::UnusableTime(reason) => format!(
+            "the timestamp is invalid ({reason}), so the time of the import is used instead, which \
+             overrides any newer consent"
+        ),
+        Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => {
+            format!("some of the row's identifiers might not be opted out ({reason})")
         }
     }
-    Ok(summary)
 }
 
 /// The second pass over a file.
@@ -192,24 +251,38 @@ struct Batches {
     lines: Vec<(u64, Vec<String>)>,
     /// Number of rows before the current batch.
     sent: u64,
+    /// Number of accepted lines.
     accepted: u64,
+    /// The line number of the last row before the current batch.
+    last_line: u64,
+    tally: Tally,
 }
 
 impl Batches {
-    /// Records the cluster's rejections for the current batch, and reads the next one.
-    fn advance(mut self, rejections: Vec<ImportRefusal>) -> Result<Self, UploadError> {
-        let mut rejections = rejections.into_iter().peekable();
+    /// Records the cluster's response to the current batch, and reads the next one.
+    fn advance(mut self, response: ImportOptOutsResponse) -> Result<Self, UploadError> {
+        let mut rejections = response.refusals.into_iter().peekable();
+        let mut results = response.results.into_iter().peekable();
         for (line, cells) in self.lines.drain(..) {
+            let is_first = std::mem::replace(&mut self.last_line, line) != line;
             match rejections.next_if(|rejection| rejection.row == self.sent) {
-                Some(rejection) => self.summary.rejections.add(
-                    RejectedRow {
-                        line,
-                        reason: rejection.reason,
-                        message: rejection.message,
-                    },
-                    &cells,
-                ),
-                None => self.accepted += 1,
+                Some(ImportRefusal {
+                    reason, message, ..
+                }) if is_first => {
+                    self.summary.reject(
+                        RejectedRow {
+                            line,
+                            reason,
+                            message,
+                        },
+                        &cells,
+                    );
+                }
+                Some(_) => {}
+                None => self.accepted += u64::from(is_first),
+            }
+            if let Some(result) = results.next_if(|result| result.row == self.sent) {
+                self.tally.add(line, &result);
             }
             self.sent += 1;
         }
@@ -253,33 +326,44 @@ async fn import(upload: &mut Upload, summary: ImportSummary) -> Result<Markup, U
             lines: Vec::new(),
             sent: 0,
             accepted: 0,
+            last_line: 0,
+            tally: Tally::default(),
         };
-        batches.advance(Vec::new())
+        batches.advance(ImportOptOutsResponse::default())
     });
     let mut batches = batches.await?;
-    let (mut new, mut gates_pending) = (0, false);
+    let (mut changed, mut unchanged, mut gates_pending) = (0, 0, false);
     while !batches.rows.is_empty() {
-        upload.progress(batches.sent, Some(batches.summary.usable));
+        upload.progress(batches.sent, Some(batches.summary.rows));
         let rows = ImportRows {
             first_row: batches.sent,
             rows: std::mem::take(&mut batches.rows),
         };
         let response = web.import_rows(&upload.call, &header, rows).await?;
-        (new, gates_pending) = (new + response.changed, response.gates_pending);
-        batches = upload
-            .blocking(|_| batches.advance(response.refusals))
-            .await?;
+        changed += response.changed;
+        unchanged += response.unchanged;
+        gates_pending = response.gates_pending;
+        batches = upload.blocking(|_| batches.advance(response)).await?;
     }
     if gates_pending {
         web.await_imported(&upload.call).await?;
     }
     let accepted = batches.accepted;
+    let tally = std::mem::take(&mut batches.tally).completed(changed, unchanged, accepted);
+    let dates = batches.summary.date_question.as_ref();
+    let dates = dates.filter(|_| tally.has_met_consent());
     let outcome = html! {
-        div.notice.good[accepted > 0] { p {
-            "Imported " (pluralize(accepted, "row")) ": " (group_digits(new)) " new."
-            @if accepted > new { " The other rows changed nothing because the person was already \
-                on this list or opted in after the date of their list entry." }
-        } }
+        div.notice.good[accepted > 0 && dates.is_none()] {
+            p { "Imported " (pluralize(accepted, "row")) ": " (group_digits(tally.new)) " new." }
+            @for remark in tally.remarks() { p { (remark) "." } }
+        }
+        @if let Some(dates) = dates {
+            div.notice.bad role="alert" { p {
+                "The result may depend on dates that were not read. Select their column and import \
+                 the file again. If a consent was revoked by mistake, undo this import first."
+            } }
+            (question::inputs(std::slice::from_ref(dates), &batches.summary.mapping))
+        }
     };
     let page = upload.blocking(move |_| {
         drop(batches.table);

@@ -2,84 +2,132 @@
 
 use maud::{Markup, html};
 use refrain_formats::labels::pluralize;
-use refrain_lists::{DateOrder, Effect, Mapping, Part, Question, Rule, parse_condition};
+use refrain_lists::{Cause, DateOrder, Effect, Mapping, Part, Question, Rule, parse_condition};
 
 use crate::{
     console::components::{capitalize, with_code_spans},
     fields::Fields,
 };
 
-/// Renders `question` as inputs of the upload form. `mapping` contains the earlier answers.
-pub fn render(question: &Question, mapping: &Mapping) -> Markup {
-    let choice = |kind: &str, name: &str, value: &str, label: Markup| {
-        html! { label.tick { input type=(kind) name=(name) value=(value); span { (label) } } }
+/// Renders `questions` as inputs of the upload form. `mapping` contains the earlier answers.
+pub fn render(questions: &[Question], mapping: &Mapping) -> Markup {
+    let count = match questions.len() {
+        1 => "a question".to_owned(),
+        count => format!("{count} questions"),
     };
+    html! {
+        div.notice.bad role="alert" { p { "Nothing has changed. The file raises " (count) "." } }
+        (inputs(questions, mapping))
+    }
+}
+
+/// Renders `questions` and the button that submits the answers.
+pub fn inputs(questions: &[Question], mapping: &Mapping) -> Markup {
+    html! {
+        (answers(mapping))
+        @for question in questions {
+            fieldset data-question {
+                legend { (with_code_spans(&capitalize(&question.summary()))) "." }
+                (choices(question))
+            }
+        }
+        div.acts { button type="submit" name="what" value="preview" { "Continue" } }
+        noscript { p { "Without JavaScript, go back and enter your answer under Options." } }
+    }
+}
+
+fn choice(kind: &str, name: &str, value: &str, label: &Markup) -> Markup {
+    html! { label.tick { input type=(kind) name=(name) value=(value); span { (label) } } }
+}
+
+/// Renders a checkbox that sets the type of a column.
+fn typed(kind: &str, column: &str, label: &Markup) -> Markup {
+    choice(
+        "checkbox",
+        "answer_column",
+        &format!("{kind}={column}"),
+        label,
+    )
+}
+
+fn choices(question: &Question) -> Markup {
     let all_rows = choice(
         "checkbox",
         "all_rows",
         "on",
-        html! { "Everyone in the file has opted out" },
+        &html! { "Everyone in the file has opted out" },
     );
-    let ignore = |column: &str, label: &str| {
-        choice(
-            "checkbox",
-            "answer_column",
-            &format!("ignore={column}"),
-            html! { (label) },
-        )
-    };
+    let ignore = |column: &str, label: &str| typed("ignore", column, &html! { (label) });
     html! {
-        div.notice.bad role="alert" {
-            p { "Nothing has changed. " (with_code_spans(&capitalize(&question.summary()))) "." }
-        }
-        fieldset data-question {
-            (answers(mapping))
-            @match question {
-                Question::Rows { column, values, .. } => {
-                    legend { "Select the values that mean an opt-out" }
-                    @for count in values {
-                        label.tick {
-                            input type="checkbox" name="answer_value" checked[count.effect == Effect::OptedOut]
-                                value=(format!("{column}={}", count.as_argument()));
-                            span { (with_code_spans(&count.label())) " (" (pluralize(count.rows, "row")) ")" }
-                        }
-                    }
-                    p.soft { "Alternatively:" }
-                    (all_rows) (ignore(column, "This column is unrelated to opt-outs"))
-                }
-                Question::Channel { column, channels } => {
-                    legend { "How should those rows be treated?" }
-                    (choice("checkbox", "answer_condition", &format!("{column}={}", channels.join(",")), html! { "Skip them" }))
-                    (ignore(column, "Import them too"))
-                }
-                Question::Purpose { .. } => {
-                    legend { "Choose another purpose, enter a mapping under Options, or confirm:" }
-                    (all_rows)
-                }
-                Question::Person { kind, columns } => {
-                    legend { "Select the columns that identify the person who opted out" }
-                    @for column in columns {
-                        (choice("checkbox", "answer_column", &format!("{kind}={column}"), html! { code { (column) } }))
+        @match question {
+            Question::Rows { cause, column, values, .. } => {
+                p.soft { "Select the values that mean an opt-out:" }
+                @for count in values {
+                    label.tick {
+                        input type="checkbox" name="answer_value"
+                            checked[count.effect == Effect::OptedOut && *cause == Cause::UnknownValue]
+                            value=(format!("{column}={}", count.as_argument()));
+                        span { (with_code_spans(&count.label())) " (" (pluralize(count.rows, "row")) ")" }
                     }
                 }
-                Question::DateOrder { .. } => {
-                    legend { "What does 03/04/2026 mean in this file?" }
-                    (choice("radio", "date_format", "day-first", html! { "3 April 2026" }))
-                    (choice("radio", "date_format", "month-first", html! { "March 4, 2026" }))
-                }
-                Question::Dates { column } => {
-                    legend { "Convert the dates to the form 2026-03-02, or confirm:" }
-                    (ignore(column, "Import without dates, which overrides any newer consent"))
-                }
-                Question::Part { part, names } => {
-                    legend { "Select the " (part.noun()) }
-                    @for name in names { (choice("radio", part.key(), name, html! { code { (name) } })) }
-                }
+                p.soft { "Alternatively:" }
+                @if *cause != Cause::Conflict { (all_rows) }
+                (ignore(column, "This column is unrelated to opt-outs"))
             }
-            div.acts { button type="submit" name="what" value="preview" { "Continue" } }
-            noscript { p { "Without JavaScript, go back and enter your answer as a mapping under Options." } }
+            Question::Channel { column, channels } => {
+                @let condition = format!("{column}={}", channels.join(","));
+                (choice("checkbox", "answer_condition", &condition, &html! { "Skip those rows" }))
+                (ignore(column, "Import them too"))
+            }
+            Question::Purpose { .. } => {
+                p.soft { "Choose another purpose, enter a mapping under Options, or confirm:" }
+                (all_rows)
+            }
+            Question::Person { kind, columns } => {
+                p.soft { "Select the columns that identify the person who opted out:" }
+                @for column in columns { (typed(kind, column, &html! { code { (column) } })) }
+            }
+            Question::MissingPhone { columns, .. } => {
+                @for column in columns {
+                    (typed("phone", column, &html! { code { (column) } " has the people's phone numbers" }))
+                    (typed("ignore", column, &html! { "Ignore " code { (column) } }))
+                }
+                @if columns.is_empty() {
+                    p.soft { "Choose another purpose, or name the column that identifies the people under Options." }
+                } @else { (country_input("Country of numbers without a country code")) }
+            }
+            Question::UnreadIdentifiers { kind, column } => {
+                (typed(kind, column, &html! { "They belong to the same people; opt them out too" }))
+                (ignore(column, "Ignore this column"))
+            }
+            Question::Country => (country_input("Country of these numbers")),
+            Question::UnreadDates { columns } => {
+                p.soft { "Select the column with the time of each opt-out. Without one, an old \
+                    opt-out can revoke a newer consent, and a new one can be missed." }
+                @for column in columns {
+                    input type="hidden" name="date_column" value=(column);
+                    (choice("radio", "time_column", column, &html! { code { (column) } }))
+                }
+                (choice("radio", "time_column", "", &html! { "None of these" }))
+            }
+            Question::DateOrder { .. } => {
+                p.soft { "What does 03/04/2026 mean in this file?" }
+                (choice("radio", "date_format", "day-first", &html! { "3 April 2026" }))
+                (choice("radio", "date_format", "month-first", &html! { "March 4, 2026" }))
+            }
+            Question::Dates { column } => {
+                p.soft { "Convert the dates to the form 2026-03-02, or confirm:" }
+                (ignore(column, "Import without dates, which overrides any newer consent"))
+            }
+            Question::Part { part, names } => {
+                @for name in names { (choice("radio", part.key(), name, &html! { code { (name) } })) }
+            }
         }
     }
+}
+
+fn country_input(label: &str) -> Markup {
+    html! { label { (label) small { "For example, US or DE." } input name="answer_country"; } }
 }
 
 /// Renders the hidden input that carries `mapping` to the form's next submission.
@@ -99,6 +147,15 @@ pub fn apply_answers(fields: &Fields, mapping: &mut Mapping) -> Result<(), &'sta
     let values = fields.all("answer_value");
     let rules = values.iter().map(|answer| Rule::opted_out_if(answer));
     mapping.set_rules(rules.collect::<Result<_, _>>()?);
+    match fields.pairs().find(|(key, _)| *key == "time_column") {
+        Some((_, "")) => {
+            for column in fields.all("date_column") {
+                mapping.set_column(&column, "ignore");
+            }
+        }
+        Some((_, column)) => mapping.time_column = Some(column.to_owned()),
+        None => {}
+    }
     if fields.has("date_format") {
         mapping.date_format = Some(DateOrder::try_from(fields.get("date_format").to_owned())?);
     }

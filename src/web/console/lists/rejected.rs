@@ -1,10 +1,10 @@
 //! Rejected rows of an uploaded list. The first few are shown on the page, and the full set is
-//! offered as a CSV download.
+//! offered as a download that can be corrected and uploaded again.
 
 use maud::{Markup, html};
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
-use refrain_lists::{RejectedRow, csv_line};
+use refrain_lists::RejectedRow;
 
 use super::upload::without_flags;
 use crate::{
@@ -17,31 +17,29 @@ const PREVIEW_ROWS: usize = 10;
 pub struct RejectedRows {
     count: u64,
     preview: Vec<RejectedRow>,
-    file: String,
+    name: String,
+    file: Vec<u8>,
     /// Number of rows omitted from the download because it reached its size limit.
     omitted: u64,
 }
 
 impl RejectedRows {
-    /// Creates an empty report. `names` are the column names of the uploaded list.
-    pub fn new(names: &[String]) -> Self {
-        let names = ["line", "problem"]
-            .into_iter()
-            .chain(names.iter().map(String::as_str));
-        // The byte order mark lets spreadsheet applications detect UTF-8.
+    /// Creates an empty report, whose download is called `name` and starts with `header`.
+    pub fn new(name: String, header: Vec<u8>) -> Self {
         Self {
             count: 0,
             preview: Vec::new(),
-            file: format!("\u{feff}{}", csv_line(names)),
+            name,
+            file: header,
             omitted: 0,
         }
     }
 
-    pub fn add(&mut self, rejected: RejectedRow, cells: &[String]) {
+    /// Adds a row. `format` returns its line in the download, given the reason.
+    pub fn add(&mut self, rejected: RejectedRow, format: impl FnOnce(&str) -> Vec<u8>) {
         self.count += 1;
         if self.file.len() < limits::MAX_UPLOAD_BYTES {
-            let prefix = [rejected.line.to_string(), without_flags(&rejected.message)];
-            self.file += &csv_line(prefix.iter().chain(cells));
+            self.file.extend(format(&without_flags(&rejected.message)));
         } else {
             self.omitted += 1;
         }
@@ -63,7 +61,7 @@ impl RejectedRows {
             @if self.count > 0 {
                 div.notice.bad { p {
                     (pluralize(self.count, "row")) " could not be processed; " (consequence) ". "
-                    (download("refused.csv", self.file.as_bytes(), "Download rejected rows"))
+                    (download(&self.name, &self.file, "Download rejected rows"))
                     @if self.omitted > 0 { " (omits the last " (group_digits(self.omitted)) ")" }
                 } }
                 (table("First rejected rows", &["Line", "Problem"], rows))

@@ -13,12 +13,13 @@ use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_lists::{
-    ScrubReader, ScrubRow,
+    Mapping, Question, ScrubReader, ScrubRow,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, check_requests, is_row_error},
 };
 use refrain_proto::v1::{CheckRequest, Decision};
 
 use super::{
+    question,
     rejected::RejectedRows,
     upload::{self, BATCH_IDENTIFIERS, Form, Upload, UploadError, invalid_file, without_flags},
 };
@@ -62,6 +63,7 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
 
 struct Scrub {
     people: ScrubReader,
+    mapping: Mapping,
     template: CheckRequest,
     /// The batch to check next, which is empty at the end of the list.
     rows: Vec<ScrubRow>,
@@ -71,10 +73,13 @@ struct Scrub {
 
 impl Scrub {
     fn open(form: &Form, template: CheckRequest) -> Result<Self, UploadError> {
-        let mut people = form.open(ScrubReader::open, &form.mapping()?)?;
+        let mapping = form.mapping()?;
+        let mut people = form.open(ScrubReader::open, &mapping)?;
         let above = people.preamble();
+        let name = file_name(form, &people, "rejected");
         let scrub = Self {
             people,
+            mapping,
             template,
             rows: above.rows,
             sorted: PartitionedRows {
@@ -82,7 +87,7 @@ impl Scrub {
                 denied: above.with_added_columns,
                 ..PartitionedRows::default()
             },
-            rejections: RejectedRows::new(&[]),
+            rejections: RejectedRows::new(name, above.with_rejection_columns),
         };
         scrub.read_batch()
     }
@@ -90,9 +95,12 @@ impl Scrub {
     /// Records the decisions for the current batch, and reads the next one.
     fn advance(mut self, decisions: Vec<RowDecision>) -> Result<Self, UploadError> {
         let (sorted, rows) = (&mut self.sorted, std::mem::take(&mut self.rows));
-        sorted.add(rows, decisions, self.people.row_format());
-        for rejected in sorted.rejected.drain(..) {
-            self.rejections.add(rejected, &[]);
+        let format = self.people.row_format();
+        sorted.add(rows, decisions, format);
+        for (rejected, row) in sorted.rejected.drain(..) {
+            let line = rejected.line;
+            self.rejections
+                .add(rejected, |reason| format.rejected(&row, reason, line));
         }
         if sorted.allowed.len() + sorted.denied.len() > 2 * limits::MAX_UPLOAD_BYTES {
             return Err(invalid_file(
@@ -117,20 +125,28 @@ impl Scrub {
     }
 }
 
+/// Returns the name of a download, such as `customers.allowed.csv`.
+fn file_name(form: &Form, people: &ScrubReader, part: &str) -> String {
+    let stem = form.file.stem();
+    match people.extension() {
+        Some(extension) => format!("{stem}.{part}.{extension}"),
+        None => format!("{stem}.{part}{}", &form.file.name[stem.len()..]),
+    }
+}
+
 fn render(form: &Form, scrub: Scrub) -> Markup {
     let Scrub {
         people,
+        mapping,
         template,
         sorted,
         rejections,
         ..
     } = scrub;
-    let stem = form.file.stem();
-    let original = || form.file.name[stem.len()..].to_owned();
-    let extension = people
-        .extension()
-        .map_or_else(original, |extension| format!(".{extension}"));
     let counts = sorted.counts;
+    if counts.without_country > 0 && counts.allowed == 0 {
+        return question::render(&[Question::Country], &mapping);
+    }
     let parts = [
         ("Allowed", counts.allowed),
         ("Denied", counts.denied),
@@ -146,7 +162,7 @@ fn render(form: &Form, scrub: Scrub) -> Markup {
             }
             p {
                 (download(
-                    &format!("{stem}.allowed{extension}"),
+                    &file_name(form, &people, "allowed"),
                     &sorted.allowed,
                     "Download allowed rows"
                 ))
@@ -154,7 +170,7 @@ fn render(form: &Form, scrub: Scrub) -> Markup {
             @if counts.denied > 0 {
                 p {
                     (download(
-                        &format!("{stem}.denied{extension}"),
+                        &file_name(form, &people, "denied"),
                         &sorted.denied,
                         "Download denied rows with reasons"
                     ))
@@ -162,7 +178,9 @@ fn render(form: &Form, scrub: Scrub) -> Markup {
             }
         }
         (chart::bars("Rows", &parts.map(|(name, count)| (name.to_owned(), count))))
-        @for note in people.notes() {
+        @if counts.without_country > 0 { (question::inputs(&[Question::Country], &mapping)) }
+        @else { (question::answers(&mapping)) }
+        @for note in people.notes().iter().chain(&counts.new_range_note()) {
             p { (with_code_spans(&capitalize(&without_flags(note)))) "." }
         }
         (rejections.show("these rows are omitted from both the file of allowed rows and the file \

@@ -112,6 +112,7 @@ pub fn unfinished_import() -> Markup {
 pub fn without_flags(message: &str) -> String {
     let message = message.replace("with --column email=NAME", "under Options");
     message
+        .replace("with --region", "under Options")
         .replace("--country-column", "a mapping")
         .replace("--json-path", "a mapping")
         .replace("--column", "an option")
@@ -268,7 +269,10 @@ impl Form {
             mapping.map_err(|error| invalid_file(format!("invalid mapping: {error}")))?;
         mapping.purposes = fields.all("purpose");
         mapping.all_rows |= fields.has("all_rows");
-        mapping.region = convert::region(&fields.get("country").to_uppercase())?.or(mapping.region);
+        for name in ["country", "answer_country"] {
+            let country = convert::region(&fields.get(name).trim().to_uppercase())?;
+            mapping.region = country.or(mapping.region);
+        }
         for (kind, _) in COLUMNS.iter().filter(|column| fields.has(column.0)) {
             mapping.set_column(fields.get(kind), kind);
         }
@@ -292,7 +296,7 @@ impl Form {
             ..mapping.clone()
         };
         open(input.with_cancellation(&self.cancellation), &effective).map_err(|error| match error {
-            TableError::Ambiguous(question) => UploadError(question::render(&question, mapping)),
+            TableError::Ambiguous(questions) => UploadError(question::render(&questions, mapping)),
             error => invalid_file(error),
         })
     }

@@ -1,0 +1,106 @@
+//! Recognizes a request for no contact in a tag, a sales stage or a note.
+//!
+//! A match is too weak to record an opt-out, so it only raises a question.
+
+use std::sync::LazyLock;
+
+use super::{scope, words::Word};
+use crate::columns::name_words;
+
+/// Stems that start at a word and may span several words.
+const STEMS: &str = "abgemeldet blacklist blocklist desabonn desinscri keinewerbung markedasspam \
+    naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren nietbenaderen \
+    nocontactar noncontattare optedout optout removeme spamcomplaint spamreport suppress unsub \
+    werbesperre";
+
+/// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
+const VERBS: &str = "allow bulk call contact disturb email fax mail market message phone post \
+    sell send share sms solicit text track trade";
+
+/// Abbreviations, which count only as whole words.
+const ABBREVIATIONS: &str = "dnc dnd";
+
+/// Values that count only as a whole tag.
+const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop";
+
+/// The first three letters of everything above.
+static PREFIXES: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
+    let entries = [STEMS, ABBREVIATIONS, TAGS, "donot"].map(str::split_whitespace);
+    let entries = entries.into_iter().flatten();
+    entries.map(|entry| &entry.as_bytes()[..3]).collect()
+});
+
+/// Splits a cell into tags, or a note into clauses.
+pub fn tags(text: &str) -> impl Iterator<Item = &str> {
+    let tags = text.split([',', ';', '|', '\n']);
+    tags.map(|tag| tag.trim_matches(|c: char| c.is_whitespace() || "[]\"'".contains(c)))
+}
+
+/// Returns the first tag in `text` that suggests an opt-out of one of `purposes`. An empty list
+/// stands for every purpose.
+pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
+    if !may_match(text) {
+        return None;
+    }
+    tags(text).find(|tag| {
+        let tokens = tag.split_whitespace();
+        let tokens = tokens.filter(|token| !token.contains('@') && !token.contains("://"));
+        let words: Vec<String> = tokens.flat_map(name_words).collect();
+        let Some(start) = position(&words).filter(|_| !is_unset_field(tag)) else {
+            return false;
+        };
+        // In a sentence, the words before the request describe something else.
+        let subject = &words[if words.len() > 3 { start } else { 0 }..];
+        let is_general = ["optout", "optedout"].map(|stem| subject.concat().contains(stem));
+        scope::concerns(subject, is_general.contains(&true), purposes)
+    })
+}
+
+/// Returns whether `text` continues `do not` or `don't` with a way of processing.
+pub fn is_prohibition(text: &str) -> bool {
+    let rest = text.strip_prefix("donot").or(text.strip_prefix("dont"));
+    rest.is_some_and(|rest| VERBS.split_whitespace().any(|verb| rest.starts_with(verb)))
+}
+
+/// Returns whether `tag` is a serialized field such as `unsubscribed: false`.
+fn is_unset_field(tag: &str) -> bool {
+    let value = tag
+        .rsplit_once([':', '='])
+        .map(|(_, value)| Word::of(value));
+    matches!(value, Some(Word::No | Word::Blank))
+}
+
+/// Returns the index of the word at which a request starts.
+fn position(words: &[String]) -> Option<usize> {
+    let joined = words.concat();
+    if TAGS.split_whitespace().any(|tag| tag == joined) {
+        return Some(0);
+    }
+    let mut offset = 0;
+    (0..words.len()).find(|index| {
+        let tail = &joined[offset..];
+        offset += words[*index].len();
+        let previous = index.checked_sub(1).map(|index| &*words[index]);
+        !matches!(previous, Some("never" | "no" | "not"))
+            && (is_prohibition(tail)
+                || ABBREVIATIONS.split(' ').any(|word| word == words[*index])
+                || STEMS.split_whitespace().any(|stem| tail.starts_with(stem)))
+    })
+}
+
+/// Rejects most cells without allocating.
+fn may_match(text: &str) -> bool {
+    let bytes = text.as_bytes();
+    let starts_word = |at: &usize| {
+        let previous = at.checked_sub(1).map_or(b' ', |at| bytes[at]);
+        bytes[*at].is_ascii_alphabetic()
+            && (!previous.is_ascii_alphabetic()
+                || (previous.is_ascii_lowercase() && bytes[*at].is_ascii_uppercase()))
+    };
+    let has_prefix = |at: usize| {
+        let mut letters = bytes[at..].iter().filter(|byte| byte.is_ascii_alphabetic());
+        let prefix = [(); 3].map(|()| letters.next().map_or(0, u8::to_ascii_lowercase));
+        PREFIXES.iter().any(|known| **known == prefix)
+    };
+    !text.is_ascii() || (0..bytes.len()).filter(starts_word).any(has_prefix)
+}
