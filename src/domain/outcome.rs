@@ -55,8 +55,8 @@ pub enum CommandOutcome {
         /// The row number and rejection for each row that the state machine rejected. Does not
         /// include rows that had already been rejected by the node that received the request.
         refusals: Vec<(u64, Rejection)>,
-        /// The result of each row that this chunk applied. Empty for `AppendRows`, and below feature
-        /// level 14.
+        /// The result of each row that this chunk applied. Empty for `AppendRows`, and below
+        /// feature level 14.
         results: Vec<ImportRowResult>,
         /// The index of the next row to send.
         next_row: u64,

@@ -125,6 +125,11 @@ pub const COUNTRY: &[&str] = &[
     "mailingcountry",
     "pais",
     "pays",
+    "callingcode",
+    "countrycallingcode",
+    "dialcode",
+    "dialingcode",
+    "phonecode",
     "phonecountry",
     "phonecountrycode",
 ];

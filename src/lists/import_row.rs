@@ -30,6 +30,12 @@ const FILLER: &str = "the value is a placeholder that does not identify a person
 const COMMENTED_OUT: &str =
     "the line starts with `#` and an identifier; remove the `#` to import it, or delete the line";
 
+const OTHER_HEADER: RowError = (
+    "ROW_WITHOUT_IDENTIFIER",
+    "the line seems to be a different header, so the rows below it may have been misread; import \
+     each export separately",
+);
+
 pub enum Outcome {
     /// A row, its warnings, and the identifiers to import without linking them to it.
     Row(ImportRow, Vec<Remark>, Vec<Identifier>),
@@ -112,6 +118,9 @@ impl RowReader {
         if *fields == self.header {
             return Outcome::Skipped(Remark::Comment);
         }
+        if self.is_other_header(fields) {
+            return Outcome::Rejected(OTHER_HEADER);
+        }
         let purposes = self.purposes(fields);
         let has_purposes = (1..=MAX_PURPOSES_PER_REQUEST).contains(&purposes.len());
         let verdict = has_purposes.then(|| self.selection.decide(fields, purposes.clone()));
@@ -191,6 +200,22 @@ impl RowReader {
             expressed_at,
         };
         Outcome::Row(row, remarks, unlinked)
+    }
+
+    /// Returns whether a row is the header of an export with other columns.
+    fn is_other_header(&self, fields: &[String]) -> bool {
+        let mut columns = self
+            .columns
+            .iter()
+            .filter(|column| column.1.is_identifier());
+        columns.next().is_some_and(|(index, kind)| {
+            let text = cell(fields, *index);
+            text.starts_with(char::is_alphabetic)
+                && !text.contains('@')
+                && ColumnKind::by_name(text).as_ref() == Some(kind)
+                && fields.len() > 1
+                && !fields.iter().any(|field| may_be_identifier(field))
+        })
     }
 
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.

@@ -42,8 +42,12 @@ pub enum Question {
     UnreadIdentifiers { kind: &'static str, column: String },
     /// Phone numbers lack a country code, and the list has no country.
     Country,
-    /// No time is read, but these columns have dates.
-    UnreadDates { columns: Vec<String> },
+    /// These columns have dates that are not read.
+    UnreadDates {
+        columns: Vec<String>,
+        /// False if the columns also select rows.
+        can_ignore: bool,
+    },
     /// The dates could put either the day or the month first.
     DateOrder { column: String },
     /// The dates in the time column cannot be read.
@@ -203,12 +207,12 @@ impl Question {
                 format!("{} has {contents}, but is not read", name(column))
             }
             Self::Country => "some phone numbers have no country code".to_owned(),
-            Self::UnreadDates { columns } => format!(
-                "the dates in {} are not read, so an opt-out counts from its first import instead",
+            Self::UnreadDates { columns, .. } => format!(
+                "the dates in {} are not read, although they may say when each person opted out",
                 quoted_list(columns)
             ),
             Self::Channel { column, .. } => format!(
-                "according to {}, some rows may be about another channel",
+                "according to {}, some rows may be about another channel or purpose",
                 name(column)
             ),
             Self::Purpose { export, purpose } => format!(
@@ -298,15 +302,16 @@ impl Question {
                 format!("if they are not the person's, pass {}", ignore(column)),
             ],
             Self::Country => vec!["pass --region COUNTRY or --country-column NAME".to_owned()],
-            Self::UnreadDates { columns } => {
+            Self::UnreadDates {
+                columns,
+                can_ignore,
+            } => {
                 let time = |column: &str| format!("--time-column {}", shell_word(column));
-                vec![
-                    format!(
-                        "if a column has the time of each opt-out, pass {}",
-                        each(columns, &time, " or ")
-                    ),
-                    format!("otherwise, pass {}", each(columns, &ignore, " ")),
-                ]
+                let times = each(columns, &time, " or ");
+                let read = format!("if a column has the time of each opt-out, pass {times}");
+                let skip =
+                    can_ignore.then(|| format!("otherwise, pass {}", each(columns, &ignore, " ")));
+                [read].into_iter().chain(skip).collect()
             }
             Self::Channel { column, channels } => vec![
                 format!(

@@ -218,6 +218,12 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
     let cells = record.fields.iter();
     let cells = cells.flat_map(|field| field.split([';', '\t', '|', '\r', '\n']));
     let (mut bare_domains, mut numbers) = (Vec::new(), Vec::new());
+    // The US National Do Not Call Registry separates the area code with a comma.
+    if let [area, rest] = &record.fields[..]
+        && (area.len(), rest.len()) == (3, 7)
+    {
+        numbers.extend(national_suffix(&format!("{area},{rest}")).map(Some));
+    }
     let (mut is_malformed, mut has_other_entry) = (false, false);
     for text in cells.map(|cell| unwrap_cell(cell).trim_matches('"')) {
         if let Some(entry) = parse_hash(text) {
@@ -236,7 +242,7 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             is_malformed |= address.is_none();
             entries.extend(address.map(Entry::Value));
         } else if may_be_identifier(text) {
-            numbers.push(parse_number(text, region));
+            numbers.extend(parse_number(text, region));
         } else {
             // A hash of another algorithm, or a domain with other text.
             has_other_entry |= (text.len() >= 24
@@ -246,10 +252,16 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
                 || text.split([' ', '/', '(', ')']).any(is_domain);
         }
     }
-    // Next to an address, a bare domain describes it and must not suppress the whole domain.
-    if entries.is_empty() {
-        entries.append(&mut bare_domains);
-    }
+    // A bare domain may only describe the address or the hash next to it.
+    let describes = |entry: &Entry, host: &str| match entry {
+        Entry::Value(address) => address.rsplit('@').next() == Some(host),
+        Entry::Domain { .. } => false,
+        Entry::Md5(_) | Entry::Sha256(_) => true,
+    };
+    bare_domains.retain(|domain| {
+        !matches!(domain, Entry::Domain { host, .. } if entries.iter().any(|entry| describes(entry, host)))
+    });
+    entries.append(&mut bare_domains);
     // A number may be a timestamp, so it does not make up for an entry that is not understood.
     let has_only_bad_numbers = !numbers.is_empty() && numbers.iter().all(Option::is_none);
     is_malformed |= entries.is_empty() && (has_other_entry || has_only_bad_numbers);
@@ -257,13 +269,14 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
     !is_malformed && !record.is_too_long && !record.has_unclosed_quote
 }
 
-/// Returns a phone number in E.164 format, or its last ten digits if its country is unknown.
-fn parse_number(text: &str, region: Option<Region>) -> Option<String> {
+/// Returns a phone number in E.164 format, and its last ten digits if it has no country code.
+fn parse_number(text: &str, region: Option<Region>) -> [Option<String>; 2] {
     let parsed = parse_value("phone", text.to_owned(), Countries::new("", region));
-    match parsed.result.ok().and_then(|identifier| identifier.form) {
+    let number = match parsed.result.ok().and_then(|identifier| identifier.form) {
         Some(Form::Value(number)) => Some(canonical("phone", &number)),
-        _ => national_suffix(text),
-    }
+        _ => None,
+    };
+    [number, national_suffix(text)]
 }
 
 fn parse_hash(text: &str) -> Option<Entry> {

@@ -6,7 +6,7 @@ use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, SystemClock, said};
 use serde::Deserialize;
 
-use super::columns::{is_placeholder, simplified};
+use super::{columns::simplified, mapping::words::Word};
 
 /// The order of the day and the month in a date such as `03/04/2026`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -75,7 +75,7 @@ pub enum Reading {
 /// Returns whether a cell in a time column stands for a missing value.
 pub fn is_missing(text: &str) -> bool {
     text.bytes().all(|byte| b"0-:./ ".contains(&byte))
-        || (text.len() < 6 && is_placeholder(text))
+        || (text.len() < 6 && Word::of(text) == Word::Blank)
         || is_placeholder_date(text)
 }
 

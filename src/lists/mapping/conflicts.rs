@@ -14,16 +14,20 @@ pub struct Watch {
     name: String,
     /// The rule that the column might follow. Without one, only its text is searched.
     matcher: Option<Matcher>,
+    /// Whether the rule is part of the mapping, so that only values it does not list matter.
+    is_applied: bool,
     seen: SeenValues,
 }
 
 impl Watch {
-    /// Watches a column for the opt-outs of a rule that is too uncertain to apply.
+    /// Watches a column for the opt-outs of a rule that is too uncertain to apply, or for those
+    /// that a saved rule does not list.
     pub fn for_rule(index: usize, rule: &Rule) -> Self {
         Self {
             index,
             name: rule.column.clone(),
             matcher: Some(Matcher::new(rule)),
+            is_applied: rule.ask_about_new,
             seen: SeenValues::default(),
         }
     }
@@ -55,6 +59,7 @@ impl Watch {
             index,
             name: name.to_owned(),
             matcher: None,
+            is_applied: false,
             seen: SeenValues::default(),
         })
     }
@@ -62,11 +67,12 @@ impl Watch {
     /// Examines a row that would be skipped, and returns whether it may be an opt-out.
     pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
         let text = cell(fields, self.index);
-        let is_flagged = |matcher: &Matcher| matcher.effect(text) == Effect::OptedOut;
-        let found = if self.matcher.as_ref().is_some_and(is_flagged) {
-            Some(text)
-        } else {
-            markers::find(text, purposes)
+        let found = match &self.matcher {
+            Some(matcher) if self.is_applied => {
+                matcher.is_new_opt_out(text, purposes).then_some(text)
+            }
+            Some(matcher) if matcher.effect(text) == Effect::OptedOut => Some(text),
+            _ => markers::find(text, purposes),
         };
         found.map(|value| self.seen.add(value)).is_some()
     }

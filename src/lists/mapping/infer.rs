@@ -299,27 +299,24 @@ impl<'a> Context<'a> {
             && self.has_opt_out_column
     }
 
-    /// If the column at `index` assigns each row to a channel and one of the channels is unrelated
-    /// to `purposes`, returns the channels that are related.
+    /// If the column at `index` assigns each row to a channel or a purpose, and one of them is
+    /// unrelated to `purposes`, returns those that are related.
     pub fn related_channels(&self, index: usize, purposes: &[String]) -> Option<Vec<String>> {
         let values = self.survey.columns[index].values();
-        let is_channel =
-            |value: &(&str, u64)| matches!(&*key(value.0), "email" | "push" | "sms" | "whatsapp");
-        let is_related = |value: &&(&str, u64)| {
-            let channel = format!("marketing.{}", key(value.0));
-            purposes.iter().any(|purpose| {
-                !scope::is_marketing(purpose) || scope::applies(Some(&channel), purpose)
-            })
-        };
+        let is_related =
+            |value: &&(&str, u64)| scope::concerns(&name_words(value.0), true, purposes);
+        let is_marketing = purposes.iter().any(|purpose| scope::is_marketing(purpose));
         let related: Vec<String> = values
             .iter()
             .filter(is_related)
             .map(|value| value.0.to_owned())
             .collect();
-        let is_channel_column =
-            roles::classify(&self.names[index]).0 == Role::Channel && values.iter().all(is_channel);
-        (is_channel_column && !purposes.is_empty() && related.len() < values.len())
-            .then_some(related)
+        let is_channel_column = roles::classify(&self.names[index]).0 == Role::Channel
+            && !self.survey.columns[index].is_truncated;
+        // A channel says nothing about a purpose such as `sale`.
+        let is_relevant = purposes.iter().all(|purpose| scope::is_marketing(purpose))
+            || (!is_marketing && !related.is_empty());
+        (is_channel_column && is_relevant && related.len() < values.len()).then_some(related)
     }
 }
 

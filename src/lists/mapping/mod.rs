@@ -7,6 +7,7 @@ mod exports;
 mod infer;
 mod markers;
 mod person;
+mod renamed;
 mod resolve;
 mod roles;
 mod rule;
@@ -32,6 +33,7 @@ pub use self::{
     conflicts::Watch,
     person::{candidate_columns, country_column, named_columns},
     resolve::{Resolved, resolve},
+    roles::is_choice,
     rule::{Effect, Rule, Words, parse_condition},
     scope::needs_phone,
     selection::{Doubt, Selection, Verdict},
@@ -189,6 +191,9 @@ impl fmt::Display for Mapping {
             write_list(f, "no_effect", &rule.no_effect)?;
             write_value(f, "words", rule.words.map(Words::name))?;
             write_value(f, "other", Some(rule.other.name()))?;
+            if rule.ask_about_new {
+                writeln!(f, "ask_about_new = true")?;
+            }
         }
         Ok(())
     }

@@ -235,7 +235,9 @@ impl Resolved {
 
     /// Returns the columns to examine in each row that is not an opt-out, in ascending order.
     pub fn watches(&self, names: &[String]) -> Vec<Watch> {
-        let withheld = self.withheld.iter();
+        let saved = self.user.rules.iter().filter(|rule| rule.ask_about_new);
+        let is_applied = |rule: &&Rule| self.mapping.rules.contains(rule);
+        let withheld = self.withheld.iter().chain(saved.filter(is_applied));
         let withheld =
             withheld.filter_map(|rule| Some(Watch::for_rule(position(names, &rule.column)?, rule)));
         let unread = self

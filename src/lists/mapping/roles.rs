@@ -48,9 +48,23 @@ const DETAILS: &str = "at date datetime on reason time timestamp";
 /// Things other than processing that a person can accept or subscribe to.
 const OTHER_SUBJECTS: &str = "plan policy privacy qualified terms tos";
 
-const OPT_OUT_STEMS: &str = "abbestell abgemeldet blacklist blocked blocklist desabonn desinscri \
-    dnc donot dont gesperrt nobulk noemail nomail nomarketing nosms optedout optout suppress unsub \
-    werbesperre widerspruch";
+const OPT_OUT_STEMS: &str = "abbestell abgemeldet abmeld afgemeld blacklist blocked blocklist \
+    desabonn desinscri dnc donot dont gesperrt nobulk noemail nomail nomarketing nosms optedout \
+    optout suppress unsub werbesperre werbestop werbeverbot widerspruch";
+
+/// The words that can precede a stem in a name without separators, such as `EMAILOPTOUT`.
+const PREFIXES: [&str; 7] = [
+    "email",
+    "has",
+    "is",
+    "marketing",
+    "newsletter",
+    "sms",
+    "werbe",
+];
+
+/// The endings of the consent stems.
+const ENDINGS: &str = "d e ed ee ement erlaubnis iert s";
 const OPT_OUT_WORDS: &str = "allow do don no not opt opted out t";
 
 /// Words that reverse a name about consent, as in `Consent withdrawn`.
@@ -58,8 +72,9 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
     revoked suspended withdrawn";
 
 /// Words that suggest an opt-out flag, but are too vague for a rule.
-const NEGATIVE_WORDS: &str = "banned bloctel ctps disabled disturb dnd exclude excluded halt mps \
-    muted paused removed robinson stop stopped suspended tps";
+const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd exclude excluded \
+    halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
+    stop stopped suspended tps widerruf widerrufen";
 
 const CAUSE_STEMS: &str = "complain hardbounce spam";
 const CONSENT_STEMS: &str = "abonn consent contactable einwilligung emailable mailable marketing \
@@ -67,6 +82,9 @@ const CONSENT_STEMS: &str = "abonn consent contactable einwilligung emailable ma
 const CONSENT_WORDS: &str = "accept accepted accepts allow allowed allows buyer can erlaubt in ok \
     opt opted wants";
 const STATUS_WORDS: &str = "estado etat state stato status statut";
+
+/// Maximum length of a compound word that is split into its parts.
+const COMPOUND_BYTES_MAX: usize = 48;
 
 /// The words of a column name.
 struct Name(Vec<String>);
@@ -88,8 +106,7 @@ impl Name {
         self.0.iter().any(|word| {
             let tail = &joined[start..];
             start += word.len();
-            // Names without separators, such as `EMAILOPTOUT`, are one word.
-            let mut unprefixed = ["email", "has", "is", "sms"]
+            let mut unprefixed = PREFIXES
                 .iter()
                 .filter_map(|prefix| tail.strip_prefix(prefix));
             !tail.starts_with("subscriber") && (starts(tail) || unprefixed.any(starts))
@@ -105,6 +122,43 @@ impl Name {
             && !prohibitions.any(markers::is_prohibition)
             && scope::topics(&self.0).is_empty();
         self.has_stem(OPT_OUT_STEMS) && !is_unrelated
+    }
+
+    /// Returns whether `not` or `never` reverses an opt-out, as in `Not Opted Out`.
+    fn is_negated_opt_out(&self) -> bool {
+        let mut tails = self.0.iter().enumerate().filter_map(|(index, word)| {
+            matches!(&**word, "never" | "not").then(|| Self(self.0[index + 1..].to_vec()))
+        });
+        !self.has_stem("donot") && tails.any(|tail| tail.has_stem(OPT_OUT_STEMS))
+    }
+
+    /// Returns whether every word is about consent. An unknown part of a compound word could
+    /// reverse its meaning.
+    fn is_plain_consent(&self) -> bool {
+        let lists = [
+            CONSENT_STEMS,
+            CONSENT_WORDS,
+            ENDINGS,
+            QUALIFIERS,
+            STATUS_WORDS,
+        ];
+        let is_part =
+            |part: &str| lists.iter().any(|list| is_in(list, part)) || scope::is_topic_word(part);
+        let is_composed = |word: &String| {
+            // The offsets up to which the word consists of known parts.
+            let mut ends = vec![0];
+            for end in 1..=word.len().min(COMPOUND_BYTES_MAX) {
+                if ends
+                    .iter()
+                    .any(|start| word.get(*start..end).is_some_and(is_part))
+                {
+                    ends.push(end);
+                }
+            }
+            ends.last() == Some(&word.len())
+        };
+        self.is_plain(&[CONSENT_WORDS, STATUS_WORDS], CONSENT_STEMS)
+            && self.0.iter().all(is_composed)
     }
 
     /// Returns whether every word is a qualifier, a topic, in `lists`, or contains one of `stems`.
@@ -134,14 +188,20 @@ pub fn may_concern(name: &str, purposes: &[String]) -> bool {
     !name.has(PAST) && !name.has(OTHER_SUBJECTS) && scope::concerns(&name.0, true, purposes)
 }
 
+/// Returns whether a name is about a subscription, a consent or an opt-out.
+pub fn is_choice(name: &str) -> bool {
+    matches!(classify(name).0, Role::ConsentFlag | Role::OptOutFlag)
+}
+
 pub fn is_about_past(name: &str) -> bool {
     Name(name_words(name)).has(PAST)
 }
 
 /// Returns whether a name suggests a flag that is set for an opt-out of one of `purposes`.
 pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
+    let is_request = markers::find(name, &[]).is_some() && classify(name).0 == Role::Unknown;
     let name = Name(name_words(name));
-    name.has(NEGATIVE_WORDS)
+    (name.has(NEGATIVE_WORDS) || is_request)
         && !name.has(UNRELATED)
         && !name.has(OTHER_SUBJECTS)
         && scope::concerns(&name.0, false, purposes)
@@ -163,7 +223,8 @@ pub fn classify(name: &str) -> (Role, bool) {
         "content" | "keyword" | "message" | "reply" | "response" | "text" => {
             return (Role::Message, false);
         }
-        "channel" | "medium" => return (Role::Channel, false),
+        "channel" | "channeltype" | "consenttype" | "contactpointtype" | "medium" | "purpose"
+        | "purposename" => return (Role::Channel, false),
         "emailstatus" | "memberstatus" | "subscriberstatus" => return (Role::Status, true),
         "state" => return (Role::Unknown, false),
         // These name a mailing list or a paid plan as often as a flag.
@@ -176,6 +237,7 @@ pub fn classify(name: &str) -> (Role, bool) {
         || (name.has("accepts allow allowed can ok") && (has_topic || name.has("contact")));
     match () {
         () if name.has(UNRELATED) => (Role::Unrelated, true),
+        () if name.is_negated_opt_out() => (Role::ConsentFlag, false),
         () if name.has("reason") && (is_opt_out || key.contains("bounce")) => (Role::Detail, true),
         () if name.has(ANNOTATIONS) => (Role::Annotation, false),
         () if is_opt_out && name.has(DETAILS) => (Role::Detail, false),
@@ -196,10 +258,7 @@ pub fn classify(name: &str) -> (Role, bool) {
             } else {
                 Role::Status
             };
-            (
-                role,
-                name.is_plain(&[CONSENT_WORDS, STATUS_WORDS], CONSENT_STEMS),
-            )
+            (role, name.is_plain_consent())
         }
         // With `state`, the name is usually part of an address.
         () if name.has(STATUS_WORDS)

@@ -30,6 +30,12 @@ pub struct Rule {
     pub words: Option<Words>,
     #[serde(default)]
     pub other: Effect,
+    /// Whether a skipped row raises a question if its value is not listed but suggests an opt-out.
+    #[serde(default)]
+    pub ask_about_new: bool,
+    /// Whether the user has just given the rule, and so has seen the list's values.
+    #[serde(skip)]
+    pub is_answer: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
@@ -113,6 +119,7 @@ impl Rule {
             opted_out,
             not_opted_out: (!has_blank).then(String::new).into_iter().collect(),
             other: Effect::NotOptedOut,
+            is_answer: true,
             ..Self::default()
         })
     }
@@ -184,6 +191,25 @@ impl Matcher {
     pub fn can_skip(&self) -> bool {
         let skips = |effect: &Effect| matches!(effect, Effect::NotOptedOut | Effect::Stop);
         skips(&self.other) || self.listed.values().any(skips)
+    }
+
+    /// Returns whether an unlisted value that is not an opt-out suggests one, either by itself or
+    /// as another spelling of a listed yes or no.
+    pub fn is_new_opt_out(&self, text: &str, purposes: &[String]) -> bool {
+        let key = key(text);
+        if self.listed.contains_key(&key) || self.effect(text) == Effect::OptedOut {
+            return false;
+        }
+        let is_listed = |word: Word| {
+            let mut listed = self.listed.iter();
+            listed
+                .any(|(key, effect)| *effect == Effect::OptedOut && Word::exact(key) == Some(word))
+        };
+        match Word::exact(&key) {
+            Some(Word::OptOut) => true,
+            Some(word @ (Word::Yes | Word::No)) => is_listed(word),
+            _ => markers::find(text, purposes).is_some(),
+        }
     }
 
     pub fn effect(&self, text: &str) -> Effect {

@@ -5,7 +5,7 @@ use refrain_formats::labels::pluralize;
 
 use super::{
     Effect, Mapping, Rule, Survey, Words, check_entries,
-    exports::{self, Export},
+    exports::Export,
     infer::{Confidence, Context},
     markers,
     person::Columns,
@@ -13,16 +13,18 @@ use super::{
     rule::{ANY_VALUE, Matcher},
     scope,
     survey::ColumnSurvey,
-    unread,
     words::{Word, key},
 };
 use crate::{
     Cause, Question, TableError, ValueCount,
-    columns::{ColumnKind, position, simplified},
+    columns::{ColumnKind, position},
 };
 
 /// Maximum number of a column's values that an inferred rule lists for the reader.
 const LISTED_VALUES_MAX: usize = 12;
+
+/// Minimum number of blank statuses that suggest a list of everyone.
+const SPARSE_ROWS_MIN: u64 = 5;
 
 /// A list whose identifier columns are known.
 pub struct RuleBuilder<'a> {
@@ -67,18 +69,36 @@ impl RuleBuilder<'_> {
         for rule in set.rules.iter().filter(|rule| rule.words.is_none()) {
             notes.extend(self.absent_values(&rule.column, &rule.opted_out));
         }
+        for rule in &mut set.rules {
+            if std::mem::take(&mut rule.is_answer) {
+                let column = self.column(rule);
+                remember_answer(rule, column, self.survey.is_complete);
+            }
+        }
         let has_user_rules = !set.rules.is_empty();
         let candidates = self.candidates(&mut set, export_rules, notes)?;
         let doubtful = self.add_candidates(&mut set, candidates);
         let has_selection = !self.mapping.only_if.is_empty()
             || set.rules.iter().any(|rule| self.distinguishes_rows(rule));
-        set.selects_all = !has_selection && !has_user_rules;
+        // A status such as `verified` is understood, but decides nothing.
+        let decides =
+            |rule: &Rule| self.distinguishes_rows(rule) && has_effect(rule, self.column(rule));
+        set.selects_all =
+            !has_user_rules && self.mapping.only_if.is_empty() && !set.rules.iter().any(decides);
         if has_user_rules {
             return Ok(set);
         }
         self.find_renamed_columns(&mut set, !has_selection);
         if !self.mapping.only_if.is_empty() {
             return Ok(set);
+        }
+        if let Some(rule) = self
+            .sparse_rule(&set.rules)
+            .filter(|_| self.export.is_none())
+        {
+            let question = question(Cause::EveryRow, rule, self.column(rule));
+            set.questions.push(question);
+            set.doubts_unmarked = true;
         }
         if !has_selection {
             set.doubts_unmarked |= !doubtful.is_empty();
@@ -170,40 +190,6 @@ impl RuleBuilder<'_> {
             set.rules.push(rule);
         }
         doubtful
-    }
-
-    /// Asks about each unread column that could replace a missing column of a known export.
-    fn find_renamed_columns(&self, set: &mut RuleSet, selects_all: bool) {
-        let Some(export) = self.export.or_else(|| exports::resemble(self.names)) else {
-            return;
-        };
-        let keys: Vec<String> = self.names.iter().map(|name| simplified(name)).collect();
-        let rules = export.mapping.rules.iter();
-        let missing = rules.filter(|rule| !keys.contains(&simplified(&rule.column)));
-        let purposes = &self.mapping.purposes;
-        let is_related = |rule: &&Rule| {
-            (purposes.iter()).any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
-        };
-        let missing: Vec<&Rule> = missing.filter(is_related).collect();
-        for (index, (name, column)) in self.names.iter().zip(&self.survey.columns).enumerate() {
-            let is_own = |rule: &Rule| rule.column == *name && rule.words != Some(Words::Marker);
-            if missing
-                .iter()
-                .any(|rule| unread::fits(rule, column, selects_all))
-                && self.columns.iter().all(|column| column.0 != index)
-                && !set.rules.iter().any(is_own)
-                && !export.knows(name)
-                && roles::may_concern(name, purposes)
-            {
-                let rule = Rule {
-                    column: name.clone(),
-                    ..Rule::default()
-                };
-                set.questions
-                    .push(question(Cause::UnknownValue, &rule, column));
-                set.doubts_unmarked = true;
-            }
-        }
     }
 
     /// Returns the rules of the export and of inference that concern the requested purposes.
@@ -311,6 +297,25 @@ impl RuleBuilder<'_> {
         marks_all || (Matcher::new(rule).can_skip() && !column.is_blank())
     }
 
+    /// Returns a status or flag that is blank in most rows, if those rows would all be opted out.
+    fn sparse_rule<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
+        let is_sparse = |rule: &&Rule| {
+            let blank = self.column(rule).count(Word::Blank);
+            matches!(rule.words, Some(Words::Status | Words::OptOutFlag))
+                && rule.other == Effect::Stop
+                && blank >= SPARSE_ROWS_MIN
+                && blank * 2 > self.survey.rows
+        };
+        let decides = |rule: &Rule| {
+            skips_rows(rule, self.column(rule))
+                || (self.distinguishes_rows(rule) && !is_sparse(&rule))
+        };
+        rules
+            .iter()
+            .find(is_sparse)
+            .filter(|_| !rules.iter().any(decides))
+    }
+
     /// Returns a warning if the rule's column has an opt-out time for only some rows.
     fn blank_times(&self, rule: &Rule) -> Option<String> {
         let (column, name) = (self.column(rule), escaped(&rule.column));
@@ -360,6 +365,29 @@ fn skips_rows(rule: &Rule, column: &ColumnSurvey) -> bool {
         .map(|value| value.0)
         .chain(blank);
     values.any(|value| matcher.effect(value) == Effect::NotOptedOut)
+}
+
+/// Returns whether `rule` has an effect on some row.
+fn has_effect(rule: &Rule, column: &ColumnSurvey) -> bool {
+    let matcher = Matcher::new(rule);
+    let mut values = column.values().into_iter();
+    column.is_truncated || values.any(|value| matcher.effect(value.0) != Effect::NoEffect)
+}
+
+/// Lists the likely opt-outs that the user did not select, so that the saved rule can ask about new
+/// ones.
+fn remember_answer(rule: &mut Rule, column: &ColumnSurvey, is_complete: bool) {
+    let matcher = Matcher::new(rule);
+    let values = column.values().into_iter().map(|value| value.0);
+    let declined: Vec<&str> = values
+        .filter(|value| matcher.is_new_opt_out(value, &[]))
+        .collect();
+    let is_printable = |value: &&str| ValueCount::printable(value, 1, Effect::Stop).is_some();
+    if is_complete && !column.is_truncated && declined.iter().all(is_printable) {
+        rule.not_opted_out
+            .extend(declined.into_iter().map(str::to_owned));
+        rule.ask_about_new = true;
+    }
 }
 
 /// Builds the question that asks which values of the rule's column are opt-outs.

@@ -77,7 +77,7 @@ struct Sample {
     /// Number of plain numbers that could be dates, such as Unix times.
     numeric_dates: u64,
     phone_formats: u64,
-    /// Number of cells other than dates that have enough digits for a phone number.
+    /// Number of cells other than dates that have enough digits for a phone number or a date.
     long_numbers: u64,
 }
 
@@ -316,7 +316,7 @@ impl Sample {
         }
         self.numeric_dates += u64::from(is_date);
         self.phone_formats += u64::from(resembles_number(text) && has_phone_format(text));
-        self.long_numbers += u64::from(text.bytes().filter(u8::is_ascii_digit).count() >= 7);
+        self.long_numbers += u64::from(text.bytes().filter(u8::is_ascii_digit).count() >= 6);
     }
 }
 

@@ -3,10 +3,9 @@
 use refrain_domain::Region;
 
 use super::{
-    Effect, Mapping, Resolved, Rule, Survey, markers,
+    Mapping, Resolved, Rule, Survey, Words, markers,
     person::Columns,
     roles::{self, Role},
-    rule::Matcher,
     rule_set, scope,
     survey::ColumnSurvey,
     words::{self, Word, key},
@@ -14,7 +13,7 @@ use super::{
 use crate::{
     Question,
     column_names::THIRD_PARTY,
-    columns::{ColumnKind, has_word, is_phone_name, name_words},
+    columns::{ColumnKind, has_word, is_phone_name, name_words, position},
     phones::{self, Countries},
     question::Cause,
 };
@@ -32,7 +31,7 @@ const PROSE: &str = "comment comments description feedback message note notes re
 
 /// Words in the names of columns whose dates cannot be the time of an opt-out.
 const OTHER_DATES: &str = "anniversary birth birthdate birthday born dob expiration expires \
-    expiry geburtsdatum geburtstag naissance";
+    expiry geburtsdatum geburtstag naissance until";
 
 /// Words that make a column of plain numbers a column of times.
 const TIME_WORDS: &str = "added at changed created date datetime datum fecha modified on since \
@@ -173,18 +172,32 @@ impl Resolved {
         self.unread.iter().filter(divides).map(question).collect()
     }
 
-    /// Returns the question about columns that could have the time of each opt-out, if the mapping
-    /// has none.
+    /// Returns the question about unread columns that could have the time of each opt-out.
     pub fn date_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
-        let has_times = |index: &&usize| {
-            let name = &names[**index];
-            survey.columns[**index].has_dates(has_word(name, TIME_WORDS))
-                && !has_word(name, OTHER_DATES)
+        let with_dates = |index: usize| {
+            let (name, column) = (&names[index], &survey.columns[index]);
+            let has_dates = column.has_dates(has_word(name, TIME_WORDS))
+                || (has_word(name, "date datum fecha timestamp") && column.has_long_numbers());
+            let is_read = self.time_column == Some(index);
+            (has_dates && !is_read && !has_word(name, OTHER_DATES)).then(|| name.clone())
         };
-        let columns = self.unread.iter().filter(has_times);
-        let columns: Vec<String> = columns.map(|index| names[*index].clone()).collect();
-        (self.time_column.is_none() && !columns.is_empty())
-            .then_some(Question::UnreadDates { columns })
+        // A column such as `Complaint Date` selects rows, but its dates are not read either.
+        let rules = self
+            .mapping
+            .rules
+            .iter()
+            .filter(|rule| rule.words != Some(Words::Marker));
+        let ruled = rules.filter_map(|rule| position(names, &rule.column));
+        let mut columns: Vec<String> = ruled.filter_map(with_dates).collect();
+        columns.dedup();
+        let can_ignore = columns.is_empty();
+        if can_ignore && self.time_column.is_none() {
+            columns.extend(self.unread.iter().copied().filter_map(with_dates));
+        }
+        (self.user.time_column.is_none() && !columns.is_empty()).then_some(Question::UnreadDates {
+            columns,
+            can_ignore,
+        })
     }
 }
 
@@ -275,26 +288,4 @@ fn has_some_markers(name: &str, column: &ColumnSurvey, purposes: &[String]) -> b
     let marked: u64 = marked.map(|value| value.1).sum();
     // The notes of a suppression list mention the opt-out only now and then.
     marked > 0 && marked < column.total() && !has_word(name, PROSE) && !roles::names_opt_out(name)
-}
-
-/// Returns whether a column's values look like those that `rule` expects in a column of another
-/// name.
-pub fn fits(rule: &Rule, column: &ColumnSurvey, is_only_evidence: bool) -> bool {
-    let (matcher, values) = (Matcher::new(rule), column.values());
-    let listed = [&rule.opted_out, &rule.not_opted_out, &rule.no_effect];
-    let listed: Vec<&String> = listed.into_iter().flatten().collect();
-    if listed.iter().all(|value| value.is_empty()) && rule.words.is_none() {
-        return is_only_evidence && column.has_dates(false) && column.has(Word::Blank);
-    }
-    let has_flags = listed.iter().any(|value| words::flag(value).is_some());
-    let is_expected = |value: &(&str, u64)| {
-        rule.words.is_some()
-            || listed.iter().any(|listed| key(listed) == key(value.0))
-            || (has_flags && words::flag(value.0).is_some())
-    };
-    let is_unknown = |value: &(&str, u64)| matcher.effect(value.0) == Effect::Stop;
-    values.len() + usize::from(column.has(Word::Blank)) > 1
-        && !column.is_truncated
-        && values.iter().any(is_expected)
-        && !values.iter().any(is_unknown)
 }

@@ -35,7 +35,7 @@ const VOCABULARY: &[(Word, &str)] = &[
     (Word::Blank, "blank na nan nil none notapplicable null"),
     (
         Word::Yes,
-        "1 checked da j ja on oui si sim t true vero verdadero vrai waar wahr x y yes да истина \
+        "-1 1 checked da j ja on oui si sim t true vero verdadero vrai waar wahr x y yes да истина \
          ✓ ✔ ☑ ✅",
     ),
     (
@@ -56,8 +56,8 @@ const VOCABULARY: &[(Word, &str)] = &[
     ),
     (
         Word::Subscribed,
-        "abonne abonnee abonniert angemeldet consented ingeschreven inscrit inscrite iscritto \
-         optedin optin resubscribed subscribe subscribed suscrito",
+        "abonne abonnee abonniert angemeldet confirmedoptin consented ingeschreven inscrit inscrite \
+         iscritto optedin optin resubscribed softoptin subscribe subscribed suscrito",
     ),
     (
         Word::Neutral,
@@ -87,7 +87,7 @@ const VOCABULARY: &[(Word, &str)] = &[
 const OTHER_FLAGS: [(bool, &str); 2] = [
     (
         true,
-        "active aktiv allow allowed ano co enabled evet granted igaz igen ita jah joo kylla \
+        "+ active aktiv allow allowed ano co enabled evet granted igaz igen ita jah joo kylla \
          oo ok prawda sant sand taip tak tosi ya ναι так כן نعم بله हाँ ใช่ はい 是 有 可 예 네 ○ ◯ 〇",
     ),
     (
@@ -133,6 +133,9 @@ static WORDS: LazyLock<HashMap<&str, Word>> = LazyLock::new(|| {
 
 /// Returns the form in which values are compared: without case, accents and punctuation.
 pub fn key(text: &str) -> String {
+    if matches!(text, "+" | "-1") {
+        return text.to_owned();
+    }
     // Tools that store booleans as floats write `1.0` and `0.0`.
     let key = simplified(text.strip_suffix(".0").unwrap_or(text));
     if key.is_empty() && !text.is_ascii() {

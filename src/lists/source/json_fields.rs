@@ -3,11 +3,14 @@
 use std::{collections::HashMap, io};
 
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LIST_COLUMNS};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::scratch::single_line;
 use crate::{
-    columns::ColumnKind, identifiers::detect_type, mapping::words::Word, records::RECORD_BYTES_MAX,
+    columns::ColumnKind,
+    identifiers::{detect_type, may_be_identifier},
+    mapping::{is_choice, words::Word},
+    records::RECORD_BYTES_MAX,
 };
 
 /// Maximum length of a dotted path in bytes. Longer paths are truncated, because every field below
@@ -122,7 +125,7 @@ impl Header {
         Ok(())
     }
 
-    /// Adds the identifiers and opt-out statuses from an array of objects to the person's row.
+    /// Adds the identifiers, opt-out statuses and consent flags in an array of objects to the row.
     fn flatten_list(
         &mut self,
         name: &str,
@@ -139,7 +142,12 @@ impl Header {
                     .as_str()
                     .is_some_and(|text| Word::of(text).is_opt_out());
                 let has_room = index < MAX_IDENTIFIERS;
-                if is_opt_out || (has_room && has_identifier_field(&join_path(name, key), value)) {
+                if value.is_boolean() && is_choice(&join_path(name, key)) {
+                    let name = self.labeled_path(name, object, key, index, fields);
+                    self.flatten(&name, value, fields)?;
+                } else if is_opt_out
+                    || (has_room && has_identifier_field(&join_path(name, key), value))
+                {
                     let name = match index {
                         0 => name.to_owned(),
                         _ => join_path(name, &(index + 1).to_string()),
@@ -149,6 +157,32 @@ impl Header {
             }
         }
         Ok(())
+    }
+
+    /// Returns the column for a flag in an array of objects. An object that states its channel is
+    /// named after it, as in `subscriptions.email.subscribed`, because the order may vary.
+    fn labeled_path(
+        &self,
+        name: &str,
+        object: &Map<String, Value>,
+        key: &str,
+        index: usize,
+        fields: &[String],
+    ) -> String {
+        let mut labels = ["channel", "purpose", "type"]
+            .iter()
+            .filter_map(|key| object.get(*key)?.as_str());
+        let label = labels.find(|label| label.len() <= 32 && !may_be_identifier(label));
+        let parent = label.map_or_else(
+            || name.to_owned(),
+            |label| join_path(name, &single_line(label)),
+        );
+        let path = join_path(&parent, key);
+        let cell = self.indexes.get(&path).and_then(|index| fields.get(*index));
+        if cell.is_some_and(|cell| !cell.is_empty()) {
+            return join_path(&join_path(&parent, &(index + 1).to_string()), key);
+        }
+        path
     }
 
     fn index(&mut self, name: &str) -> io::Result<usize> {

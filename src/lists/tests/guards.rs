@@ -370,6 +370,12 @@ fn unread_dates_are_offered() {
             &format!("columns = {{ {header} = 'ignore' }}")
         ));
     }
+    assert!(offered("Email Opt Out Date", "2026-07-01", "") && offered("Date", "2026. 1. 15.", ""));
+    assert!(offered(
+        "unsubscribed_at,complained_at",
+        "2026-01-01,2026-07-01",
+        ""
+    ));
     for (header, value) in [
         ("Birthday", "1990-07-01"),
         ("ZIP", "45718"),
@@ -525,4 +531,118 @@ fn request_in_a_longer_note_is_found() {
     }
     let text = list("status,Fields", &["subscribed,opt_out: false"]);
     assert_silent(&text, &options(&[EMAIL]), "");
+}
+
+#[test]
+fn name_that_reverses_a_consent_word_is_not_a_consent() {
+    for name in [
+        "Werbewiderspruch",
+        "Werbeverbot",
+        "Newsletterabmeldung",
+        "MARKETINGOPTOUT",
+    ] {
+        assert_silent(&list(name, &["ja", "nein"]), &options(&[EMAIL]), "a");
+    }
+    for name in ["Not Opted Out", "Werbeblockade", "consentrevoked"] {
+        assert_asks(
+            &list(name, &["ja", "nein"]),
+            &options(&[EMAIL]),
+            "",
+            &[name],
+        );
+    }
+    for name in [
+        "Ne pas contacter",
+        "Marketing Objection",
+        "Einwilligung widerrufen",
+    ] {
+        let text = list(
+            &format!("status,{name}"),
+            &["subscribed,oui", "unsubscribed,non"],
+        );
+        assert_asks(&text, &options(&[EMAIL]), "b", &[name]);
+    }
+}
+
+#[test]
+fn list_of_everyone_is_not_opted_out_by_default() {
+    let sparse = ["unsubscribed", "", "", "", "", ""];
+    for (text, imported) in [
+        (
+            list(
+                "Email Status,Stage",
+                &["Verified,Do Not Contact", "Verified,Cold"],
+            ),
+            "",
+        ),
+        (list("Email Opt Out", &[""; 5]), ""),
+        (list("Status", &sparse), "a"),
+        (list("Newsletter", &["×", "○"]), ""),
+        (list("Newsletter", &["-", "+"]), ""),
+    ] {
+        assert_asks(&text, &options(&[EMAIL]), imported, &["every row"]);
+    }
+    let text = list(
+        "Purpose Name,Status",
+        &["Email Marketing,ACTIVE", "Analytics,WITHDRAWN"],
+    );
+    assert_asks(
+        &text,
+        &options(&[EMAIL]),
+        "",
+        &["--only-if 'Purpose Name=Email Marketing'"],
+    );
+}
+
+#[test]
+fn flag_in_a_nested_array_is_read_by_its_channel() {
+    let person = |name: &str, first: &str, second: &str| {
+        format!(
+            r#"{{"email": "{name}@example.com", "subscriptions": [
+                {{"channel": "{first}", "subscribed": false}}, {{"channel": "{second}", "subscribed": true}}]}}"#
+        )
+    };
+    let text = format!(
+        "[{}, {}]",
+        person("a", "email", "sms"),
+        person("b", "sms", "email")
+    );
+    assert_silent(&text, &options(&[EMAIL]), "a");
+}
+
+#[test]
+fn saved_answer_asks_about_new_opt_out_values() {
+    for (rule, first, later) in [
+        (
+            "status=unsubscribed",
+            ["unsubscribed", "cleaned"],
+            ["complained", "cleaned", "paused"],
+        ),
+        ("status=true", ["true", "false"], ["Yes", "false", "0"]),
+    ] {
+        let (text, answer) = (list("status", &first), with_rules(EMAIL, &[rule]));
+        assert_silent(&text, &answer, "a");
+        let saved = Mapping::parse(&open(&text, &answer).unwrap().mapping().to_string()).unwrap();
+        assert_silent(&text, &saved, "a");
+        let values = format!("values: `{}` (1 row)\n", later[0]);
+        assert_asks(&list("status", &later), &saved, "", &[&values]);
+    }
+}
+
+#[test]
+fn different_header_in_the_middle_is_rejected() {
+    let text = b"email,unsubscribed\na@example.com,true\nemail,subscribed\nb@example.com,false\n";
+    assert_eq!(
+        rejections(&read(text, &[EMAIL])),
+        [(3, "ROW_WITHOUT_IDENTIFIER")]
+    );
+}
+
+#[test]
+fn dialing_code_column_is_the_country() {
+    let text = "phone_code,phone_number\n44,2079460123\n";
+    assert_eq!(
+        opted_out(text, &mapping(PHONE, "region = 'US'")),
+        ["+442079460123"]
+    );
 }

@@ -74,12 +74,27 @@ fn each_kind_of_entry_matches() {
             "alan@example.com",
         ),
         ("(202) 555-0101".into(), "+12025550101", "+12025550102"),
+        ("202,5550101".into(), "+12025550101", "+12035550101"),
+        ("2025550101.0".into(), "+12025550101", "+12025550102"),
+        ("0171 2345678".into(), "+491712345678", "+491712345679"),
+        (
+            "example.org,admin@example.com".into(),
+            "ada@example.org",
+            "ada@example.com",
+        ),
         (md5("2025550101"), "+1 202 555 0101", "+12025550102"),
     ];
     for (entry, listed, other) in cases {
         for text in [
             format!("{entry}\n"),
-            format!("# list\r\nEntry;Added\r\n{entry};2026-03-02"),
+            format!(
+                "# list\r\nEntry;Added\r\n{entry}{}",
+                if entry.starts_with("202,") {
+                    ""
+                } else {
+                    ";2026-03-02"
+                }
+            ),
         ] {
             let list = load(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
             let contains = |value: &str| {

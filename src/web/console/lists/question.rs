@@ -101,14 +101,14 @@ fn choices(question: &Question) -> Markup {
                 (ignore(column, "Ignore this column"))
             }
             Question::Country => (country_input("Country of these numbers")),
-            Question::UnreadDates { columns } => {
+            Question::UnreadDates { columns, can_ignore } => {
                 p.soft { "Select the column with the time of each opt-out. Without one, an old \
                     opt-out can revoke a newer consent, and a new one can be missed." }
                 @for column in columns {
                     input type="hidden" name="date_column" value=(column);
                     (choice("radio", "time_column", column, &html! { code { (column) } }))
                 }
-                (choice("radio", "time_column", "", &html! { "None of these" }))
+                @if *can_ignore { (choice("radio", "time_column", "", &html! { "None of these" })) }
             }
             Question::DateOrder { .. } => {
                 p.soft { "What does 03/04/2026 mean in this file?" }
