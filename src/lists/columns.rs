@@ -123,7 +123,10 @@ pub fn is_phone_name(name: &str) -> bool {
     let is_phone = |word: &String| {
         PHONE.contains(&&**word) || word.contains("phone") || word.contains("telefo")
     };
-    name_words(name).iter().any(is_phone)
+    let words = name_words(name);
+    let is_label =
+        |word: &String| matches!(&**word, "alt" | "business" | "home" | "office" | "work");
+    words.iter().any(is_phone) || matches!(&words[..], [word] if is_label(word))
 }
 
 /// Returns whether a cell is empty or stands for a missing value, as `N/A` and `null` do.

@@ -188,6 +188,12 @@ impl RowReader {
                     cannot be read; quote any field that contains the separator";
                 return Outcome::Rejected(("ROW_FIELD_COUNT", message));
             }
+            // The row is an opt-out both if the hint counts and if every row does.
+            (true, false)
+                if verdict.doubt == Some(Doubt::Unmarked) && self.has_hint(fields, &purposes) =>
+            {
+                purposes
+            }
             (true, false) if verdict.doubt.is_some() => return Outcome::Skipped(Remark::Held),
             (true, false) => return self.skip(fields, &purposes),
         };
@@ -216,6 +222,14 @@ impl RowReader {
                 && fields.len() > 1
                 && !fields.iter().any(|field| may_be_identifier(field))
         })
+    }
+
+    fn has_hint(&self, fields: &[String], purposes: &[String]) -> bool {
+        let mut watches = self
+            .watches
+            .iter()
+            .take_while(|watch| watch.index < fields.len());
+        purposes.len() == 1 && watches.any(|watch| watch.find(fields, purposes).is_some())
     }
 
     /// Skips a row that is not an opt-out, or holds it back if another cell disagrees.

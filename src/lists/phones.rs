@@ -9,6 +9,7 @@ use refrain_domain::{
 use super::{
     columns::{is_placeholder, simplified},
     normalize::normalized,
+    time,
 };
 
 const LOST_DIGITS: &str = "the number is in scientific notation and has lost digits, probably in \
@@ -188,6 +189,14 @@ pub fn has_phone_format(text: &str) -> bool {
     let has_trunk_prefix = text.starts_with('0') && !text.starts_with("000");
     (9..=15).contains(&text.bytes().filter(u8::is_ascii_digit).count())
         && (is_grouped || has_trunk_prefix || text.starts_with(['(', '+']))
+}
+
+/// Returns the punctuated phone number at the start of a cell. It may be followed by an extension,
+/// a label or another number.
+pub fn leading_number(text: &str) -> Option<&str> {
+    let end = text.find(|c: char| !c.is_ascii_digit() && !" +()-.".contains(c));
+    let number = text[..end.unwrap_or(text.len())].trim_end_matches([' ', '(']);
+    (has_phone_format(number) && time::parse_earliest(text).is_err()).then_some(number)
 }
 
 /// Accepts a number whose country is unknown. The cluster matches it against all numbers that end

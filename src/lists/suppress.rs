@@ -9,7 +9,7 @@ use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
 
 use super::{
-    Input, Mapping, TableError,
+    Input, TableError,
     cell::{is_comment, unwrap_cell},
     identifiers::{is_domain, may_be_identifier, parse_value},
     normalize::normalized,
@@ -86,12 +86,12 @@ impl SuppressionList {
                 "the file has several sheets or members; save each as a file of its own",
             ));
         }
-        source.convert_json(&Mapping::default())?;
-        let mut records = Records::new(source.reader())?;
         if source.format == SourceFormat::Json {
-            records.take_buffered(1);
-            records.reset_line_count();
+            return Err(TableError::invalid(
+                "a suppression file cannot be JSON; convert it to one entry per line",
+            ));
         }
+        let mut records = Records::new(source.reader())?;
         let (mut lines, mut header_lines, mut entries) = (0, 0, Vec::new());
         while let Some(record) = records.next()? {
             let is_valid = parse_line(&record, region, &mut entries);
@@ -222,7 +222,7 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
     if let [area, rest] = &record.fields[..]
         && (area.len(), rest.len()) == (3, 7)
     {
-        numbers.extend(national_suffix(&format!("{area},{rest}")).map(Some));
+        numbers.extend(national_suffix(&format!("{area},{rest}")));
     }
     let (mut is_malformed, mut has_other_entry) = (false, false);
     for text in cells.map(|cell| unwrap_cell(cell).trim_matches('"')) {
@@ -241,8 +241,12 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             let address = address.filter(|address| !address.contains(['*', ' ']));
             is_malformed |= address.is_none();
             entries.extend(address.map(Entry::Value));
-        } else if may_be_identifier(text) {
-            numbers.extend(parse_number(text, region));
+        } else if may_be_identifier(text) || phones::leading_number(text).is_some() {
+            let found = parse_number(text, region);
+            is_malformed |= found.is_empty() && phones::leading_number(text).is_some();
+            has_other_entry |=
+                found.is_empty() && numbers.is_empty() && !text.contains(['-', '/', '.']);
+            numbers.extend(found);
         } else {
             // A hash of another algorithm, or a domain with other text.
             has_other_entry |= (text.len() >= 24
@@ -263,20 +267,26 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
     });
     entries.append(&mut bare_domains);
     // A number may be a timestamp, so it does not make up for an entry that is not understood.
-    let has_only_bad_numbers = !numbers.is_empty() && numbers.iter().all(Option::is_none);
-    is_malformed |= entries.is_empty() && (has_other_entry || has_only_bad_numbers);
-    entries.extend(numbers.into_iter().flatten().map(Entry::Value));
+    is_malformed |= entries.is_empty() && has_other_entry;
+    entries.extend(numbers.into_iter().map(Entry::Value));
     !is_malformed && !record.is_too_long && !record.has_unclosed_quote
 }
 
-/// Returns a phone number in E.164 format, and its last ten digits if it has no country code.
-fn parse_number(text: &str, region: Option<Region>) -> [Option<String>; 2] {
-    let parsed = parse_value("phone", text.to_owned(), Countries::new("", region));
-    let number = match parsed.result.ok().and_then(|identifier| identifier.form) {
-        Some(Form::Value(number)) => Some(canonical("phone", &number)),
-        _ => None,
-    };
-    [number, national_suffix(text)]
+/// Returns each phone number in a cell in E.164 format, and its last ten digits if it has no
+/// country code. Returns none unless every number is understood.
+fn parse_number(text: &str, region: Option<Region>) -> Vec<String> {
+    let mut numbers = Vec::new();
+    for text in phones::split(text) {
+        let suffix = national_suffix(&text);
+        let parsed = parse_value("phone", text, Countries::new("", region));
+        match parsed.result.ok().and_then(|identifier| identifier.form) {
+            Some(Form::Value(number)) => numbers.push(canonical("phone", &number)),
+            _ if suffix.is_none() => return Vec::new(),
+            _ => {}
+        }
+        numbers.extend(suffix);
+    }
+    numbers
 }
 
 fn parse_hash(text: &str) -> Option<Entry> {

@@ -64,16 +64,21 @@ impl Watch {
         })
     }
 
-    /// Examines a row that would be skipped, and returns whether it may be an opt-out.
-    pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
+    /// Returns the part of the row's cell that suggests an opt-out.
+    pub fn find<'a>(&self, fields: &'a [String], purposes: &[String]) -> Option<&'a str> {
         let text = cell(fields, self.index);
-        let found = match &self.matcher {
+        match &self.matcher {
             Some(matcher) if self.is_applied => {
                 matcher.is_new_opt_out(text, purposes).then_some(text)
             }
             Some(matcher) if matcher.effect(text) == Effect::OptedOut => Some(text),
             _ => markers::find(text, purposes),
-        };
+        }
+    }
+
+    /// Examines a row that would be skipped, and returns whether it may be an opt-out.
+    pub fn check(&mut self, fields: &[String], purposes: &[String]) -> bool {
+        let found = self.find(fields, purposes);
         found.map(|value| self.seen.add(value)).is_some()
     }
 

@@ -8,9 +8,10 @@ use super::{scope, words::Word};
 use crate::columns::name_words;
 
 /// Stems that start at a word and may span several words.
-const STEMS: &str = "abgemeldet blacklist blocklist desabonn desinscri keinewerbung markedasspam \
-    naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren nietbenaderen \
-    nocontactar noncontattare optedout optout removeme spamcomplaint spamreport suppress unsub \
+const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
+    markedasspam naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren \
+    nietbenaderen nocontactar noncontattare optedout optout removefromlist removeme spamcomplaint \
+    spamreport stopcalling stopcontacting stopemailing stoptexting suppress takemeoff unsub \
     werbesperre";
 
 /// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
@@ -18,7 +19,7 @@ const VERBS: &str = "allow bulk call contact disturb email fax mail market messa
     sell send share sms solicit text track trade";
 
 /// Abbreviations, which count only as whole words.
-const ABBREVIATIONS: &str = "dnc dnd";
+const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
 
 /// Values that count only as a whole tag.
 const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop";

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Mapping, Survey, survey::ColumnSurvey};
+use super::{Mapping, Survey, scope, survey::ColumnSurvey};
 use crate::{
     Question,
     column_names::{COUNTRY, THIRD_PARTY},
@@ -90,16 +90,20 @@ pub fn candidate_columns(
     let mut found: Vec<usize> = indexes
         .filter(|index| is_candidate(&survey.columns[*index]))
         .collect();
+    let is_for_calls = kind == "email" && !scope::may_need(kind, &mapping.purposes);
     let is_third_party = |index: &usize| {
         let words = names
             .get(*index)
             .map(|name| name_words(name))
             .unwrap_or_default();
-        words.iter().any(|word| THIRD_PARTY.contains(&&**word))
+        // A dialer records the agent as its user.
+        let is_agent = is_for_calls && matches!(&*words.concat(), "login" | "operator" | "user");
+        is_agent || words.iter().any(|word| THIRD_PARTY.contains(&&**word))
     };
     let has_numbers = |column: &ColumnSurvey| column.international_numbers > 0;
-    let has_alternative =
-        has_identifiers || (kind == "email" && survey.columns.iter().any(has_numbers));
+    let has_alternative = has_identifiers
+        || (kind == "email" && survey.columns.iter().any(has_numbers))
+        || (is_for_calls && survey.columns.iter().any(|column| column.numbers > 0));
     if has_alternative || !found.iter().all(is_third_party) {
         found.retain(|index| !is_third_party(index));
     }

@@ -10,12 +10,13 @@ use super::{
     person::{Columns, country_column, infer_columns, named_columns},
     roles,
     rule_set::{self, RuleBuilder, RuleSet},
+    scope,
     survey::ColumnSurvey,
 };
 use crate::{
     Cause, Question, TableError,
     column_names::TIME,
-    columns::{ColumnKind, position, simplified},
+    columns::{ColumnKind, name_words, position, simplified},
     layout::{NO_IDENTIFIER_COLUMN, column_name},
 };
 
@@ -221,7 +222,18 @@ fn time_column(names: &[String], columns: &Columns, mapping: &Mapping) -> Option
     }
     let mut found = (0..names.len())
         .filter(|index| TIME.contains(&&*simplified(&names[*index])) && !is_ignored(index));
-    found.next().filter(|_| found.next().is_none())
+    // The time of an unsubscribe says nothing about a choice such as `Do Not Sell`.
+    let purposes = &mapping.purposes;
+    let is_for_email = purposes.is_empty()
+        || (purposes.iter()).any(|purpose| scope::applies(Some("marketing.email"), purpose));
+    let is_own_flag = |name: &String| {
+        let topics = scope::topics(&name_words(name));
+        roles::is_choice(name)
+            && topics.iter().any(|topic| *topic != scope::MARKETING)
+            && roles::may_concern(name, purposes)
+    };
+    let time = found.next().filter(|_| found.next().is_none());
+    time.filter(|_| is_for_email || !names.iter().any(is_own_flag))
 }
 
 impl Resolved {

@@ -76,6 +76,10 @@ const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd 
     halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
     stop stopped suspended tps widerruf widerrufen";
 
+/// Words for having been compared with a suppression list.
+const CLEARANCES: &str =
+    "check checked clear cleared exempt exemption override passed safe scrub scrubbed washed";
+
 const CAUSE_STEMS: &str = "complain hardbounce spam";
 const CONSENT_STEMS: &str = "abonn consent contactable einwilligung emailable mailable marketing \
     newsletter optedin optin permission subscribe subscription werbe werbung";
@@ -124,12 +128,13 @@ impl Name {
         self.has_stem(OPT_OUT_STEMS) && !is_unrelated
     }
 
-    /// Returns whether `not` or `never` reverses an opt-out, as in `Not Opted Out`.
+    /// Returns whether another word reverses an opt-out, as in `Not Opted Out` or `DNC Clear`.
     fn is_negated_opt_out(&self) -> bool {
         let mut tails = self.0.iter().enumerate().filter_map(|(index, word)| {
             matches!(&**word, "never" | "not").then(|| Self(self.0[index + 1..].to_vec()))
         });
-        !self.has_stem("donot") && tails.any(|tail| tail.has_stem(OPT_OUT_STEMS))
+        let is_negated = !self.has_stem("donot") && tails.any(|tail| tail.has_stem(OPT_OUT_STEMS));
+        is_negated || (self.has(CLEARANCES) && self.is_opt_out())
     }
 
     /// Returns whether every word is about consent. An unknown part of a compound word could
@@ -202,6 +207,7 @@ pub fn is_negative_flag(name: &str, purposes: &[String]) -> bool {
     let is_request = markers::find(name, &[]).is_some() && classify(name).0 == Role::Unknown;
     let name = Name(name_words(name));
     (name.has(NEGATIVE_WORDS) || is_request)
+        && !name.has(CLEARANCES)
         && !name.has(UNRELATED)
         && !name.has(OTHER_SUBJECTS)
         && scope::concerns(&name.0, false, purposes)

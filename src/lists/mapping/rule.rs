@@ -206,7 +206,7 @@ impl Matcher {
                 .any(|(key, effect)| *effect == Effect::OptedOut && Word::exact(key) == Some(word))
         };
         match Word::exact(&key) {
-            Some(Word::OptOut) => true,
+            Some(Word::OptOut | Word::Bounce) => true,
             Some(word @ (Word::Yes | Word::No)) => is_listed(word),
             _ => markers::find(text, purposes).is_some(),
         }

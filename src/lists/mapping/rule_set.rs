@@ -297,7 +297,7 @@ impl RuleBuilder<'_> {
         marks_all || (Matcher::new(rule).can_skip() && !column.is_blank())
     }
 
-    /// Returns a status or flag that is blank in most rows, if those rows would all be opted out.
+    /// Returns a status or flag that leaves many rows undecided, which would all be opted out.
     fn sparse_rule<'r>(&self, rules: &'r [Rule]) -> Option<&'r Rule> {
         let is_sparse = |rule: &&Rule| {
             let blank = self.column(rule).count(Word::Blank);
@@ -310,10 +310,27 @@ impl RuleBuilder<'_> {
             skips_rows(rule, self.column(rule))
                 || (self.distinguishes_rows(rule) && !is_sparse(&rule))
         };
-        rules
+        let sparse = rules
             .iter()
             .find(is_sparse)
-            .filter(|_| !rules.iter().any(decides))
+            .filter(|_| !rules.iter().any(decides));
+        // In a list of requests, `completed` is an opt-out. Next to `active`, it is something else.
+        let has_progress = |rule: &&Rule| {
+            let column = self.column(rule);
+            let is_progress = |value: &(&str, u64)| {
+                matches!(
+                    &*key(value.0),
+                    "complete" | "completed" | "done" | "processing"
+                )
+            };
+            rule.words == Some(Words::Status)
+                && column.values().iter().any(is_progress)
+                && !column.has_only(&[Word::Neutral])
+                && !rules
+                    .iter()
+                    .any(|other| other.column != rule.column && self.distinguishes_rows(other))
+        };
+        sparse.or_else(|| rules.iter().find(has_progress))
     }
 
     /// Returns a warning if the rule's column has an opt-out time for only some rows.

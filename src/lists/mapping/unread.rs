@@ -22,9 +22,13 @@ use crate::{
 const SENDERS: &str = "fax from id message reply sender source";
 
 /// Words in the names of columns whose two values are not a choice about processing.
-const ATTRIBUTES: &str = "anrede brand campaign category channel city company country currency \
-    financial format fulfillment gender geschlecht group lang language list locale name order origin \
-    payment plan region salutation sex shipping source state title type";
+const ATTRIBUTES: &str = "agent anrede bounce brand by campaign category channel city company country \
+    currency financial format fulfillment gender geschlecht group lang language list locale name \
+    order origin owner payment plan region salutation sex shipping source state title type user";
+
+/// Parts of the names of columns that sort people into states.
+const STATUS_STEMS: &str = "disposition durum outcome preference result situacao situacion stage \
+    status statut статус состояние 状態 状态 상태";
 
 /// Words in the names of columns with free text.
 const PROSE: &str = "comment comments description feedback message note notes reason";
@@ -156,6 +160,7 @@ impl Resolved {
             roles::may_concern(name, purposes)
                 && (is_varying_flag(name, column)
                     || (roles::is_negative_flag(name, purposes) && column.has(Word::No))
+                    || is_varying_status(name, column)
                     || has_some_markers(name, column, purposes))
         };
         let question = |index: &usize| {
@@ -279,6 +284,23 @@ fn is_varying_flag(name: &str, column: &ColumnSurvey) -> bool {
     // In an unknown language, only the repetition of two short words reveals a flag.
     let is_known = meanings.iter().any(Option::is_some);
     values.iter().all(is_short) && !is_attribute && (is_known || is_negation || column.filled >= 4)
+}
+
+/// Returns whether a column is named as a status or an outcome, and has a few different values.
+fn is_varying_status(name: &str, column: &ColumnSurvey) -> bool {
+    let key = key(name);
+    STATUS_STEMS
+        .split_whitespace()
+        .any(|stem| key.contains(&self::key(stem)))
+        && !has_word(name, ATTRIBUTES)
+        && !roles::names_opt_out(name)
+        && !column.is_truncated
+        && column
+            .values()
+            .iter()
+            .filter(|value| !value.0.contains(char::is_numeric))
+            .count()
+            > 1
 }
 
 /// Returns whether a column of tags or stages marks only some rows as opt-outs.

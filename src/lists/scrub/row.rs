@@ -131,7 +131,7 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
     let has_column = columns.iter().any(|column| column.1.is_identifier());
     if !collector.identifiers.is_empty() || collector.identifier_error.is_some() || !has_column {
         collector.scan_other_columns(columns, width, &record);
-        collector.find_unchecked_numbers(layout, &record);
+        collector.scan_national_numbers(layout, &record);
     }
     match (collector.identifiers.len(), collector.identifier_error) {
         (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
@@ -283,23 +283,26 @@ impl IdentifierCollector {
         }
     }
 
-    /// In a list for calls or texts that has no country, flags a national number in a column
-    /// without a type. The number may be dialed, but it cannot be checked.
-    fn find_unchecked_numbers(&mut self, layout: &RowLayout, record: &Record) {
-        let mut cells = layout
-            .phone_names
-            .iter()
-            .take(record.fields.len())
-            .enumerate();
-        let is_unchecked = |(index, is_named): (usize, &bool)| {
+    /// In a list for calls or texts, reads the national numbers in columns without a type, also if
+    /// they have an extension or a label. Without a country, they may be dialed but not checked.
+    fn scan_national_numbers(&mut self, layout: &RowLayout, record: &Record) {
+        let cells = layout.phone_names.iter().take(record.fields.len());
+        for (index, is_named) in cells.enumerate() {
             let text = cell(&record.fields, index);
-            resembles_number(text)
-                && (*is_named || phones::has_phone_format(text))
-                && layout.columns.iter().all(|column| column.0 != index)
-                && detect_cell_type(text, None).is_none()
-        };
-        if self.countries.iter().next().is_none() && cells.any(is_unchecked) {
-            self.identifier_error = Some(NO_COUNTRY);
+            let is_number =
+                (*is_named && resembles_number(text)) || phones::leading_number(text).is_some();
+            if !is_number || layout.columns.iter().any(|column| column.0 == index) {
+                continue;
+            }
+            for part in phones::split(text) {
+                let number = phones::leading_number(&part).unwrap_or(&part).to_owned();
+                match parse_value("phone", number, self.countries).result {
+                    Ok(identifier) => push_unique(&mut self.identifiers, identifier),
+                    Err(error) if error == NO_COUNTRY => self.identifier_error = Some(error),
+                    // The cell may be an order number, whose possible readings are checked already.
+                    Err(_) => {}
+                }
+            }
         }
     }
 

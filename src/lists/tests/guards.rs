@@ -227,7 +227,6 @@ fn varying_flag_holds_back_a_list_of_unknown_contents() {
         &["はい", "いいえ"],
         &["Kyllä", "Ei", "Odottaa"],
         &["ndiyo", "hapana", "ndiyo", "ndiyo"],
-        &["\"vip, unsubscribed\"", "vip"],
     ] {
         let text = list("Zgoda", values);
         assert_asks(
@@ -573,7 +572,7 @@ fn list_of_everyone_is_not_opted_out_by_default() {
                 "Email Status,Stage",
                 &["Verified,Do Not Contact", "Verified,Cold"],
             ),
-            "",
+            "a",
         ),
         (list("Email Opt Out", &[""; 5]), ""),
         (list("Status", &sparse), "a"),
@@ -645,4 +644,85 @@ fn dialing_code_column_is_the_country() {
         opted_out(text, &mapping(PHONE, "region = 'US'")),
         ["+442079460123"]
     );
+}
+
+#[test]
+fn hint_is_an_opt_out_under_every_answer_about_a_whole_list() {
+    let text = list("Tags", &["\"vip, unsubscribed\"", "vip"]);
+    assert_asks(&text, &options(&[EMAIL]), "a", &["every row", "`Tags`"]);
+}
+
+#[test]
+fn status_of_another_kind_raises_a_question() {
+    for (text, imported) in [
+        (
+            list("Status", &["Completed", "Active", "Unsubscribed"]),
+            "c",
+        ),
+        (
+            list("Situação", &["Ativo", "Descadastrado", "Pendente"]),
+            "",
+        ),
+        (list("Статус", &["Подписан", "Отписался"]), ""),
+    ] {
+        assert_asks(&text, &options(&[EMAIL]), imported, &["every row"]);
+    }
+    assert_silent(
+        &list("Status", &["Completed", "Processing"]),
+        &options(&[EMAIL]),
+        "ab",
+    );
+    assert_silent(
+        &list("Added By", &["ann", "bob", "ann", "bob"]),
+        &options(&[EMAIL]),
+        "abcd",
+    );
+}
+
+#[test]
+fn dialer_columns_are_not_mistaken_for_the_person_or_the_choice() {
+    let calls = mapping(PHONE, "region = 'US'");
+    let text = "Phone,DNC Clear\n2025550101,Y\n2025550102,N\n";
+    assert_asks(text, &calls, "", &["'DNC Clear=VALUE'"]);
+    let text =
+        "Phone,User,DNC Checked,DNC\n2025550101,x@example.org,Y,N\n2025550102,x@example.org,Y,Y\n";
+    assert_eq!(opted_out(text, &calls), ["+12025550102"]);
+    let text = "AGENT,ANI,DNIS\nx@example.org,2025550101,2025550102\n";
+    assert_asks(text, &calls, "", &["--column phone=ANI"]);
+}
+
+#[test]
+fn scrub_for_calls_reads_labeled_numbers_in_any_column() {
+    for cell in [
+        "202-555-0102 x12",
+        "(202) 555-0102 (cell)",
+        "202-555-0103 / 202-555-0102",
+    ] {
+        let text = format!("Phone,Other\n+12025550101,{cell}\n");
+        let checked = scrubbed(&text, &mapping(PHONE, "region = 'US'"));
+        assert!(checked[0].contains(&"+12025550102".to_owned()), "{cell}");
+        assert!(scrubbed(&text, &options(&[PHONE])).is_empty(), "{cell}");
+    }
+    assert!(scrubbed("Phone,Home\n+12025550101,2025550102\n", &options(&[PHONE])).is_empty());
+    assert_eq!(
+        scrubbed(
+            "Phone,Seen\n+12025550101,2026-03-02 09:14\n",
+            &options(&[PHONE])
+        )
+        .len(),
+        1
+    );
+}
+
+#[test]
+fn unsubscribe_time_does_not_date_another_choice() {
+    let text = list("Unsubscribed At,Do Not Sell", &["2026-01-01,yes"]);
+    let time_column = |purpose| {
+        open(&text, &options(&[purpose]))
+            .unwrap()
+            .mapping()
+            .time_column
+            .clone()
+    };
+    assert!(time_column("sale").is_none() && time_column(EMAIL).is_some());
 }

@@ -75,6 +75,11 @@ fn each_kind_of_entry_matches() {
         ),
         ("(202) 555-0101".into(), "+12025550101", "+12025550102"),
         ("202,5550101".into(), "+12025550101", "+12035550101"),
+        (
+            "a@example.com,202-555-0101 x12".into(),
+            "+12025550101",
+            "+12025550102",
+        ),
         ("2025550101.0".into(), "+12025550101", "+12025550102"),
         ("0171 2345678".into(), "+491712345678", "+491712345679"),
         (
@@ -145,7 +150,13 @@ fn no_entry_is_dropped_in_silence() {
     let hashed = by_hash("phone", Sha256::digest("12025550143").into());
     assert_eq!(load("+12025550143").unwrap().contains(&[hashed]), Ok(true));
     let sha1 = format!("{},1712345678", "0f".repeat(20));
-    for line in [&*sha1, "example.org (competitor)", "https://example.org"] {
+    for line in [
+        &*sha1,
+        "example.org (competitor)",
+        "https://example.org",
+        "a@example.com,030 901820",
+        "[\"example.org\"]",
+    ] {
         assert!(
             load(&format!("{line}\nada@example.com\n")).is_err(),
             "{line}"
