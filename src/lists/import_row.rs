@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use prost_types::Timestamp;
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_PURPOSES_PER_REQUEST};
-use refrain_domain::Region;
 use refrain_proto::v1::{Identifier, ImportRow};
 
 use super::{
@@ -30,6 +29,12 @@ const FILLER: &str = "the value is a placeholder that does not identify a person
 const COMMENTED_OUT: &str =
     "the line starts with `#` and an identifier; remove the `#` to import it, or delete the line";
 
+const EXTRA_FIELD: &str = "the row has more fields than the header, and one of the extra fields \
+    contains an identifier; move the identifier to a column that has a header";
+
+const MISPLACED_ADDRESS: &str =
+    "the row has an email address only in a column that is not read; move it to the email column";
+
 const OTHER_HEADER: RowError = (
     "ROW_WITHOUT_IDENTIFIER",
     "the line seems to be a different header, so the rows below it may have been misread; import \
@@ -51,12 +56,15 @@ pub struct RowReader {
     default_purposes: Vec<String>,
     pub selection: Selection,
     time_column: Option<usize>,
+    /// Columns such as `Complaint Date`, whose times count if they are later.
+    other_time_columns: Vec<usize>,
     date_order: Option<DateOrder>,
     country_column: Option<usize>,
     is_country_guessed: bool,
-    region: Option<Region>,
-    is_region_implied: bool,
+    countries: Countries,
     watches: Vec<Watch>,
+    /// The unread columns in which an email address is out of place, in ascending order.
+    stray_columns: Vec<usize>,
     /// The values that each rule did not understand, by the index of the rule.
     pub unknown_values: BTreeMap<usize, SeenValues>,
     /// Whether the order or format of the dates is in question.
@@ -77,9 +85,10 @@ impl RowReader {
             date_order: mapping.date_format,
             country_column: resolved.country_column,
             is_country_guessed: resolved.is_country_guessed,
-            region: mapping.region,
-            is_region_implied: mapping.is_region_implied,
+            countries: Countries::of_list(mapping.region, mapping.is_region_implied),
             watches: resolved.watches(&layout.names),
+            stray_columns: resolved.stray_columns(&layout.names),
+            other_time_columns: resolved.dated_rules(&layout.names, &resolved.survey),
             unknown_values: BTreeMap::new(),
             doubts_dates: resolved.time_question().is_some(),
         }
@@ -101,7 +110,8 @@ impl RowReader {
             let mut cells = (first_column..).zip(line.split(separator));
             line.contains(separator)
                 && cells.any(|(index, text)| {
-                    detect_cell_type(text.trim(), self.region).is_some() && is_read(index)
+                    detect_cell_type(text.trim(), self.countries.default).is_some()
+                        && is_read(index)
                 })
         };
         record.fields.iter().enumerate().any(|(index, field)| {
@@ -140,13 +150,20 @@ impl RowReader {
             .filter(|(index, text)| !text.is_empty() && !is_read(*index))
             .peekable();
         let mut is_misaligned = extra.peek().is_some();
-        if !identifiers.is_empty()
-            && extra.any(|(_, text)| detect_cell_type(text, self.region).is_some())
-        {
-            remarks.push(Remark::UnusableIdentifier(
-                "the row has more fields than the header, and one of the extra fields contains an \
-                 identifier; move the identifier to a column that has a header",
-            ));
+        let is_lacking = |kind: &str| identifiers.iter().all(|read| read.r#type != kind);
+        let found = extra.find_map(|(_, text)| detect_cell_type(text, self.countries.default));
+        let mut strays = self
+            .stray_columns
+            .iter()
+            .take_while(|index| **index < fields.len());
+        match found {
+            _ if identifiers.is_empty() => {}
+            Some(kind) if is_lacking(kind) => remarks.push(Remark::MissedIdentifier(EXTRA_FIELD)),
+            Some(_) => remarks.push(Remark::UnusableIdentifier(EXTRA_FIELD)),
+            None if is_lacking("email") && strays.any(|index| is_address(cell(fields, *index))) => {
+                remarks.push(Remark::MissedIdentifier(MISPLACED_ADDRESS));
+            }
+            None => {}
         }
         let is_shifted = identifiers.is_empty() && fields.len() != self.header.len();
         if is_shifted && (fields.len() > self.header.len() || fields.len() == 1) {
@@ -200,6 +217,16 @@ impl RowReader {
         let time = self.time_column.map(|index| cell(fields, index));
         let time = time.filter(|text| !is_shifted && !time::is_missing(text));
         let expressed_at = time.and_then(|text| self.time(text, is_misaligned, &mut remarks));
+        let others = self
+            .other_time_columns
+            .iter()
+            .take_while(|index| **index < fields.len());
+        let others = others
+            .map(|index| cell(fields, *index))
+            .filter(|text| !time::is_missing(text));
+        let others = others.filter_map(|text| time::parse(text, self.date_order).ok());
+        let expressed_at =
+            expressed_at.and_then(|at| others.chain([at]).max_by_key(|at| at.seconds));
         let row = ImportRow {
             identifiers,
             purposes,
@@ -281,8 +308,7 @@ impl RowReader {
         let country = self
             .country_column
             .map_or("", |index| cell(&record.fields, index));
-        let mut countries = Countries::new(country, self.region);
-        countries.is_default_implied = self.is_region_implied;
+        let countries = self.countries.for_row(country);
         let has_country = countries.iter().next().is_some();
         let (mut identifiers, mut unlinked) = (Vec::new(), Vec::new());
         for (index, kind) in &self.columns {
@@ -356,7 +382,7 @@ impl RowReader {
     ) -> Option<Identifier> {
         let is_doubtful = self.is_country_guessed && countries.iter().count() > 1;
         let number = (is_doubtful && chosen.r#type == "phone")
-            .then(|| phones::parse(text, Countries::new("", self.region)))?;
+            .then(|| phones::parse(text, self.countries))?;
         Some(by_value("phone", number.ok()?)).filter(|other| other != chosen)
     }
 

@@ -33,17 +33,27 @@ pub struct Countries {
     /// Whether the row states a country that is not recognized.
     is_row_unknown: bool,
     /// Whether `default` is the namespace's phone country, which may not suit the list.
-    pub is_default_implied: bool,
+    is_default_implied: bool,
 }
 
 impl Countries {
-    pub fn new(row: &str, default: Option<Region>) -> Self {
-        let country = parse_country(row);
+    /// Returns the countries of a row that states none.
+    pub fn of_list(default: Option<Region>, is_default_implied: bool) -> Self {
         Self {
-            row: country,
             default,
-            is_row_unknown: country.is_none() && !is_placeholder(row),
-            is_default_implied: false,
+            is_default_implied,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the countries of a row whose country cell is `text`.
+    pub fn for_row(self, text: &str) -> Self {
+        let row = parse_country(text);
+        let is_row_unknown = row.is_none() && !is_placeholder(text);
+        Self {
+            row,
+            is_row_unknown,
+            ..self
         }
     }
 

@@ -140,6 +140,8 @@ impl SuppressionList {
                 has_subdomains,
             } => {
                 self.domains.push(sha256(&host));
+                // A website stands for the addresses of its domain.
+                self.domains.extend(host.strip_prefix("www.").map(sha256));
                 if has_subdomains {
                     self.domains.push(sha256(&format!(".{host}")));
                 }
@@ -243,7 +245,9 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             entries.extend(address.map(Entry::Value));
         } else if may_be_identifier(text) || phones::leading_number(text).is_some() {
             let found = parse_number(text, region);
-            is_malformed |= found.is_empty() && phones::leading_number(text).is_some();
+            let is_number =
+                phones::leading_number(text).is_some() || phones::expand_exponent(text).is_some();
+            is_malformed |= is_number && found.is_empty();
             has_other_entry |=
                 found.is_empty() && numbers.is_empty() && !text.contains(['-', '/', '.']);
             numbers.extend(found);
@@ -278,7 +282,7 @@ fn parse_number(text: &str, region: Option<Region>) -> Vec<String> {
     let mut numbers = Vec::new();
     for text in phones::split(text) {
         let suffix = national_suffix(&text);
-        let parsed = parse_value("phone", text, Countries::new("", region));
+        let parsed = parse_value("phone", text, Countries::of_list(region, false));
         match parsed.result.ok().and_then(|identifier| identifier.form) {
             Some(Form::Value(number)) => numbers.push(canonical("phone", &number)),
             _ if suffix.is_none() => return Vec::new(),

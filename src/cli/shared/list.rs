@@ -101,23 +101,19 @@ pub fn list_failure(command: &str, path: &Path, error: &TableError) -> Failure {
         path.display().to_string()
     };
     match error {
-        TableError::Ambiguous(questions) => match &questions[..] {
-            [question] => {
-                let failure = Failure::data(format!("{name}: {question}"));
-                question.flags().into_iter().fold(failure, Failure::advise)
-            }
-            _ => {
-                let failure = Failure::data(format!("{name} raises {} questions", questions.len()));
-                let describe = |(number, question): (u32, &Question)| {
-                    let flags = question.flags().join("\n  ");
-                    format!("{number}. {question}\n  {flags}").replace('\n', "\n   ")
-                };
-                (1..)
-                    .zip(questions)
-                    .map(describe)
-                    .fold(failure, Failure::advise)
-            }
-        },
+        TableError::Ambiguous(questions) if questions.len() == 1 => {
+            let flags = questions.iter().flat_map(Question::flags);
+            flags.fold(Failure::data(format!("{name}: {error}")), Failure::advise)
+        }
+        TableError::Ambiguous(questions) => {
+            let failure = Failure::data(format!("{name} raises {} questions", questions.len()));
+            let describe = |(number, question): (u32, &Question)| {
+                let flags = question.flags().join("\n  ");
+                format!("{number}. {question}\n  {flags}").replace('\n', "\n   ")
+            };
+            let described = (1..).zip(questions).map(describe);
+            described.fold(failure, Failure::advise)
+        }
         TableError::Invalid(_) => Failure::data(format!("{name}: {error}"))
             .advise(format!("see `refrain {command} --help`")),
         TableError::Unreadable(_) => Failure::data(format!("{name}: {error}")),

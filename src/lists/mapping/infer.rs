@@ -116,6 +116,7 @@ impl<'a> Context<'a> {
         match role {
             Role::OptOutFlag if !column.is_blank() => role,
             Role::Cause if column.has_any(&[Word::Yes, Word::Date]) || is_partial => role,
+            Role::Cause if counts(column).next().is_some() => role,
             Role::OptOutFlag | Role::Detail if is_partial && column.is_blank() => role,
             Role::Detail if column.has(Word::Date) => role,
             Role::ConsentFlag | Role::Status if column.has_any(FLAGS) => Role::ConsentFlag,
@@ -194,6 +195,7 @@ impl<'a> Context<'a> {
             Role::Cause => {
                 (rule.words, rule.other) = (Some(Words::OptOutFlag), Effect::NoEffect);
                 assign(rule, column, Word::No, Effect::NoEffect);
+                rule.opted_out.extend(counts(column).map(str::to_owned));
                 doubtful_if(false)
             }
             Role::Detail => {
@@ -325,4 +327,11 @@ fn assign(rule: &mut Rule, column: &ColumnSurvey, word: Word, effect: Effect) {
     let values = column.values().into_iter().map(|value| value.0);
     let values = values.filter(|value| Word::exact(&key(value)) == Some(word));
     rule.values_mut(effect).extend(values.map(str::to_owned));
+}
+
+/// Returns the values above 1 of a column of counts that are often 0, such as `Complaints`.
+fn counts(column: &ColumnSurvey) -> impl Iterator<Item = &str> {
+    let is_counter = column.has_any(&[Word::No, Word::Blank]) && !column.is_truncated;
+    let values = column.values().into_iter().map(|value| value.0);
+    values.filter(move |value| is_counter && value.parse().is_ok_and(|count: u8| count > 1))
 }

@@ -31,7 +31,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 pub use self::exports::EXPORTS;
 pub use self::{
     conflicts::Watch,
-    person::{candidate_columns, country_column, named_columns},
+    person::{candidate_columns, country_column, drop_flags, named_columns},
     resolve::{Resolved, resolve},
     roles::is_choice,
     rule::{Effect, Rule, Words, parse_condition},

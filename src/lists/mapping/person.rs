@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::{Mapping, Survey, scope, survey::ColumnSurvey};
+use super::{Mapping, Survey, scope, survey::ColumnSurvey, words::Word};
 use crate::{
     Question,
     column_names::{COUNTRY, THIRD_PARTY},
@@ -27,6 +27,19 @@ pub fn named_columns(names: &[String], mapping: &Mapping) -> Columns {
     kinds
         .filter_map(|(index, kind)| Some((index, kind?)))
         .collect()
+}
+
+/// Removes the columns that are named after a channel, such as `SMS`, but have only yes and no.
+pub fn drop_flags(columns: &mut Columns, names: &[String], survey: &Survey, user: &Mapping) {
+    let chosen: Vec<usize> = (user.columns.keys())
+        .filter_map(|name| position(names, name))
+        .collect();
+    columns.retain(|(index, kind)| {
+        let column = &survey.columns[*index];
+        let is_flag =
+            column.has_any(&[Word::Yes, Word::No]) && column.has_only(&[Word::Yes, Word::No]);
+        !is_flag || !matches!(kind, ColumnKind::Value(_)) || chosen.contains(index)
+    });
 }
 
 /// Returns the index of the column with each row's country.

@@ -7,7 +7,7 @@ use refrain_domain::escaped;
 use super::{
     Mapping, Rule, Survey, Watch, Words, check_entries,
     exports::{self, Export},
-    person::{Columns, country_column, infer_columns, named_columns},
+    person::{Columns, country_column, drop_flags, infer_columns, named_columns},
     roles,
     rule_set::{self, RuleBuilder, RuleSet},
     scope,
@@ -70,6 +70,7 @@ pub fn resolve(
     let time_column = time_column(names, &columns, &mapping);
     let survey = take_survey(time_column)?;
 
+    drop_flags(&mut columns, names, &survey, user);
     // Most `id` columns contain another system's row numbers.
     let is_foreign = |(index, kind): &(usize, ColumnKind)| {
         *kind == ColumnKind::Id && survey.columns[*index].typed_ids == 0
@@ -120,19 +121,12 @@ pub fn resolve(
     mapping.rules = set.rules;
     mapping.only_if.extend(set.conditions);
 
-    let rules = mapping
-        .rules
-        .iter()
-        .filter(|rule| rule.words != Some(Words::Marker));
-    let named = rules
-        .chain(&set.withheld)
-        .map(|rule| &rule.column)
-        .chain(mapping.only_if.keys());
-    let used = named.filter_map(|name| position(names, name));
-    let used = used
-        .chain(columns.iter().map(|column| column.0))
-        .chain(set.unrelated);
-    let used: HashSet<usize> = used.chain(time_column).chain(country_column).collect();
+    let selecting = (mapping.rules.iter()).filter(|rule| rule.words != Some(Words::Marker));
+    let selecting = selecting.chain(&set.withheld).map(|rule| &rule.column);
+    let selecting = selecting.chain(mapping.only_if.keys());
+    let mut taken: HashSet<usize> = selecting.filter_map(|name| position(names, name)).collect();
+    taken.extend(columns.iter().map(|column| column.0).chain(set.unrelated));
+    taken.extend(time_column.into_iter().chain(country_column));
     let is_known_list = export.is_some_and(|export| !export.lists_everyone)
         || columns
             .iter()
@@ -151,7 +145,7 @@ pub fn resolve(
         doubts_unmarked: set.doubts_unmarked,
         selects_all: set.selects_all && !is_known_list,
         unread: (0..names.len())
-            .filter(|index| !used.contains(index))
+            .filter(|index| !taken.contains(index))
             .collect(),
         withheld: set.withheld,
     })

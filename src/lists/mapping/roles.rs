@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The meaning of a column's values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
     Status,
     /// A flag such as `Do Not Email`.
@@ -27,6 +27,7 @@ pub enum Role {
     Annotation,
     /// A former status, or metadata.
     Unrelated,
+    #[default]
     Unknown,
 }
 
@@ -38,7 +39,7 @@ const QUALIFIERS: &str = "all and any attributes bulk channels commercial commun
 
 const UNRELATED: &str = "before count default double former id initial ip link method name number old \
     original page prev previous previously prior rate score soft source title token total url \
-    version";
+    version via";
 /// Words that show that a column is not about the person's present choice.
 const PAST: &str = "before default former initial old original prev previous previously prior";
 const ANNOTATIONS: &str =
@@ -130,9 +131,8 @@ impl Name {
 
     /// Returns whether another word reverses an opt-out, as in `Not Opted Out` or `DNC Clear`.
     fn is_negated_opt_out(&self) -> bool {
-        let mut tails = self.0.iter().enumerate().filter_map(|(index, word)| {
-            matches!(&**word, "never" | "not").then(|| Self(self.0[index + 1..].to_vec()))
-        });
+        let negations = (0..self.0.len()).filter(|at| matches!(&*self.0[*at], "never" | "not"));
+        let mut tails = negations.map(|at| Self(self.0[at + 1..].to_vec()));
         let is_negated = !self.has_stem("donot") && tails.any(|tail| tail.has_stem(OPT_OUT_STEMS));
         is_negated || (self.has(CLEARANCES) && self.is_opt_out())
     }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::{
     markers,
     roles::{self, Role},
-    words::{Word, key},
+    words::{Word, flag, key},
 };
 
 /// The value that stands for every non-blank value in a rule.
@@ -194,22 +194,28 @@ impl Matcher {
     }
 
     /// Returns whether an unlisted value that is not an opt-out suggests one, either by itself or
-    /// as another spelling of a listed yes or no.
+    /// as another spelling of a listed flag or count.
     pub fn is_new_opt_out(&self, text: &str, purposes: &[String]) -> bool {
         let key = key(text);
         if self.listed.contains_key(&key) || self.effect(text) == Effect::OptedOut {
             return false;
         }
-        let is_listed = |word: Word| {
-            let mut listed = self.listed.iter();
-            listed
-                .any(|(key, effect)| *effect == Effect::OptedOut && Word::exact(key) == Some(word))
+        let listed = self
+            .listed
+            .iter()
+            .filter(|entry| *entry.1 == Effect::OptedOut);
+        let mut listed = listed.map(|entry| &**entry.0);
+        let is_count = |key: &str| key.parse().is_ok_and(|count: u32| count > 0);
+        let is_alike = |other: &str| {
+            (is_count(&key) && is_count(other))
+                || flag(&key).is_some_and(|meaning| flag(other) == Some(meaning))
         };
-        match Word::exact(&key) {
-            Some(Word::OptOut | Word::Bounce) => true,
-            Some(word @ (Word::Yes | Word::No)) => is_listed(word),
-            _ => markers::find(text, purposes).is_some(),
-        }
+        matches!(
+            Word::exact(&key),
+            Some(Word::OptOut | Word::Ended | Word::Bounce)
+        ) || Word::is_stop_keyword(&key)
+            || markers::find(text, purposes).is_some()
+            || listed.any(is_alike)
     }
 
     pub fn effect(&self, text: &str) -> Effect {

@@ -24,7 +24,7 @@ use crate::{
 const LISTED_VALUES_MAX: usize = 12;
 
 /// Minimum number of blank statuses that suggest a list of everyone.
-const SPARSE_ROWS_MIN: u64 = 5;
+pub const SPARSE_ROWS_MIN: u64 = 5;
 
 /// A list whose identifier columns are known.
 pub struct RuleBuilder<'a> {
@@ -147,11 +147,12 @@ impl RuleBuilder<'_> {
         let skipping = candidates.iter().filter(|(rule, confidence)| {
             *confidence == Confidence::Certain && skips_rows(rule, self.column(rule))
         });
-        let scopes: Vec<Option<String>> = skipping.map(|(rule, _)| rule.purpose.clone()).collect();
-        let has_channel = scopes
-            .iter()
-            .flatten()
-            .any(|scope| scope.starts_with("marketing."));
+        let has_subscribers = skipping.clone().next().is_some();
+        let is_named = |rule: &Rule| roles::classify(&rule.column).0 != Role::Unknown;
+        let has_channel = skipping.into_iter().any(|(rule, _)| {
+            is_named(rule)
+                && (rule.purpose.as_ref()).is_some_and(|scope| scope.starts_with("marketing."))
+        });
         let mut doubtful = Vec::new();
         for (mut rule, confidence) in candidates {
             let column = self.column(&rule);
@@ -169,10 +170,9 @@ impl RuleBuilder<'_> {
                 continue;
             }
             let marks_all = rule.other == Effect::OptedOut && !column.has(Word::Blank);
-            let is_contradicted = has_user_rules || (marks_all && !scopes.is_empty());
+            let is_contradicted = has_user_rules || (marks_all && has_subscribers);
             // Next to the status of one channel, a status with an unknown name may be another's.
-            let is_unnamed = rule.words == Some(Words::Status)
-                && roles::classify(&rule.column).0 == Role::Unknown;
+            let is_unnamed = rule.words == Some(Words::Status) && !is_named(&rule);
             if (confidence != Confidence::Certain && is_contradicted) || (is_unnamed && has_channel)
             {
                 set.withheld.push(rule);

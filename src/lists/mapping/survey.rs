@@ -64,8 +64,8 @@ pub struct ColumnSurvey {
     values: HashMap<String, (String, u64)>,
     /// Whether `values` omits some values.
     pub is_truncated: bool,
-    may_have_dates: bool,
-    is_time: bool,
+    /// The role that the column's name suggests.
+    role: Role,
     sample: Sample,
 }
 
@@ -95,11 +95,7 @@ impl Survey {
     /// Starts an empty survey. `names` are the column names.
     pub fn new(names: &[String], time_column: Option<usize>, is_complete: bool) -> Self {
         let column = |name: &String| ColumnSurvey {
-            may_have_dates: matches!(
-                roles::classify(name).0,
-                Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail
-            ),
-            is_time: roles::classify(name).0 == Role::Detail,
+            role: roles::classify(name).0,
             ..ColumnSurvey::default()
         };
         let is_named =
@@ -158,7 +154,7 @@ impl Survey {
             }
             if Some(index) == self.time_column && self.dates.add(text) {
                 column.add_opaque(Word::Date);
-            } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates) {
+            } else if has_identifier && (self.is_identifier[index] || !column.may_have_dates()) {
                 column.add_opaque(Word::Unknown);
             } else {
                 column.add_value(text);
@@ -201,6 +197,13 @@ impl ColumnSurvey {
         true
     }
 
+    fn may_have_dates(&self) -> bool {
+        matches!(
+            self.role,
+            Role::OptOutFlag | Role::ConsentFlag | Role::Cause | Role::Detail
+        )
+    }
+
     fn add_opaque(&mut self, word: Word) {
         self.words[word as usize] += 1;
         self.is_truncated = true;
@@ -212,8 +215,8 @@ impl ColumnSurvey {
             return self.add_opaque(if is_list { Word::List } else { Word::Unknown });
         }
         let key = key(text);
-        let word = if self.may_have_dates {
-            Word::classify_with_dates(text, &key, self.is_time)
+        let word = if self.may_have_dates() {
+            Word::classify_with_dates(text, &key, self.role == Role::Detail)
         } else {
             Word::classify(text, &key)
         };

@@ -1,12 +1,15 @@
 //! Guards that examine the values of the columns that a mapping does not read.
 
+use std::collections::BTreeSet;
+
 use refrain_domain::Region;
 
 use super::{
     Mapping, Resolved, Rule, Survey, Words, markers,
     person::Columns,
     roles::{self, Role},
-    rule_set, scope,
+    rule_set::{self, SPARSE_ROWS_MIN},
+    scope,
     survey::ColumnSurvey,
     words::{self, Word, key},
 };
@@ -27,8 +30,8 @@ const ATTRIBUTES: &str = "agent anrede bounce brand by campaign category channel
     order origin owner payment plan region salutation sex shipping source state title type user";
 
 /// Parts of the names of columns that sort people into states.
-const STATUS_STEMS: &str = "disposition durum outcome preference result situacao situacion stage \
-    status statut статус состояние 状態 状态 상태";
+const STATUS_STEMS: &str = "disposition durum frequency outcome preference result situacao \
+    situacion stage status statut статус состояние 状態 状态 상태";
 
 /// Words in the names of columns with free text.
 const PROSE: &str = "comment comments description feedback message note notes reason";
@@ -87,8 +90,9 @@ pub fn missing_phone(
             Some(_) if column.international_numbers > 0 => return None,
             Some(_) => {}
             None if is_scrub && is_checked() => return None,
-            None if is_named => likely.push((0, name.clone())),
-            None if has_numbers && column.has_phone_format() => likely.push((0, name.clone())),
+            None if is_named || (has_numbers && column.has_phone_format()) => {
+                likely.push((0, name.clone()));
+            }
             None if has_numbers => likely.push((1, name.clone())),
             None => {}
         }
@@ -118,7 +122,7 @@ impl Resolved {
                 || name_words(name)
                     .iter()
                     .any(|word| THIRD_PARTY.contains(&&**word))
-                || (!column.is_varied && column.filled > 1);
+                || (!column.is_varied && column.addresses + column.numbers > 1);
             let is_needed = scope::may_need(kind, &self.mapping.purposes);
             (is_needed && !is_foreign && !is_asked(name) && !self.has_chosen(kind)).then(|| {
                 Question::UnreadIdentifiers {
@@ -129,6 +133,22 @@ impl Resolved {
         });
         let unread: Vec<Question> = unread.collect();
         missing.into_iter().chain(unread).collect()
+    }
+
+    /// Returns the unread columns that have an email address only now and then.
+    pub fn stray_columns(&self, names: &[String]) -> Vec<usize> {
+        let is_stray = |index: &usize| {
+            let column = &self.survey.columns[*index];
+            column.addresses > 0
+                && column.addresses * 2 < column.filled
+                && !has_word(&names[*index], SENDERS)
+        };
+        let is_needed = scope::may_need("email", &self.mapping.purposes);
+        self.unread
+            .iter()
+            .copied()
+            .filter(|index| is_needed && is_stray(index))
+            .collect()
     }
 
     /// Returns the type of the identifiers that fill most of a column.
@@ -174,42 +194,66 @@ impl Resolved {
             };
             rule_set::question(Cause::EveryRow, &rule, column)
         };
-        self.unread.iter().filter(divides).map(question).collect()
+        let unread = self.unread.iter().filter(divides).map(question);
+        // In a list of opt-outs, a complaint flag or a reason would not be this rare.
+        let rare = self.mapping.rules.iter().filter_map(|rule| {
+            let column = &survey.columns[position(names, &rule.column)?];
+            let unset = column.count(Word::No) + column.count(Word::Blank);
+            let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
+            (is_marker
+                && unset >= SPARSE_ROWS_MIN
+                && unset * 4 > survey.rows * 3
+                && !column.has(Word::Date))
+            .then(|| rule_set::question(Cause::EveryRow, rule, column))
+        });
+        let rare: Vec<Question> = rare.collect();
+        // The reason is often optional, so it counts only if nothing else is about opt-outs.
+        let is_only_evidence = rare.len() == self.mapping.rules.len();
+        unread
+            .chain(rare.into_iter().filter(|_| is_only_evidence))
+            .collect()
     }
 
-    /// Returns the question about unread columns that could have the time of each opt-out.
+    /// Returns the columns other than the time column that select rows by having a date, such as
+    /// `Complaint Date`, in ascending order.
+    pub fn dated_rules(&self, names: &[String], survey: &Survey) -> Vec<usize> {
+        let rules = self.mapping.rules.iter();
+        let rules = rules.filter(|rule| rule.words != Some(Words::Marker));
+        let indexes = rules.filter_map(|rule| position(names, &rule.column));
+        let indexes = indexes.filter(|index| {
+            self.time_column != Some(*index) && has_times(&names[*index], &survey.columns[*index])
+        });
+        let indexes: BTreeSet<usize> = indexes.collect();
+        indexes.into_iter().collect()
+    }
+
+    /// Returns the question about columns that could have the time of each opt-out.
     pub fn date_question(&self, names: &[String], survey: &Survey) -> Option<Question> {
-        let with_dates = |index: usize| {
-            let (name, column) = (&names[index], &survey.columns[index]);
-            let has_dates = column.has_dates(has_word(name, TIME_WORDS))
-                || (has_word(name, "date datum fecha timestamp") && column.has_long_numbers());
-            let is_read = self.time_column == Some(index);
-            (has_dates && !is_read && !has_word(name, OTHER_DATES)).then(|| name.clone())
-        };
-        // A column such as `Complaint Date` selects rows, but its dates are not read either.
-        let rules = self
-            .mapping
-            .rules
-            .iter()
-            .filter(|rule| rule.words != Some(Words::Marker));
-        let ruled = rules.filter_map(|rule| position(names, &rule.column));
-        let mut columns: Vec<String> = ruled.filter_map(with_dates).collect();
-        columns.dedup();
-        let can_ignore = columns.is_empty();
-        if can_ignore && self.time_column.is_none() {
-            columns.extend(self.unread.iter().copied().filter_map(with_dates));
+        let mut indexes = self.dated_rules(names, survey);
+        let can_ignore = indexes.is_empty();
+        if can_ignore {
+            indexes.clone_from(&self.unread);
+            indexes.retain(|index| has_times(&names[*index], &survey.columns[*index]));
         }
-        (self.user.time_column.is_none() && !columns.is_empty()).then_some(Question::UnreadDates {
-            columns,
+        (self.time_column.is_none() && !indexes.is_empty()).then(|| Question::UnreadDates {
+            columns: indexes.iter().map(|index| names[*index].clone()).collect(),
             can_ignore,
         })
     }
 }
 
+/// Returns whether a column could have the times of opt-outs, even in an unknown format.
+fn has_times(name: &str, column: &ColumnSurvey) -> bool {
+    let has_dates = column.has_dates(has_word(name, TIME_WORDS))
+        || (has_word(name, "date datum fecha timestamp") && column.has_long_numbers());
+    has_dates && !has_word(name, OTHER_DATES)
+}
+
 /// Returns whether most of a column's cells are phone numbers rather than other long numbers.
 fn has_phones(name: &str, column: &ColumnSurvey, region: Option<Region>) -> bool {
-    let is_valid =
-        |number| region.is_some() && phones::parse(number, Countries::new("", region)).is_ok();
+    let is_valid = |number| {
+        region.is_some() && phones::parse(number, Countries::of_list(region, false)).is_ok()
+    };
     column.numbers > 0
         && column.numbers * 2 >= column.filled
         && (is_phone_name(name)
@@ -231,7 +275,10 @@ fn is_evidence(name: &str, column: &ColumnSurvey, rows: u64) -> bool {
         return is_about_list && column.filled == rows;
     }
     if roles::names_opt_out(name) && role == Role::Unrelated {
-        return !is_flag && column.filled == rows && has_word(name, "method source");
+        return !is_flag && column.filled == rows && has_word(name, "method source via");
+    }
+    if has_word(name, "bounce bounced") && !is_flag && column.filled == rows {
+        return true;
     }
     let (mut marked, mut other_sources) = (0, 0);
     for (value, count) in column.values() {
@@ -252,7 +299,8 @@ fn is_evidence(name: &str, column: &ColumnSurvey, rows: u64) -> bool {
 /// Returns whether a column says yes in some rows and no, or nothing, in others.
 fn is_varying_flag(name: &str, column: &ColumnSurvey) -> bool {
     let values = column.values();
-    if column.is_truncated || values.len() > 6 {
+    if column.is_truncated || values.len() > 6 || has_word(name, "clicks count opens orders total")
+    {
         return false;
     }
     let meanings: Vec<Option<bool>> = values.iter().map(|value| words::flag(value.0)).collect();

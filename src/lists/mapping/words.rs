@@ -51,8 +51,8 @@ const VOCABULARY: &[(Word, &str)] = &[
     ),
     (
         Word::Ended,
-        "baja blocked cancel canceled cancelled declined denied dnc gesperrt junk noconsent \
-         refused revoke revoked spam stop stopall stopped widerrufen withdrawn",
+        "abuse baja blocked cancel canceled cancelled declined denied dnc gesperrt junk noconsent \
+         refused revoke revoked spam spammed stop stopall stopped widerrufen withdrawn",
     ),
     (
         Word::Subscribed,
@@ -149,13 +149,19 @@ pub fn key(text: &str) -> String {
 
 /// Returns whether `text` means yes or no, or `None` if it is not a flag value.
 pub fn flag(text: &str) -> Option<bool> {
-    let wanted = key(text);
-    match Word::exact(&wanted) {
+    static FLAGS: LazyLock<HashMap<String, bool>> = LazyLock::new(|| {
+        let lists = OTHER_FLAGS.iter();
+        let flags = lists.flat_map(|(meaning, values)| {
+            values
+                .split_whitespace()
+                .map(|value| (key(value), *meaning))
+        });
+        flags.collect()
+    });
+    let key = key(text);
+    match Word::exact(&key) {
         Some(word @ (Word::Yes | Word::No)) => Some(word == Word::Yes),
-        _ => OTHER_FLAGS
-            .iter()
-            .find(|(_, values)| values.split_whitespace().any(|value| key(value) == wanted))
-            .map(|entry| entry.0),
+        _ => FLAGS.get(&key).copied(),
     }
 }
 

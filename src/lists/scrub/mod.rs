@@ -24,7 +24,7 @@ use super::{
     columns::ColumnKind,
     identifiers::{is_address, may_be_identifier},
     layout::{Layout, NO_IDENTIFIER_COLUMN, column_name},
-    mapping::{Survey, candidate_columns, check_entries, missing_phone, named_columns},
+    mapping::{Survey, candidate_columns, check_entries, drop_flags, missing_phone, named_columns},
     records::{BYTE_ORDER_MARK, Record, Records},
     source::{Cancellation, Source, SourceFormat},
 };
@@ -173,6 +173,7 @@ fn locate_identifiers(
     }
     check_entries(columns.len(), "typed columns")?;
     let sample = Survey::take(records.buffered(), names, None, false)?;
+    drop_flags(&mut columns, names, &sample, mapping);
     let ids: Vec<_> = columns
         .extract_if(.., |column| column.1 == ColumnKind::Id)
         .collect();
@@ -209,7 +210,7 @@ fn describe(layout: &RowLayout, names: &[String]) -> String {
     let used = used.map(|(index, content)| {
         format!("{content} from `{}`", escaped(&column_name(names, index)))
     });
-    let hint = if layout.region.is_none() && layout.country_column.is_none() {
+    let hint = if layout.countries.default.is_none() && layout.country_column.is_none() {
         "; phone numbers need a country code unless --region sets a default"
     } else {
         ""

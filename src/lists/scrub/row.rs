@@ -1,7 +1,6 @@
 //! Extracts the identifiers of a person from one row of a list.
 
 use refrain_base::limits::MAX_IDENTIFIERS;
-use refrain_domain::Region;
 use refrain_proto::v1::Identifier;
 
 use crate::{
@@ -84,8 +83,7 @@ pub struct RowLayout {
     /// Number of columns in the header.
     pub width: usize,
     pub country_column: Option<usize>,
-    pub region: Option<Region>,
-    is_region_implied: bool,
+    pub countries: Countries,
     /// If the purpose is about calls or texts, whether each column is named like one with phone
     /// numbers. Otherwise empty.
     pub phone_names: Vec<bool>,
@@ -99,8 +97,7 @@ impl RowLayout {
             country_column: country_column(names, &columns, mapping),
             columns,
             width: names.len(),
-            region: mapping.region,
-            is_region_implied: mapping.is_region_implied,
+            countries: Countries::of_list(mapping.region, mapping.is_region_implied),
             phone_names: phone_names.map(|name| is_phone_name(name)).collect(),
         }
     }
@@ -123,10 +120,9 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
         .country_column
         .map_or("", |index| cell(&record.fields, index));
     let mut collector = IdentifierCollector {
-        countries: Countries::new(country, layout.region),
+        countries: layout.countries.for_row(country),
         ..IdentifierCollector::default()
     };
-    collector.countries.is_default_implied = layout.is_region_implied;
     collector.scan_identifier_columns(columns, &record);
     let has_column = columns.iter().any(|column| column.1.is_identifier());
     if !collector.identifiers.is_empty() || collector.identifier_error.is_some() || !has_column {

@@ -67,6 +67,17 @@ fn search(value: &Value, depth: usize) -> bool {
     search_by_name("", value, depth) || fields.any(|field| is_identifier(field.1))
 }
 
+/// Returns whether `value` is an object with a subscription status at any depth.
+fn has_nested_status(value: &Value, depth: usize) -> bool {
+    let is_status = |value: &Value| match value {
+        Value::String(text) => matches!(Word::of(text), Word::OptOut | Word::Subscribed),
+        other => depth > 1 && has_nested_status(other, depth - 1),
+    };
+    value
+        .as_object()
+        .is_some_and(|fields| fields.values().any(is_status))
+}
+
 pub fn join_path(path: &str, name: &str) -> String {
     let mut joined = String::new();
     for part in [path, if path.is_empty() { "" } else { "." }, name] {
@@ -146,6 +157,7 @@ impl Header {
                     let name = self.labeled_path(name, object, key, index, fields);
                     self.flatten(&name, value, fields)?;
                 } else if is_opt_out
+                    || has_nested_status(value, SEARCH_DEPTH)
                     || (has_room && has_identifier_field(&join_path(name, key), value))
                 {
                     let name = match index {

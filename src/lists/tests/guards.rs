@@ -370,11 +370,6 @@ fn unread_dates_are_offered() {
         ));
     }
     assert!(offered("Email Opt Out Date", "2026-07-01", "") && offered("Date", "2026. 1. 15.", ""));
-    assert!(offered(
-        "unsubscribed_at,complained_at",
-        "2026-01-01,2026-07-01",
-        ""
-    ));
     for (header, value) in [
         ("Birthday", "1990-07-01"),
         ("ZIP", "45718"),
@@ -617,6 +612,12 @@ fn saved_answer_asks_about_new_opt_out_values() {
             ["unsubscribed", "cleaned"],
             ["complained", "cleaned", "paused"],
         ),
+        (
+            "status=STOP",
+            ["STOP", "Thanks!"],
+            ["QUIT", "Thanks!", "Hello"],
+        ),
+        ("status=1,2", ["2", "0"], ["3", "0", ""]),
         ("status=true", ["true", "false"], ["Yes", "false", "0"]),
     ] {
         let (text, answer) = (list("status", &first), with_rules(EMAIL, &[rule]));
@@ -725,4 +726,73 @@ fn unsubscribe_time_does_not_date_another_choice() {
             .clone()
     };
     assert!(time_column("sale").is_none() && time_column(EMAIL).is_some());
+}
+
+#[test]
+fn latest_opt_out_time_of_a_row_counts() {
+    let text = list(
+        "unsubscribed_at,complained_at",
+        &["2026-01-05,2026-07-01", "2026-07-01,2026-01-05"],
+    );
+    for line in read(text.as_bytes(), &[EMAIL]) {
+        let is_july = |row: &refrain_proto::v1::ImportRow| {
+            row.expressed_at.unwrap().to_string().starts_with("2026-07")
+        };
+        assert!(
+            matches!(&line, Line::Row(_, row, _) if is_july(row)),
+            "{line:?}"
+        );
+    }
+}
+
+#[test]
+fn complaints_select_rows_however_many_there_are() {
+    let text = list(
+        "status,Complaints",
+        &["subscribed,1", "subscribed,2", "subscribed,0"],
+    );
+    assert_silent(&text, &options(&[EMAIL]), "ab");
+    let text = list(
+        "Complained",
+        &["true", "false", "false", "false", "false", "false"],
+    );
+    assert_asks(
+        &text,
+        &options(&[EMAIL]),
+        "a",
+        &["every row", "Complained=true"],
+    );
+}
+
+#[test]
+fn misplaced_address_must_be_corrected() {
+    for text in [
+        "Name,Email,Phone\nb@example.com,,+12025550112\nAnn,a@example.com,\nCy,c@example.com,\n",
+        "Name,Phone,Email\nSmith, Bob,+12025550112,b@example.com\n",
+    ] {
+        let lines = read(text.as_bytes(), &[EMAIL]);
+        let is_missed = |remark: &Remark| matches!(remark, Remark::MissedIdentifier(_));
+        assert!(
+            matches!(&lines[0], Line::Row(_, _, remarks) if remarks.iter().any(is_missed)),
+            "{lines:?}"
+        );
+    }
+}
+
+#[test]
+fn flag_that_is_named_after_a_channel_is_not_an_identifier() {
+    let text = "Email Address,Email,SMS\na@example.com,No,Yes\nb@example.com,Yes,No\n";
+    assert_asks(text, &options(&[EMAIL]), "", &["Email=VALUE"]);
+    assert_eq!(scrubbed(text, &options(&[EMAIL])).len(), 2);
+    assert_silent(&list("No Email", &["1", "0"]), &options(&[EMAIL]), "a");
+}
+
+#[test]
+fn status_deep_in_an_array_is_read() {
+    let person = |name: &str, status: &str| {
+        let channels = format!(r#"{{"channels": {{"email": {{"status": "{status}"}}}}}}"#);
+        format!(r#"{{"email": "{name}@example.com", "identifiers": [{channels}]}}"#)
+    };
+    let text = [person("a", "unsubscribed"), person("b", "subscribed")].join("\n");
+    assert_silent(&text, &options(&[EMAIL]), "a");
 }

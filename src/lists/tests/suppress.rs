@@ -62,6 +62,11 @@ fn each_kind_of_entry_matches() {
             "ada@xn--bcher-kva.example",
             "ada@bucher.example",
         ),
+        (
+            "Acme,www.example.com".into(),
+            "ada@example.com",
+            "ada@example.org",
+        ),
         ("example.com".into(), "ada@example.com", "ada@myexample.com"),
         (
             "*@*.example.com".into(),
@@ -155,6 +160,7 @@ fn no_entry_is_dropped_in_silence() {
         "example.org (competitor)",
         "https://example.org",
         "a@example.com,030 901820",
+        "a@example.com,1.20256E+10",
         "[\"example.org\"]",
     ] {
         assert!(
@@ -162,9 +168,9 @@ fn no_entry_is_dropped_in_silence() {
             "{line}"
         );
     }
-    let hashes = md5("ada@example.com");
+    let md5_line = md5("ada@example.com");
     let archive = packed::zip(&[
-        ("md5.txt", hashes.as_bytes()),
+        ("md5.txt", md5_line.as_bytes()),
         ("domains.txt", b"example.org"),
         ("empty.txt", b""),
     ]);

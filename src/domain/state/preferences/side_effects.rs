@@ -8,7 +8,7 @@ use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use super::links::Identifier;
 use super::lists::ListRow;
-use super::record::Key;
+use super::record::{Key, Record};
 use crate::{
     command::TokensByNamespace, feature::Feature, names::Namespace, outcome::Recorded,
     registry::PurposeId, token::SubjectToken,
@@ -127,7 +127,7 @@ impl State {
     }
 
     fn has_opt_in(&self, key: &Key) -> bool {
-        self.records.get(key).iter().any(|record| record.opts_in())
+        self.records.get(key).iter().any(Record::opts_in)
     }
 
     /// Returns the more specific of two purposes, or `None` if neither covers the other.
