@@ -3,6 +3,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::VecDeque,
+    io,
 };
 
 use futures::stream;
@@ -44,7 +45,9 @@ pub async fn send(
     report: &RefCell<RowReport>,
     mut on_step: impl FnMut(&ImportStep, &[TaggedResult], Option<[u8; 32]>),
 ) -> ImportOutcome {
-    let end = Cell::new((None, None));
+    // A reader that stops without its last message has not reached the end of the input.
+    let interrupted = TableError::Unreadable(io::ErrorKind::UnexpectedEof.into());
+    let end = Cell::new((Some(interrupted), None));
     // The hash of the file up to each recent row, newest first, and the number of rows read.
     let hashes = RefCell::new((VecDeque::new(), 0_u64));
     let rows = stream::unfold(spawn_reader(table), |mut receiver| async {
