@@ -266,8 +266,9 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
         Entry::Domain { .. } => false,
         Entry::Md5(_) | Entry::Sha256(_) => true,
     };
-    bare_domains.retain(|domain| {
-        !matches!(domain, Entry::Domain { host, .. } if entries.iter().any(|entry| describes(entry, host)))
+    bare_domains.retain(|domain| match domain {
+        Entry::Domain { host, .. } => !entries.iter().any(|entry| describes(entry, host)),
+        _ => true,
     });
     entries.append(&mut bare_domains);
     // A number may be a timestamp, so it does not make up for an entry that is not understood.

@@ -43,10 +43,11 @@ const ABOUT: &str = "Import a suppression list\n\nRecords the opt-outs in a file
     which rows are opt-outs. It comes from the flags, from a known export format, or from the \
     column names and values. If the file is ambiguous, the command imports only the rows that \
     are opt-outs under every answer, prints its questions with the flags that answer them, and \
-    exits with status 65. Use --dry-run to see the mapping and the questions.\n\nEach rejected row is reported with its line number and the reason. If a row is \
-    rejected or has an unreadable time or country, the remaining rows are still imported and the \
-    exit status is 65. A row with a valid email address is imported even if its phone number is \
-    invalid.\n\nTo resume an interrupted import, run the same command again. Progress is saved \
+    exits with status 65. Use --dry-run to see the mapping and the questions.\n\nEach rejected row \
+    is reported with its line number and the reason. If a row is rejected or has an unreadable \
+    time or country, the remaining rows are still imported and the exit status is 65. A row with \
+    a valid email address is imported even if its phone number is invalid.\n\n\
+    To resume an interrupted import, run the same command again. Progress is saved \
     in FILE.refrain-import, and no row is imported twice. Resuming fails if the input file or \
     the namespace's phone country has changed. \
     There is no progress file when the input comes from standard input or when \
@@ -211,8 +212,8 @@ impl ImportArgs {
         let mut dates = outcome.date_question.clone();
         if let Some(dates) = dates.as_ref().filter(|_| totals.lacks_results()) {
             output.note(format_args!(
-                "warning: {dates}; this cluster cannot report whether that affected a consent until \
-                 you run `refrain cluster upgrade`"
+                "warning: {dates}; this cluster cannot report whether that affected a consent \
+                 until you run `refrain cluster upgrade`"
             ));
         }
         dates.take_if(|_| !totals.tally.has_met_consent() && !totals.has_lost_results(import));

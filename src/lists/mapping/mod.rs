@@ -2,7 +2,6 @@
 //!
 //! The user's settings take precedence over a known export format, and inference fills in the rest.
 
-mod conflicts;
 mod exports;
 mod infer;
 mod markers;
@@ -30,7 +29,6 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 #[cfg(test)]
 pub use self::exports::EXPORTS;
 pub use self::{
-    conflicts::Watch,
     person::{candidate_columns, country_column, drop_flags, named_columns},
     resolve::{Resolved, resolve},
     roles::is_choice,
@@ -38,7 +36,7 @@ pub use self::{
     scope::needs_phone,
     selection::{Doubt, Selection, Verdict},
     survey::Survey,
-    unread::missing_phone,
+    unread::{Watch, missing_phone},
 };
 use super::{DateOrder, TableError, columns::name_key};
 

@@ -37,8 +37,8 @@ const QUALIFIERS: &str = "all and any attributes bulk channels commercial commun
     marketing member messages my of offers or personal portal promotional promotions properties \
     receive recipient subscriber to user";
 
-const UNRELATED: &str = "before count default double former id initial ip link method name number old \
-    original page prev previous previously prior rate score soft source title token total url \
+const UNRELATED: &str = "before count default double former id initial ip link method name number \
+    old original page prev previous previously prior rate score soft source title token total url \
     version via";
 /// Words that show that a column is not about the person's present choice.
 const PAST: &str = "before default former initial old original prev previous previously prior";

@@ -56,8 +56,8 @@ const VOCABULARY: &[(Word, &str)] = &[
     ),
     (
         Word::Subscribed,
-        "abonne abonnee abonniert angemeldet confirmedoptin consented ingeschreven inscrit inscrite \
-         iscritto optedin optin resubscribed softoptin subscribe subscribed suscrito",
+        "abonne abonnee abonniert angemeldet confirmedoptin consented ingeschreven inscrit \
+         inscrite iscritto optedin optin resubscribed softoptin subscribe subscribed suscrito",
     ),
     (
         Word::Neutral,

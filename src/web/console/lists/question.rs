@@ -61,13 +61,17 @@ fn choices(question: &Question) -> Markup {
     html! {
         @match question {
             Question::Rows { cause, column, values, .. } => {
+                @let is_known = *cause == Cause::UnknownValue;
                 p.soft { "Select the values that mean an opt-out:" }
                 @for count in values {
                     label.tick {
                         input type="checkbox" name="answer_value"
-                            checked[count.effect == Effect::OptedOut && *cause == Cause::UnknownValue]
+                            checked[is_known && count.effect == Effect::OptedOut]
                             value=(format!("{column}={}", count.as_argument()));
-                        span { (with_code_spans(&count.label())) " (" (pluralize(count.rows, "row")) ")" }
+                        span {
+                            (with_code_spans(&count.label()))
+                            " (" (pluralize(count.rows, "row")) ")"
+                        }
                     }
                 }
                 p.soft { "Alternatively:" }
@@ -89,11 +93,11 @@ fn choices(question: &Question) -> Markup {
             }
             Question::MissingPhone { columns, .. } => {
                 @for column in columns {
-                    (typed("phone", column, &html! { code { (column) } " has the people's phone numbers" }))
+                    (typed("phone", column, &html! { "Read phone numbers from " code { (column) } }))
                     (typed("ignore", column, &html! { "Ignore " code { (column) } }))
                 }
                 @if columns.is_empty() {
-                    p.soft { "Choose another purpose, or name the column that identifies the people under Options." }
+                    p.soft { "Choose another purpose, or name an identifier column under Options." }
                 } @else { (country_input("Country of numbers without a country code")) }
             }
             Question::UnreadIdentifiers { kind, column } => {
@@ -120,7 +124,9 @@ fn choices(question: &Question) -> Markup {
                 (ignore(column, "Import without dates, which overrides any newer consent"))
             }
             Question::Part { part, names } => {
-                @for name in names { (choice("radio", part.key(), name, &html! { code { (name) } })) }
+                @for name in names {
+                    (choice("radio", part.key(), name, &html! { code { (name) } }))
+                }
             }
         }
     }

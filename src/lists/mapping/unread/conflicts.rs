@@ -1,12 +1,16 @@
 //! Finds skipped rows in which a cell that no rule reads suggests an opt-out.
 
-use super::{
-    Effect, Rule, Words, markers,
-    roles::{self, Role},
-    rule::Matcher,
-    survey::ColumnSurvey,
+use crate::{
+    Cause, Effect, Question, Rule, Words,
+    cell::cell,
+    mapping::{
+        markers,
+        roles::{self, Role},
+        rule::Matcher,
+        survey::ColumnSurvey,
+    },
+    question::SeenValues,
 };
-use crate::{Question, cell::cell, question::Cause, question::SeenValues};
 
 /// A column that is examined in every skipped row.
 pub struct Watch {

@@ -1,0 +1,187 @@
+//! Tells a list of everyone from a list of opt-outs if no rule selects its rows.
+
+use crate::{
+    Cause, Question, Rule,
+    columns::{has_word, name_words, position},
+    mapping::{
+        Resolved, Survey, markers,
+        roles::{self, Role},
+        rule_set::{self, SPARSE_ROWS_MIN},
+        survey::ColumnSurvey,
+        words::{self, Word, key},
+    },
+};
+
+/// Words in the names of columns whose two values are not a choice about processing.
+const ATTRIBUTES: &str = "agent anrede bounce brand by campaign category channel city company \
+    country currency financial format fulfillment gender geschlecht group lang language list \
+    locale name order origin owner payment plan region salutation sex shipping source state \
+    title type user";
+
+/// Parts of the names of columns that sort people into states.
+const STATUS_STEMS: &str = "disposition durum frequency outcome preference result situacao \
+    situacion stage status statut статус состояние 状態 状态 상태";
+
+/// Words in the names of columns with free text.
+const PROSE: &str = "comment comments description feedback message note notes reason";
+
+/// The ways onto a suppression list other than the person's own request.
+const SOURCES: [&str; 8] = [
+    "admin",
+    "api",
+    "block",
+    "bounce",
+    "compliance",
+    "import",
+    "invalid",
+    "manual",
+];
+
+impl Resolved {
+    /// Returns the questions about a list in which every row would be an opt-out only because it is
+    /// on the list, although a column divides the rows.
+    pub fn selection_questions(&self, names: &[String], survey: &Survey) -> Vec<Question> {
+        let purposes = &self.mapping.purposes;
+        let mut columns = names.iter().zip(&survey.columns);
+        if !self.selects_all || columns.any(|(name, column)| is_evidence(name, column, survey.rows))
+        {
+            return Vec::new();
+        }
+        let divides = |index: &&usize| {
+            let (name, column) = (&names[**index], &survey.columns[**index]);
+            roles::may_concern(name, purposes)
+                && (is_varying_flag(name, column)
+                    || (roles::is_negative_flag(name, purposes) && column.has(Word::No))
+                    || is_varying_status(name, column)
+                    || has_some_markers(name, column, purposes))
+        };
+        let question = |index: &usize| {
+            let column = &survey.columns[*index];
+            let marked = column.values().into_iter();
+            let marked = marked.filter(|value| markers::find(value.0, purposes).is_some());
+            let rule = Rule {
+                column: names[*index].clone(),
+                opted_out: marked.map(|value| value.0.to_owned()).collect(),
+                ..Rule::default()
+            };
+            rule_set::question(Cause::EveryRow, &rule, column)
+        };
+        let unread = self.unread.iter().filter(divides).map(question);
+        // In a list of opt-outs, a complaint flag or a reason would not be this rare.
+        let rare = self.mapping.rules.iter().filter_map(|rule| {
+            let column = &survey.columns[position(names, &rule.column)?];
+            let unset = column.count(Word::No) + column.count(Word::Blank);
+            let is_marker = matches!(roles::classify(&rule.column).0, Role::Cause | Role::Detail);
+            (is_marker
+                && unset >= SPARSE_ROWS_MIN
+                && unset * 4 > survey.rows * 3
+                && !column.has(Word::Date))
+            .then(|| rule_set::question(Cause::EveryRow, rule, column))
+        });
+        let rare: Vec<Question> = rare.collect();
+        // The reason is often optional, so it counts only if nothing else is about opt-outs.
+        let is_only_evidence = rare.len() == self.mapping.rules.len();
+        unread
+            .chain(rare.into_iter().filter(|_| is_only_evidence))
+            .collect()
+    }
+}
+
+/// Returns whether a column shows that the list has only opt-outs.
+fn is_evidence(name: &str, column: &ColumnSurvey, rows: u64) -> bool {
+    let role = roles::classify(name).0;
+    let is_flag = column.has_any(&[Word::Yes, Word::No]);
+    let words = name_words(name);
+    let is_reason = |word: &String| matches!(&**word, "grund" | "motif" | "motivo" | "reason");
+    if words.iter().any(is_reason) {
+        let is_about_list = words.len() == 1
+            || roles::names_opt_out(name)
+            || has_word(name, "abmeldung baja block bounce code complaint removal");
+        // In a list of everyone, only those who opted out have a reason.
+        return is_about_list && column.filled == rows;
+    }
+    if roles::names_opt_out(name) && role == Role::Unrelated {
+        return !is_flag && column.filled == rows && has_word(name, "method source via");
+    }
+    if has_word(name, "bounce bounced") && !is_flag && column.filled == rows {
+        return true;
+    }
+    let (mut marked, mut other_sources) = (0, 0);
+    for (value, count) in column.values() {
+        let key = key(value);
+        if markers::find(value, &[]).is_some() || matches!(&*key, "complaint" | "spam") {
+            marked += count;
+        } else if SOURCES.iter().any(|source| key.contains(source)) {
+            other_sources += count;
+        }
+    }
+    let is_bounce_list = column.count(Word::Bounce) == rows;
+    let is_tags = role == Role::Annotation && marked < rows;
+    roles::may_concern(name, &[])
+        && !is_tags
+        && (is_bounce_list || (marked > 0 && marked + other_sources == rows))
+}
+
+/// Returns whether a column says yes in some rows and no, or nothing, in others.
+fn is_varying_flag(name: &str, column: &ColumnSurvey) -> bool {
+    let values = column.values();
+    if column.is_truncated || values.len() > 6 || has_word(name, "clicks count opens orders total")
+    {
+        return false;
+    }
+    let meanings: Vec<Option<bool>> = values.iter().map(|value| words::flag(value.0)).collect();
+    let is_text = |value: &(&str, u64)| !value.0.contains(char::is_numeric);
+    let is_attribute = has_word(name, ATTRIBUTES) || has_word(name, PROSE);
+    if meanings.iter().all(Option::is_some) {
+        // A country or language column can consist of `NO`, `SI` or `ja`.
+        let is_code = is_attribute
+            && values
+                .iter()
+                .all(|value| value.0.len() < 3 && is_text(value));
+        let has_both = meanings.contains(&Some(true)) && meanings.contains(&Some(false));
+        return has_both || (!values.is_empty() && column.has(Word::Blank) && !is_code);
+    }
+    if meanings.contains(&Some(true)) && meanings.contains(&Some(false)) {
+        // A third value such as `pending` does not change the meaning, unlike a count of 2.
+        return values
+            .iter()
+            .zip(&meanings)
+            .all(|(value, meaning)| meaning.is_some() || is_text(value));
+    }
+    let is_short = |value: &(&str, u64)| value.0.chars().count() <= 16 && is_text(value);
+    let [one, other] = values[..] else {
+        let is_mark = matches!(&values[..], [value] if is_short(value) && value.1 > 1);
+        return is_mark && column.has(Word::Blank) && !is_attribute;
+    };
+    let [one_key, other_key] = [one, other].map(|value| key(value.0));
+    let is_negation = one_key.contains(&other_key) || other_key.contains(&one_key);
+    // In an unknown language, only the repetition of two short words reveals a flag.
+    let is_known = meanings.iter().any(Option::is_some);
+    values.iter().all(is_short) && !is_attribute && (is_known || is_negation || column.filled >= 4)
+}
+
+/// Returns whether a column is named as a status or an outcome, and has a few different values.
+fn is_varying_status(name: &str, column: &ColumnSurvey) -> bool {
+    let key = key(name);
+    STATUS_STEMS
+        .split_whitespace()
+        .any(|stem| key.contains(&self::key(stem)))
+        && !has_word(name, ATTRIBUTES)
+        && !roles::names_opt_out(name)
+        && !column.is_truncated
+        && column
+            .values()
+            .iter()
+            .filter(|value| !value.0.contains(char::is_numeric))
+            .count()
+            > 1
+}
+
+/// Returns whether a column of tags or stages marks only some rows as opt-outs.
+fn has_some_markers(name: &str, column: &ColumnSurvey, purposes: &[String]) -> bool {
+    let values = column.values().into_iter();
+    let marked = values.filter(|value| markers::find(value.0, purposes).is_some());
+    let marked: u64 = marked.map(|value| value.1).sum();
+    // The notes of a suppression list mention the opt-out only now and then.
+    marked > 0 && marked < column.total() && !has_word(name, PROSE) && !roles::names_opt_out(name)
+}

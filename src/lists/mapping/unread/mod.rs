@@ -1,0 +1,8 @@
+//! Guards that examine the values of the columns that a mapping does not read.
+
+mod conflicts;
+mod dates;
+mod every_row;
+mod identifiers;
+
+pub use self::{conflicts::Watch, identifiers::missing_phone};

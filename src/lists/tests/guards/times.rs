@@ -1,0 +1,104 @@
+//! Tests for dates that are not read, and for placeholder dates.
+
+use super::*;
+
+#[test]
+fn unread_dates_are_offered() {
+    let offered = |header: &str, value: &str, settings: &str| {
+        let table = open(list(header, &[value]), &mapping(EMAIL, settings)).unwrap();
+        table.date_question().is_some()
+    };
+    for (header, value) in [
+        ("Date", "2026-07-01"),
+        ("Quand", "1/7/2026"),
+        ("created", "1740906842"),
+    ] {
+        assert!(offered(header, value, ""), "{header}");
+        assert!(!offered(
+            header,
+            value,
+            &format!("time_column = '{header}'")
+        ));
+        assert!(!offered(
+            header,
+            value,
+            &format!("columns = {{ {header} = 'ignore' }}")
+        ));
+    }
+    assert!(offered("Email Opt Out Date", "2026-07-01", "") && offered("Date", "2026. 1. 15.", ""));
+    for (header, value) in [
+        ("Birthday", "1990-07-01"),
+        ("ZIP", "45718"),
+        ("Date", "1900-01-01"),
+    ] {
+        assert!(!offered(header, value, ""), "{header}");
+    }
+}
+
+#[test]
+fn placeholder_dates_are_empty() {
+    for date in [
+        "1900-01-01",
+        "1900-01-01 00:00:00.000",
+        "01/01/1900",
+        "30.12.1899",
+        "0001-01-01T00:00:00Z",
+        "1753-01-01",
+        "1970-01-01T01:00:00+01:00",
+        "9999-12-31",
+        "19000101",
+    ] {
+        let text = list(
+            "status,unsubscribed_at",
+            &[
+                &format!("subscribed,{date}"),
+                &format!("unsubscribed,{date}"),
+            ],
+        );
+        let lines = read(text.as_bytes(), &[EMAIL]);
+        assert!(
+            matches!(&lines[..], [Line::Remark(..), Line::Row(_, row, remarks)]
+                if row.expressed_at.is_none() && remarks.is_empty()),
+            "{date}: {lines:?}"
+        );
+    }
+    for date in ["2026-01-01 19:00", "1970-05-17", "12/01/2026 1900"] {
+        assert!(!time::is_missing(date), "{date}");
+    }
+}
+
+#[test]
+fn end_of_time_is_a_date_in_an_expiry_column() {
+    let text = list("Suppressed until", &["9999-12-31", "2030-01-05", ""]);
+    assert_silent(&text, &with_rules(EMAIL, &["Suppressed until=*"]), "ab");
+}
+
+#[test]
+fn unsubscribe_time_does_not_date_another_choice() {
+    let text = list("Unsubscribed At,Do Not Sell", &["2026-01-01,yes"]);
+    let time_column = |purpose| {
+        open(&text, &options(&[purpose]))
+            .unwrap()
+            .mapping()
+            .time_column
+            .clone()
+    };
+    assert!(time_column("sale").is_none() && time_column(EMAIL).is_some());
+}
+
+#[test]
+fn latest_opt_out_time_of_a_row_counts() {
+    let text = list(
+        "unsubscribed_at,complained_at",
+        &["2026-01-05,2026-07-01", "2026-07-01,2026-01-05"],
+    );
+    for line in read(text.as_bytes(), &[EMAIL]) {
+        let is_july = |row: &refrain_proto::v1::ImportRow| {
+            row.expressed_at.unwrap().to_string().starts_with("2026-07")
+        };
+        assert!(
+            matches!(&line, Line::Row(_, row, _) if is_july(row)),
+            "{line:?}"
+        );
+    }
+}
