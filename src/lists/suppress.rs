@@ -257,6 +257,9 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
                 && text
                     .bytes()
                     .all(|byte| byte.is_ascii_graphic() && byte != b':' && byte != b'_'))
+                || text
+                    .split(|c: char| !c.is_ascii_hexdigit())
+                    .any(|run| run.len() >= 24)
                 || text.split([' ', '/', '(', ')']).any(is_domain);
         }
     }

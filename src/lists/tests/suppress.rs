@@ -157,6 +157,7 @@ fn no_entry_is_dropped_in_silence() {
     let sha1 = format!("{},1712345678", "0f".repeat(20));
     for line in [
         &*sha1,
+        &format!("{}\0", md5("ada@example.com")),
         "example.org (competitor)",
         "https://example.org",
         "a@example.com,030 901820",

@@ -206,3 +206,11 @@ fn flag_that_is_named_after_a_channel_is_not_an_identifier() {
     assert_eq!(scrubbed(text, &options(&[EMAIL])).len(), 2);
     assert_silent(&list("No Email", &["1", "0"]), &options(&[EMAIL]), "a");
 }
+
+#[test]
+fn fragment_of_json_is_not_an_address() {
+    let text = "// export\n[{\"email\":\"a@example.com\",\"status\":\"unsubscribed\"}]\n";
+    assert!(
+        open(text, &options(&[EMAIL])).is_err() || opted_out(text, &options(&[EMAIL])).is_empty()
+    );
+}
