@@ -148,8 +148,7 @@ fn parse_address(text: &str) -> Result<String, &'static str> {
     // Stray punctuation suggests a wrongly split cell or leftover quoting.
     let host = address.rsplit('@').next().unwrap_or_default();
     let is_stray = |c: char| c.is_ascii_punctuation() && !".-_[]:".contains(c);
-    let user = address.strip_suffix(host).unwrap_or_default();
-    if address.contains('|') || user.contains(['[', ':']) || host.contains(is_stray) {
+    if address.contains('|') || text.starts_with("[{") || host.contains(is_stray) {
         return Err("the email address contains extra characters, such as a quotation mark");
     }
     Ok(text.to_owned())

@@ -17,8 +17,8 @@ use super::{
     source::{Cancellation, Source, has_only_opt_outs},
 };
 
-/// Number of rows of a stream after which its unread columns are examined again.
-const REVIEW_ROWS: u64 = 256;
+/// Number of rows per column after which the unread columns of a stream are examined again.
+const REVIEW_ROWS: u64 = 64;
 
 /// Maximum number of questions about one list.
 const QUESTIONS_MAX: usize = 32;
@@ -330,8 +330,9 @@ impl Table {
             },
         };
         if let Some(survey) = &mut self.stream_survey {
-            survey.add(&record.fields, &self.layout.names);
-            if survey.rows % REVIEW_ROWS == 0 {
+            let (names, before) = (&self.layout.names, survey.rows);
+            survey.add(&record.fields, names);
+            if survey.rows > before && survey.rows % (REVIEW_ROWS * names.len() as u64) == 0 {
                 self.review();
             }
         }

@@ -94,6 +94,13 @@ impl SuppressionList {
         let mut records = Records::new(source.reader())?;
         let (mut lines, mut header_lines, mut entries) = (0, 0, Vec::new());
         while let Some(record) = records.next()? {
+            if record
+                .fields
+                .first()
+                .is_some_and(|first| first.starts_with("# "))
+            {
+                continue;
+            }
             let is_valid = parse_line(&record, region, &mut entries);
             if is_valid && !entries.is_empty() {
                 lines += 1;
@@ -253,10 +260,9 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             numbers.extend(found);
         } else {
             // A hash of another algorithm, or a domain with other text.
-            has_other_entry |= (text.len() >= 24
-                && text
-                    .bytes()
-                    .all(|byte| byte.is_ascii_graphic() && byte != b':' && byte != b'_'))
+            let digits = text.bytes().filter(u8::is_ascii_digit).count();
+            let is_token = text.len() >= 24 && !text.contains([' ', ':', '_']);
+            has_other_entry |= (is_token && (digits > 3 || text.ends_with('=')))
                 || text
                     .split(|c: char| !c.is_ascii_hexdigit())
                     .any(|run| run.len() >= 24)

@@ -304,21 +304,24 @@ impl<'a> Context<'a> {
     /// If the column at `index` assigns each row to a channel or a purpose, and one of them is
     /// unrelated to `purposes`, returns those that are related.
     pub fn related_channels(&self, index: usize, purposes: &[String]) -> Option<Vec<String>> {
+        if roles::classify(&self.names[index]).0 != Role::Channel {
+            return None;
+        }
         let values = self.survey.columns[index].values();
         let is_related =
             |value: &&(&str, u64)| scope::concerns(&name_words(value.0), true, purposes);
-        let is_marketing = purposes.iter().any(|purpose| scope::is_marketing(purpose));
         let related: Vec<String> = values
             .iter()
             .filter(is_related)
             .map(|value| value.0.to_owned())
             .collect();
-        let is_channel_column = roles::classify(&self.names[index]).0 == Role::Channel
-            && !self.survey.columns[index].is_truncated;
+        let is_complete = !self.survey.columns[index].is_truncated;
         // A channel says nothing about a purpose such as `sale`.
+        let is_purpose =
+            |value: &(&str, u64)| scope::has_topic(value.0) && !scope::is_marketing(value.0);
         let is_relevant = purposes.iter().all(|purpose| scope::is_marketing(purpose))
-            || (!is_marketing && !related.is_empty());
-        (is_channel_column && is_relevant && related.len() < values.len()).then_some(related)
+            || values.iter().any(is_purpose);
+        (is_complete && is_relevant && related.len() < values.len()).then_some(related)
     }
 }
 

@@ -11,18 +11,18 @@ use crate::columns::name_words;
 const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
     markedasspam naocontactar naocontatar nepascontacter nichtanschreiben nichtkontaktieren \
     nietbenaderen nocontactar noncontattare optedout optout removefromlist removeme spamcomplaint \
-    spamreport stopcalling stopcontacting stopemailing stoptexting suppress takemeoff unsub \
-    werbesperre";
+    spamreport stopcalling stopcontacting stopemailing stoptexting suppressed suppressionlist \
+    takemeoff unsub werbesperre";
 
 /// The verbs that complete `do not`. Others, as in `do not bend`, are about something else.
-const VERBS: &str = "allow bulk call contact disturb email fax mail market message phone post \
-    sell send share sms solicit text track trade";
+const VERBS: &str = "advertise allow bulk call communicate contact disturb email fax mail market \
+    message phone post sell send share sms solicit target text track trade";
 
 /// Abbreviations, which count only as whole words.
 const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
 
 /// Values that count only as a whole tag.
-const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop";
+const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop suppress suppression";
 
 /// The first three letters of everything above.
 static PREFIXES: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
@@ -58,7 +58,7 @@ pub fn find<'a>(text: &'a str, purposes: &[String]) -> Option<&'a str> {
 }
 
 /// Returns whether `text` continues `do not` or `don't` with a way of processing.
-pub fn is_prohibition(text: &str) -> bool {
+fn is_prohibition(text: &str) -> bool {
     let rest = text.strip_prefix("donot").or(text.strip_prefix("dont"));
     rest.is_some_and(|rest| VERBS.split_whitespace().any(|verb| rest.starts_with(verb)))
 }

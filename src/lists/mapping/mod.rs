@@ -33,7 +33,7 @@ pub use self::{
     resolve::{Resolved, resolve},
     roles::is_choice,
     rule::{Effect, Rule, Words, parse_condition},
-    scope::needs_phone,
+    scope::{has_topic, needs_phone},
     selection::{Doubt, Selection, Verdict},
     survey::Survey,
     unread::{Watch, missing_phone},

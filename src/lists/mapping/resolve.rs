@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Cause, Question, TableError,
     column_names::TIME,
-    columns::{ColumnKind, name_words, position, simplified},
+    columns::{ColumnKind, position, simplified},
     layout::{NO_IDENTIFIER_COLUMN, column_name},
 };
 
@@ -216,18 +216,29 @@ fn time_column(names: &[String], columns: &Columns, mapping: &Mapping) -> Option
     }
     let mut found = (0..names.len())
         .filter(|index| TIME.contains(&&*simplified(&names[*index])) && !is_ignored(index));
-    // The time of an unsubscribe says nothing about a choice such as `Do Not Sell`.
-    let purposes = &mapping.purposes;
-    let is_for_email = purposes.is_empty()
-        || (purposes.iter()).any(|purpose| scope::applies(Some("marketing.email"), purpose));
-    let is_own_flag = |name: &String| {
-        let topics = scope::topics(&name_words(name));
-        roles::is_choice(name)
-            && topics.iter().any(|topic| *topic != scope::MARKETING)
-            && roles::may_concern(name, purposes)
-    };
     let time = found.next().filter(|_| found.next().is_none());
-    time.filter(|_| is_for_email || !names.iter().any(is_own_flag))
+    time.filter(|index| !dates_other_choice(&names[*index], names, &mapping.purposes))
+}
+
+/// Returns whether a time column may be about email, while the purposes have a flag of their own
+/// such as `Do Not Sell`.
+fn dates_other_choice(time: &str, names: &[String], purposes: &[String]) -> bool {
+    let is_for = |channel| {
+        purposes
+            .iter()
+            .any(|purpose| scope::applies(Some(channel), purpose))
+    };
+    if purposes.is_empty() || is_for("marketing.email") {
+        return false;
+    }
+    let flags = names
+        .iter()
+        .filter(|name| roles::is_choice(name) && scope::has_topic(name));
+    let (own, other): (Vec<_>, Vec<_>) = flags.partition(|name| roles::may_concern(name, purposes));
+    let is_unsubscribe = |name: &str| simplified(name).contains("unsub");
+    let is_foreign = is_unsubscribe(time) && !is_for("marketing.sms");
+    own.iter()
+        .any(|name| !other.is_empty() || (is_foreign && !is_unsubscribe(name)))
 }
 
 impl Resolved {

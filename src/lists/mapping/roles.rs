@@ -39,7 +39,7 @@ const QUALIFIERS: &str = "all and any attributes bulk channels commercial commun
 
 const UNRELATED: &str = "before count default double former id initial ip link method name number \
     old original page prev previous previously prior rate score soft source title token total url \
-    version via";
+    version";
 /// Words that show that a column is not about the person's present choice.
 const PAST: &str = "before default former initial old original prev previous previously prior";
 const ANNOTATIONS: &str =
@@ -65,7 +65,7 @@ const PREFIXES: [&str; 7] = [
 ];
 
 /// The endings of the consent stems.
-const ENDINGS: &str = "d e ed ee ement erlaubnis iert s";
+const ENDINGS: &str = "anmeldung d e ed ee ement en ent erlaubnis iert imiento s signup";
 const OPT_OUT_WORDS: &str = "allow do don no not opt opted out t";
 
 /// Words that reverse a name about consent, as in `Consent withdrawn`.
@@ -76,6 +76,9 @@ const NEGATIONS: &str = "disabled exclude excluded kein keine no not refus refus
 const NEGATIVE_WORDS: &str = "banned bloctel ctps declined disabled disturb dnd exclude excluded \
     halt mps muted objected objection oposicion opposition opposizione paused removed robinson \
     stop stopped suspended tps widerruf widerrufen";
+
+/// Verbs that concern a record or a parcel instead of the person.
+const RECORD_VERBS: &str = "bend change delete edit merge modify overwrite ship sync";
 
 /// Words for having been compared with a suppression list.
 const CLEARANCES: &str =
@@ -121,20 +124,18 @@ impl Name {
     /// Returns whether the name has an opt-out stem. `Do Not Modify` does not count, because it
     /// prohibits nothing that concerns the person.
     fn is_opt_out(&self) -> bool {
-        let joined = self.0.concat();
-        let mut prohibitions = joined.match_indices("don").map(|(at, _)| &joined[at..]);
-        let is_unrelated = self.has_stem("donot dont")
-            && !prohibitions.any(markers::is_prohibition)
-            && scope::topics(&self.0).is_empty();
-        self.has_stem(OPT_OUT_STEMS) && !is_unrelated
+        self.has_stem(OPT_OUT_STEMS) && !(self.has_stem("donot dont") && self.has(RECORD_VERBS))
     }
 
     /// Returns whether another word reverses an opt-out, as in `Not Opted Out` or `DNC Clear`.
     fn is_negated_opt_out(&self) -> bool {
-        let negations = (0..self.0.len()).filter(|at| matches!(&*self.0[*at], "never" | "not"));
-        let mut tails = negations.map(|at| Self(self.0[at + 1..].to_vec()));
-        let is_negated = !self.has_stem("donot") && tails.any(|tail| tail.has_stem(OPT_OUT_STEMS));
-        is_negated || (self.has(CLEARANCES) && self.is_opt_out())
+        let negation = self
+            .0
+            .iter()
+            .position(|word| word == "never" || word == "not");
+        let tail = negation.map(|at| Self(self.0[at + 1..].to_vec()));
+        (!self.has_stem("donot") && tail.is_some_and(|tail| tail.has_stem(OPT_OUT_STEMS)))
+            || (self.has(CLEARANCES) && self.has_stem("blacklist blocklist dnc suppression"))
     }
 
     /// Returns whether every word is about consent. An unknown part of a compound word could
@@ -242,7 +243,9 @@ pub fn classify(name: &str) -> (Role, bool) {
     let is_consent = name.has_stem(CONSENT_STEMS)
         || (name.has("accepts allow allowed can ok") && (has_topic || name.has("contact")));
     match () {
-        () if name.has(UNRELATED) => (Role::Unrelated, true),
+        () if name.has(UNRELATED) || name.0.last().is_some_and(|word| word == "via") => {
+            (Role::Unrelated, true)
+        }
         () if name.is_negated_opt_out() => (Role::ConsentFlag, false),
         () if name.has("reason") && (is_opt_out || key.contains("bounce")) => (Role::Detail, true),
         () if name.has(ANNOTATIONS) => (Role::Annotation, false),

@@ -171,10 +171,13 @@ impl RuleBuilder<'_> {
             }
             let marks_all = rule.other == Effect::OptedOut && !column.has(Word::Blank);
             let is_contradicted = has_user_rules || (marks_all && has_subscribers);
+            if confidence != Confidence::Certain && is_contradicted {
+                set.withheld.push(rule);
+                continue;
+            }
             // Next to the status of one channel, a status with an unknown name may be another's.
-            let is_unnamed = rule.words == Some(Words::Status) && !is_named(&rule);
-            if (confidence != Confidence::Certain && is_contradicted) || (is_unnamed && has_channel)
-            {
+            if has_channel && rule.words == Some(Words::Status) && !is_named(&rule) {
+                set.rules.push(only_subscriptions(&rule, column));
                 set.withheld.push(rule);
                 continue;
             }
@@ -454,5 +457,19 @@ fn keep_only_opt_outs(rule: &mut Rule, column: &ColumnSurvey) {
     rule.not_opted_out.clear();
     if rule.other != Effect::OptedOut {
         rule.other = Effect::NoEffect;
+    }
+}
+
+/// Returns a rule that skips the same rows as `rule`, but only asks about its opt-outs.
+fn only_subscriptions(rule: &Rule, column: &ColumnSurvey) -> Rule {
+    let values = column.printable_values(&Matcher::new(rule)).into_iter();
+    let skipped = values.filter(|count| count.effect == Effect::NotOptedOut);
+    Rule {
+        column: rule.column.clone(),
+        purpose: rule.purpose.clone(),
+        not_opted_out: skipped.map(|count| count.value).collect(),
+        other: Effect::NoEffect,
+        ask_about_new: true,
+        ..Rule::default()
     }
 }

@@ -83,6 +83,11 @@ pub fn topics(words: &[String]) -> Vec<&'static str> {
     topics
 }
 
+/// Returns whether a name implies a purpose.
+pub fn has_topic(name: &str) -> bool {
+    !topics(&crate::columns::name_words(name)).is_empty()
+}
+
 pub fn is_topic_word(word: &str) -> bool {
     TOPICS.iter().any(|(_, keys)| keys.contains(&word))
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::row::{RawRow, RowLayout, ScrubRow, parse_row};
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError,
-    columns::{ColumnKind, position},
+    columns::{ColumnKind, is_phone_name, position},
     identifiers::detect_type,
     mapping::named_columns,
     records::{RECORD_BYTES_MAX, Record},
@@ -144,8 +144,9 @@ impl JsonLinesReader {
         let mut row = parse_row(&layout, record);
         // A stream cannot be examined in advance, so each object must show that it has no number.
         if let ScrubRow::Person(person) = &mut row
-            && layout.phone_names.len() > 1
-            && !layout.phone_names.contains(&true)
+            && layout.is_for_phones
+            && names.len() > 1
+            && !names.iter().any(|name| is_phone_name(name))
             && self.mapping.columns.is_empty()
             && (person.identifiers.iter()).all(|identifier| identifier.r#type == "email")
         {

@@ -6,7 +6,7 @@ use refrain_proto::v1::Identifier;
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError, SuppressionList,
     cell::{cell, is_comment, unwrap_cell},
-    columns::{ColumnKind, is_phone_name, is_placeholder},
+    columns::{ColumnKind, has_word, is_phone_name, is_placeholder},
     fillers::Filler,
     identifiers::{
         GUESSED_ENCODING, by_value, detect_cell_type, is_address, may_be_identifier, parse_cell,
@@ -17,6 +17,9 @@ use crate::{
     phones::{self, Countries, NO_COUNTRY, UNKNOWN_COUNTRY},
     records::Record,
 };
+
+/// Words in the names of columns whose numbers are not dialed.
+const OTHER_NUMBERS: &str = "account at date fax iban id invoice order sku tracking zip";
 
 #[derive(Debug, PartialEq)]
 pub enum ScrubRow {
@@ -84,21 +87,29 @@ pub struct RowLayout {
     pub width: usize,
     pub country_column: Option<usize>,
     pub countries: Countries,
-    /// If the purpose is about calls or texts, whether each column is named like one with phone
-    /// numbers. Otherwise empty.
-    pub phone_names: Vec<bool>,
+    /// If the purpose is about calls or texts, the untyped columns that may have phone numbers, and
+    /// whether each is named that way. In ascending order.
+    pub phone_columns: Vec<(usize, bool)>,
+    pub is_for_phones: bool,
 }
 
 impl RowLayout {
     pub fn new(names: &[String], columns: Vec<(usize, ColumnKind)>, mapping: &Mapping) -> Self {
         let is_for_phones = mapping.purposes.iter().any(|purpose| needs_phone(purpose));
-        let phone_names = names.iter().take_while(|_| is_for_phones);
+        let candidates = names.iter().enumerate().take_while(|_| is_for_phones);
+        let candidates = candidates.filter(|(index, name)| {
+            !has_word(name, OTHER_NUMBERS) && columns.iter().all(|column| column.0 != *index)
+        });
+        let phone_columns = candidates
+            .map(|(index, name)| (index, is_phone_name(name)))
+            .collect();
         Self {
             country_column: country_column(names, &columns, mapping),
             columns,
             width: names.len(),
             countries: Countries::of_list(mapping.region, mapping.is_region_implied),
-            phone_names: phone_names.map(|name| is_phone_name(name)).collect(),
+            phone_columns,
+            is_for_phones,
         }
     }
 }
@@ -282,12 +293,12 @@ impl IdentifierCollector {
     /// In a list for calls or texts, reads the national numbers in columns without a type, also if
     /// they have an extension or a label. Without a country, they may be dialed but not checked.
     fn scan_national_numbers(&mut self, layout: &RowLayout, record: &Record) {
-        let cells = layout.phone_names.iter().take(record.fields.len());
-        for (index, is_named) in cells.enumerate() {
-            let text = cell(&record.fields, index);
+        let columns = layout.phone_columns.iter();
+        for (index, is_named) in columns.take_while(|column| column.0 < record.fields.len()) {
+            let text = cell(&record.fields, *index);
             let is_number =
                 (*is_named && resembles_number(text)) || phones::leading_number(text).is_some();
-            if !is_number || layout.columns.iter().any(|column| column.0 == index) {
+            if !is_number {
                 continue;
             }
             for part in phones::split(text) {

@@ -9,7 +9,7 @@ use super::scratch::single_line;
 use crate::{
     columns::ColumnKind,
     identifiers::{detect_type, may_be_identifier},
-    mapping::{is_choice, words::Word},
+    mapping::{has_topic, is_choice, words::Word},
     records::RECORD_BYTES_MAX,
 };
 
@@ -67,15 +67,23 @@ fn search(value: &Value, depth: usize) -> bool {
     search_by_name("", value, depth) || fields.any(|field| is_identifier(field.1))
 }
 
-/// Returns whether `value` is an object with a subscription status at any depth.
-fn has_nested_status(value: &Value, depth: usize) -> bool {
-    let is_status = |value: &Value| match value {
-        Value::String(text) => matches!(Word::of(text), Word::OptOut | Word::Subscribed),
-        other => depth > 1 && has_nested_status(other, depth - 1),
+/// Returns the channel or purpose that an object states, such as `email`. Its flags are named after
+/// it, because the order of the objects may vary.
+fn channel(object: &Map<String, Value>) -> Option<&str> {
+    let mut labels = ["channel", "purpose", "type"]
+        .iter()
+        .filter_map(|key| object.get(*key)?.as_str());
+    labels.find(|label| label.len() <= 32 && !may_be_identifier(label) && has_topic(label))
+}
+
+/// Returns whether the field `key` is or contains an object such as `"email": {"status": ...}`.
+fn has_channel_status(key: &str, value: &Value, depth: usize) -> bool {
+    let Some(fields) = value.as_object().filter(|_| depth > 0) else {
+        return false;
     };
-    value
-        .as_object()
-        .is_some_and(|fields| fields.values().any(is_status))
+    let status = fields.get("status").and_then(Value::as_str).map(Word::of);
+    (matches!(status, Some(Word::OptOut | Word::Subscribed)) && has_topic(key))
+        || (fields.iter()).any(|(key, value)| has_channel_status(key, value, depth - 1))
 }
 
 pub fn join_path(path: &str, name: &str) -> String {
@@ -153,11 +161,13 @@ impl Header {
                     .as_str()
                     .is_some_and(|text| Word::of(text).is_opt_out());
                 let has_room = index < MAX_IDENTIFIERS;
-                if value.is_boolean() && is_choice(&join_path(name, key)) {
-                    let name = self.labeled_path(name, object, key, index, fields);
+                let flag = channel(object).filter(|_| value.is_boolean());
+                let flag = flag.map(|channel| join_path(name, &single_line(channel)));
+                if let Some(parent) = flag.filter(|_| is_choice(&join_path(name, key))) {
+                    let name = self.vacant_path(&parent, key, index, fields);
                     self.flatten(&name, value, fields)?;
                 } else if is_opt_out
-                    || has_nested_status(value, SEARCH_DEPTH)
+                    || has_channel_status(key, value, SEARCH_DEPTH)
                     || (has_room && has_identifier_field(&join_path(name, key), value))
                 {
                     let name = match index {
@@ -171,28 +181,12 @@ impl Header {
         Ok(())
     }
 
-    /// Returns the column for a flag in an array of objects. An object that states its channel is
-    /// named after it, as in `subscriptions.email.subscribed`, because the order may vary.
-    fn labeled_path(
-        &self,
-        name: &str,
-        object: &Map<String, Value>,
-        key: &str,
-        index: usize,
-        fields: &[String],
-    ) -> String {
-        let mut labels = ["channel", "purpose", "type"]
-            .iter()
-            .filter_map(|key| object.get(*key)?.as_str());
-        let label = labels.find(|label| label.len() <= 32 && !may_be_identifier(label));
-        let parent = label.map_or_else(
-            || name.to_owned(),
-            |label| join_path(name, &single_line(label)),
-        );
-        let path = join_path(&parent, key);
+    /// Returns the column for a channel's flag, such as `subscriptions.email.subscribed`.
+    fn vacant_path(&self, parent: &str, key: &str, index: usize, fields: &[String]) -> String {
+        let path = join_path(parent, key);
         let cell = self.indexes.get(&path).and_then(|index| fields.get(*index));
         if cell.is_some_and(|cell| !cell.is_empty()) {
-            return join_path(&join_path(&parent, &(index + 1).to_string()), key);
+            return join_path(&join_path(parent, &(index + 1).to_string()), key);
         }
         path
     }

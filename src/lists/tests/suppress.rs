@@ -98,7 +98,7 @@ fn each_kind_of_entry_matches() {
         for text in [
             format!("{entry}\n"),
             format!(
-                "# list\r\nEntry;Added\r\n{entry}{}",
+                "# list, example.net\r\nSuppressedEmailAddressMD5Hash;Added\r\n{entry}{}",
                 if entry.starts_with("202,") {
                     ""
                 } else {

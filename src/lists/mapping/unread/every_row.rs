@@ -14,9 +14,9 @@ use crate::{
 
 /// Words in the names of columns whose two values are not a choice about processing.
 const ATTRIBUTES: &str = "agent anrede bounce brand by campaign category channel city company \
-    country currency financial format fulfillment gender geschlecht group lang language list \
-    locale name order origin owner payment plan region salutation sex shipping source state \
-    title type user";
+    country currency department financial format fulfillment gender geschlecht group lang language \
+    list locale method name order origin owner payment plan prefix region salutation sex shipping \
+    source state suffix title type user via";
 
 /// Parts of the names of columns that sort people into states.
 const STATUS_STEMS: &str = "disposition durum frequency outcome preference result situacao \
@@ -183,5 +183,9 @@ fn has_some_markers(name: &str, column: &ColumnSurvey, purposes: &[String]) -> b
     let marked = values.filter(|value| markers::find(value.0, purposes).is_some());
     let marked: u64 = marked.map(|value| value.1).sum();
     // The notes of a suppression list mention the opt-out only now and then.
-    marked > 0 && marked < column.total() && !has_word(name, PROSE) && !roles::names_opt_out(name)
+    marked > 0
+        && marked < column.total()
+        && !has_word(name, "method origin source via")
+        && !has_word(name, PROSE)
+        && !roles::names_opt_out(name)
 }

@@ -173,6 +173,8 @@ fn scrub_for_calls_reads_labeled_numbers_in_any_column() {
         assert!(checked[0].contains(&"+12025550102".to_owned()), "{cell}");
         assert!(scrubbed(&text, &options(&[PHONE])).is_empty(), "{cell}");
     }
+    let others = "Phone,Fax,phone_id\n+12025550101,202-555-0199,1234567890123\n";
+    assert_eq!(scrubbed(others, &options(&[PHONE])).len(), 1);
     assert!(scrubbed("Phone,Home\n+12025550101,2025550102\n", &options(&[PHONE])).is_empty());
     assert_eq!(
         scrubbed(

@@ -438,3 +438,36 @@ fn status_deep_in_an_array_is_read() {
     let text = [person("a", "unsubscribed"), person("b", "subscribed")].join("\n");
     assert_silent(&text, &options(&[EMAIL]), "a");
 }
+
+#[test]
+fn guards_leave_clear_lists_alone() {
+    for name in [
+        "Do Not Process",
+        "Do not contact via email",
+        "Opt Out Checked",
+    ] {
+        let text = list(
+            &format!("status,{name}"),
+            &["subscribed,yes", "subscribed,no"],
+        );
+        assert_silent(&text, &options(&[EMAIL]), "a");
+    }
+    for name in ["Consentimiento", "Newsletteranmeldung"] {
+        assert_silent(&list(name, &["no", "yes"]), &options(&[EMAIL]), "a");
+    }
+    let text = list(
+        "Email Status,Weekly Digest",
+        &["unsubscribed,subscribed", ",subscribed"],
+    );
+    assert_silent(&text, &options(&[EMAIL]), "a");
+    let text = list(
+        "source,company",
+        &["unsubscribe link,Fire Suppression Inc", "phone call,"],
+    );
+    assert_silent(&text, &options(&[EMAIL]), "ab");
+    let text = list("Do Not Sell,channel", &["yes,email", "yes,web form"]);
+    assert_silent(&text, &options(&["sale"]), "ab");
+    let text = r#"{"email": "a@example.com", "subscriptions": [{"name": "Weekly", "subscribed": true}],
+        "audit": [{"change": {"status": "subscribed"}}]}"#;
+    assert_silent(text, &options(&[EMAIL]), "a");
+}

@@ -102,3 +102,12 @@ fn latest_opt_out_time_of_a_row_counts() {
         );
     }
 }
+
+#[test]
+fn general_opt_out_date_belongs_to_the_only_flag() {
+    let table = open(
+        "phone,SMS Opt Out,Opt Out Date\n+12025550101,yes,2024-01-01\n",
+        &options(&[SMS]),
+    );
+    assert!(table.unwrap().mapping().time_column.is_some());
+}
