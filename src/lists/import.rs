@@ -4,6 +4,7 @@ use std::mem::discriminant;
 
 use refrain_domain::escaped;
 use refrain_proto::v1::ImportRow;
+use sha2::{Digest as _, Sha256};
 
 use super::{
     Input, Mapping, Question, ROW_ABOVE_FIRST, ROW_TOO_LONG, RejectedRow, RowError, TableError,
@@ -91,7 +92,7 @@ impl Table {
         source.convert_json(mapping)?;
         let (format, notes) = (source.format, std::mem::take(&mut source.notes));
         let cancellation = source.cancellation();
-        let mut records = Records::new(source.reader())?;
+        let mut records = Records::hashing(source.reader())?;
         let layout = Layout::find(&records, mapping, format)?;
         layout.check_names(mapping)?;
         let mut preamble = layout.take_preamble(&mut records, format);
@@ -312,7 +313,12 @@ impl Table {
 
     /// Returns the SHA-256 of the text up to the end of the most recently read line.
     pub fn sha256(&self) -> [u8; 32] {
-        self.records.sha256()
+        self.hasher().finalize().into()
+    }
+
+    /// Like [`Self::sha256`], but cheaper if the hash may not be needed.
+    pub fn hasher(&self) -> Sha256 {
+        self.records.hasher()
     }
 
     /// Returns the next non-empty line, or `None` at the end of the input. If questions are open at

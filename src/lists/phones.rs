@@ -206,7 +206,12 @@ pub fn has_phone_format(text: &str) -> bool {
 pub fn leading_number(text: &str) -> Option<&str> {
     let end = text.find(|c: char| !c.is_ascii_digit() && !" +()-.".contains(c));
     let number = text[..end.unwrap_or(text.len())].trim_end_matches([' ', '(']);
-    (has_phone_format(number) && time::parse_earliest(text).is_err()).then_some(number)
+    let is_time = end.is_some_and(|end| text[end..].starts_with(':'));
+    (!is_time
+        && number.len() >= 9
+        && has_phone_format(number)
+        && time::parse_earliest(text).is_err())
+    .then_some(number)
 }
 
 /// Accepts a number whose country is unknown. The cluster matches it against all numbers that end

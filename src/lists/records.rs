@@ -34,7 +34,8 @@ pub struct Records<'a> {
     at_eof: bool,
     /// Number of lines consumed so far.
     lines: u64,
-    sha256: Sha256,
+    /// The hash of the consumed input, if it was requested.
+    sha256: Option<Sha256>,
     /// The detected fallback encoding for fields that are not valid UTF-8.
     encoding: &'static Encoding,
     pub separator: u8,
@@ -60,7 +61,16 @@ pub struct Record {
 }
 
 impl<'a> Records<'a> {
-    pub fn new(mut reader: impl Read + Send + 'a) -> io::Result<Self> {
+    pub fn new(reader: impl Read + Send + 'a) -> io::Result<Self> {
+        Self::open(reader, None)
+    }
+
+    /// Like [`Self::new`], but also hashes the input.
+    pub fn hashing(reader: impl Read + Send + 'a) -> io::Result<Self> {
+        Self::open(reader, Some(Sha256::new()))
+    }
+
+    fn open(mut reader: impl Read + Send + 'a, sha256: Option<Sha256>) -> io::Result<Self> {
         let mut prefix = Vec::new();
         reader.by_ref().take(4).read_to_end(&mut prefix)?;
         let mut records = Self {
@@ -71,7 +81,7 @@ impl<'a> Records<'a> {
             consumed: 0,
             at_eof: false,
             lines: 0,
-            sha256: Sha256::new(),
+            sha256,
             encoding: WINDOWS_1252,
             separator: b',',
             fields: Fields::default(),
@@ -88,9 +98,9 @@ impl<'a> Records<'a> {
         Ok(records)
     }
 
-    /// Returns the SHA-256 of the input consumed so far.
-    pub fn sha256(&self) -> [u8; 32] {
-        self.sha256.clone().finalize().into()
+    /// Returns the hash state of the input consumed so far. Requires [`Self::hashing`].
+    pub fn hasher(&self) -> Sha256 {
+        self.sha256.clone().unwrap_or_default()
     }
 
     /// Returns the input encoding if it is UTF-16.
@@ -135,7 +145,9 @@ impl<'a> Records<'a> {
             };
             self.lines += u64::from(ends);
         }
-        self.sha256.update(consumed);
+        if let Some(sha256) = &mut self.sha256 {
+            sha256.update(consumed);
+        }
         self.consumed += count;
         match &mut self.utf16_decoder {
             Some(utf16_decoder) => utf16_decoder.take(consumed, is_last),
@@ -181,7 +193,7 @@ impl<'a> Records<'a> {
             consumed: 0,
             at_eof: true,
             lines: self.lines,
-            sha256: Sha256::new(),
+            sha256: None,
             encoding: self.encoding,
             separator: self.separator,
             fields,

@@ -12,6 +12,7 @@ use refrain::{
     proto::v1::ImportHeader,
 };
 use refrain_lists::{Line, Question, RejectedRow, Table, TableError};
+use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::report::RowReport;
@@ -74,7 +75,12 @@ pub async fn send(
         report.borrow_mut().add_step(rejected_rows(step));
         let (recent, read) = &*hashes.borrow();
         let age = usize::try_from(read - step.next_row).ok();
-        on_step(step, results, age.and_then(|age| recent.get(age).copied()));
+        let state: Option<&Sha256> = age.and_then(|age| recent.get(age));
+        on_step(
+            step,
+            results,
+            state.map(|state| state.clone().finalize().into()),
+        );
     };
     let import = client.import_with_results(header, rows, on_step).await;
     let (error, date_question) = end.take();
@@ -100,8 +106,8 @@ pub fn rejected_rows(step: &ImportStep) -> impl Iterator<Item = RejectedRow> + '
 }
 
 enum Read {
-    /// A parsed line, and the SHA-256 of the file up to the end of that line.
-    Line(Line, [u8; 32]),
+    /// A parsed line, and the hash state of the file up to the end of that line.
+    Line(Line, Sha256),
     /// The last message, with any error and the question about unread dates.
     End(Option<TableError>, Option<Question>),
 }
@@ -113,7 +119,7 @@ fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
         let error = loop {
             match table.next() {
                 Ok(Some(line)) => sender
-                    .blocking_send(Read::Line(line, table.sha256()))
+                    .blocking_send(Read::Line(line, table.hasher()))
                     .ok()?,
                 end => break end.err(),
             }

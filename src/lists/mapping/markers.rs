@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 
 use super::{scope, words::Word};
-use crate::columns::name_words;
+use crate::columns::{name_words, simplified};
 
 /// Stems that start at a word and may span several words.
 const STEMS: &str = "abgemeldet blacklist blocklist ceaseanddesist desabonn desinscri keinewerbung \
@@ -24,11 +24,14 @@ const ABBREVIATIONS: &str = "dnc dncc dncl dnd";
 /// Values that count only as a whole tag.
 const TAGS: &str = "cleaned complained nocontact noemails nomarketing stop suppress suppression";
 
-/// The first three letters of everything above.
-static PREFIXES: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
-    let entries = [STEMS, ABBREVIATIONS, TAGS, "donot"].map(str::split_whitespace);
-    let entries = entries.into_iter().flatten();
-    entries.map(|entry| &entry.as_bytes()[..3]).collect()
+/// The first letters of everything above, by their initial.
+static PREFIXES: LazyLock<[Vec<&[u8]>; 26]> = LazyLock::new(|| {
+    let mut prefixes = [const { Vec::new() }; 26];
+    let entries = [STEMS, ABBREVIATIONS, TAGS, "donot dont"].map(str::split_whitespace);
+    for entry in entries.into_iter().flatten().map(str::as_bytes) {
+        prefixes[usize::from(entry[0] - b'a')].push(&entry[..entry.len().min(6)]);
+    }
+    prefixes
 });
 
 /// Splits a cell into tags, or a note into clauses.
@@ -89,19 +92,30 @@ fn position(words: &[String]) -> Option<usize> {
     })
 }
 
-/// Rejects most cells without allocating.
+/// Rejects most cells cheaply.
 fn may_match(text: &str) -> bool {
-    let bytes = text.as_bytes();
-    let starts_word = |at: &usize| {
-        let previous = at.checked_sub(1).map_or(b' ', |at| bytes[at]);
-        bytes[*at].is_ascii_alphabetic()
-            && (!previous.is_ascii_alphabetic()
-                || (previous.is_ascii_lowercase() && bytes[*at].is_ascii_uppercase()))
+    let has_prefix = |bytes: &[u8]| {
+        // The limit keeps a cell with long runs of other characters from taking quadratic time.
+        let letters = bytes
+            .iter()
+            .take(16)
+            .filter(|byte| byte.is_ascii_alphabetic());
+        let initial = bytes[0].to_ascii_lowercase().wrapping_sub(b'a');
+        let mut prefixes = PREFIXES.get(usize::from(initial)).into_iter().flatten();
+        prefixes.any(|prefix| {
+            let letters = letters.clone().map(u8::to_ascii_lowercase);
+            letters.take(prefix.len()).eq(prefix.iter().copied())
+        })
     };
-    let has_prefix = |at: usize| {
-        let mut letters = bytes[at..].iter().filter(|byte| byte.is_ascii_alphabetic());
-        let prefix = [(); 3].map(|()| letters.next().map_or(0, u8::to_ascii_lowercase));
-        PREFIXES.iter().any(|known| **known == prefix)
-    };
-    !text.is_ascii() || (0..bytes.len()).filter(starts_word).any(has_prefix)
+    if !text.is_ascii() {
+        let key = simplified(text);
+        return (0..key.len()).any(|at| has_prefix(&key.as_bytes()[at..]));
+    }
+    let (bytes, mut previous) = (text.as_bytes(), b' ');
+    bytes.iter().enumerate().any(|(at, byte)| {
+        let previous = std::mem::replace(&mut previous, *byte);
+        let starts_word = !previous.is_ascii_alphabetic()
+            || (previous.is_ascii_lowercase() && byte.is_ascii_uppercase());
+        starts_word && byte.is_ascii_alphabetic() && has_prefix(&bytes[at..])
+    })
 }

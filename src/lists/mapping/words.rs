@@ -131,6 +131,21 @@ static WORDS: LazyLock<HashMap<&str, Word>> = LazyLock::new(|| {
         .collect()
 });
 
+/// Searches `key` only for the stems whose letters it has, because this runs for most cells.
+fn has_opt_out_stem(key: &str) -> bool {
+    fn letters(text: &str) -> u32 {
+        text.bytes().fold(0, |set, byte| set | 1 << (byte % 32))
+    }
+    static STEMS: LazyLock<Vec<(u32, &str)>> = LazyLock::new(|| {
+        OPT_OUT_STEMS
+            .iter()
+            .map(|stem| (letters(stem), *stem))
+            .collect()
+    });
+    let present = letters(key);
+    (STEMS.iter()).any(|(needed, stem)| needed & !present == 0 && key.contains(stem))
+}
+
 /// Returns the form in which values are compared: without case, accents and punctuation.
 pub fn key(text: &str) -> String {
     if matches!(text, "+" | "-1") {
@@ -203,7 +218,7 @@ impl Word {
         }
         let is_phrase = (6..=PHRASE_BYTES_MAX).contains(&key.len()) && !text.contains('@');
         if is_phrase
-            && OPT_OUT_STEMS.iter().any(|stem| key.contains(stem))
+            && has_opt_out_stem(key)
             && !NEGATIONS.iter().any(|negation| key.starts_with(negation))
         {
             return Self::Ended;
