@@ -18,7 +18,7 @@ use super::{
     source::{Source, SourceFormat},
 };
 
-/// Maximum number of entries in all files, which limits their memory to 1.6 GB.
+/// Maximum number of entries in all files, which need 16 bytes each.
 const ENTRIES_MAX: usize = 100_000_000;
 
 /// Maximum number of title and header lines.
@@ -36,12 +36,48 @@ type Digest = u128;
 /// The entries of any number of suppression files.
 #[derive(Default)]
 pub struct SuppressionList {
-    /// Each of these is sorted, except while a file is read.
-    md5: Vec<Digest>,
+    md5: DigestSet,
     /// Also contains the entries that were given as plain text.
-    sha256: Vec<Digest>,
+    sha256: DigestSet,
     /// `example.com` stands for one domain, and `.example.com` for its subdomains.
-    domains: Vec<Digest>,
+    domains: DigestSet,
+}
+
+/// Digests by their first byte. A single vector would need twice the memory while it grows.
+#[derive(Default)]
+struct DigestSet {
+    buckets: Vec<Vec<Digest>>,
+    len: usize,
+}
+
+impl DigestSet {
+    fn push(&mut self, digest: Digest) {
+        self.buckets.resize_with(256, Vec::new);
+        self.buckets[usize::from(digest.to_be_bytes()[0])].push(digest);
+        self.len += 1;
+    }
+
+    fn extend(&mut self, digests: impl IntoIterator<Item = Digest>) {
+        for digest in digests {
+            self.push(digest);
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Prepares the set for [`Self::contains`].
+    fn sort(&mut self) {
+        for bucket in &mut self.buckets {
+            bucket.sort_unstable();
+        }
+    }
+
+    fn contains(&self, digest: Digest) -> bool {
+        let bucket = self.buckets.get(usize::from(digest.to_be_bytes()[0]));
+        bucket.is_some_and(|bucket| bucket.binary_search(&digest).is_ok())
+    }
 }
 
 enum Entry {
@@ -74,8 +110,7 @@ impl SuppressionList {
             ));
         }
         for digests in [&mut self.md5, &mut self.sha256, &mut self.domains] {
-            digests.sort_unstable();
-            digests.dedup();
+            digests.sort();
         }
         Ok(lines)
     }
@@ -114,7 +149,7 @@ impl SuppressionList {
                     record.line
                 )));
             }
-            if self.md5.len() + self.sha256.len() + self.domains.len() > ENTRIES_MAX {
+            if self.md5.len + self.sha256.len + self.domains.len > ENTRIES_MAX {
                 return Err(TableError::invalid(
                     "the suppression files have more than 100 million entries; scrub in several \
                      steps",
@@ -169,7 +204,7 @@ impl SuppressionList {
                 Some(Form::Sha256(hash)) if is_known => {
                     is_hidden |=
                         !self.md5.is_empty() || (kind == "email" && !self.domains.is_empty());
-                    self.sha256.binary_search(&digest(hash)).is_ok()
+                    self.sha256.contains(digest(hash))
                 }
                 _ => continue,
             };
@@ -208,8 +243,8 @@ impl SuppressionList {
                 spellings.push(other.into());
             }
         }
-        let has = |digests: &[Digest], hash: fn(&str) -> Digest, text: &str| {
-            !digests.is_empty() && digests.binary_search(&hash(text)).is_ok()
+        let has = |digests: &DigestSet, hash: fn(&str) -> Digest, text: &str| {
+            !digests.is_empty() && digests.contains(hash(text))
         };
         let host = canonical.rsplit_once('@').map(|(_, host)| host);
         let mut hosts = host.into_iter().flat_map(|host| {
