@@ -18,7 +18,7 @@ use super::{
     source::{Source, SourceFormat},
 };
 
-/// Maximum number of entries in all files, which need 16 bytes each.
+/// Maximum number of entries in all files, which need 8 bytes each.
 const ENTRIES_MAX: usize = 100_000_000;
 
 /// Maximum number of title and header lines.
@@ -30,8 +30,9 @@ const HASHED_ROW: &str = "a hashed identifier cannot be compared with the MD5 ha
 const NO_ADDRESS: &str =
     "the row has no email address or phone number to compare with the --suppress file";
 
-/// The first 128 bits of a hash. A false match is less likely than a hardware error.
-type Digest = u128;
+/// The first 72 bits of a hash. With ten million entries, one in 10^14 lookups is a false match,
+/// which only denies a row.
+type Digest = (u8, u64);
 
 /// The entries of any number of suppression files.
 #[derive(Default)]
@@ -46,14 +47,14 @@ pub struct SuppressionList {
 /// Digests by their first byte. A single vector would need twice the memory while it grows.
 #[derive(Default)]
 struct DigestSet {
-    buckets: Vec<Vec<Digest>>,
+    buckets: Vec<Vec<u64>>,
     len: usize,
 }
 
 impl DigestSet {
-    fn push(&mut self, digest: Digest) {
+    fn push(&mut self, (first, rest): Digest) {
         self.buckets.resize_with(256, Vec::new);
-        self.buckets[usize::from(digest.to_be_bytes()[0])].push(digest);
+        self.buckets[usize::from(first)].push(rest);
         self.len += 1;
     }
 
@@ -74,9 +75,9 @@ impl DigestSet {
         }
     }
 
-    fn contains(&self, digest: Digest) -> bool {
-        let bucket = self.buckets.get(usize::from(digest.to_be_bytes()[0]));
-        bucket.is_some_and(|bucket| bucket.binary_search(&digest).is_ok())
+    fn contains(&self, (first, rest): Digest) -> bool {
+        let bucket = self.buckets.get(usize::from(first));
+        bucket.is_some_and(|bucket| bucket.binary_search(&rest).is_ok())
     }
 }
 
@@ -390,8 +391,8 @@ fn without_dots(address: &str) -> String {
 }
 
 fn digest(hash: &[u8]) -> Digest {
-    hash.first_chunk()
-        .map_or(0, |bytes| Digest::from_be_bytes(*bytes))
+    let [first, rest @ ..] = hash.first_chunk::<9>().copied().unwrap_or_default();
+    (first, u64::from_be_bytes(rest))
 }
 
 fn md5(text: &str) -> Digest {
