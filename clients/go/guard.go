@@ -5,11 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 )
 
 // Guard is net/http middleware that calls a handler only after an ALLOW. It responds with 403
 // after a DENY or if the person cannot be identified, and with 503 if there is no decision.
+//
+// Unless the purpose is essential, an opt-out in the browser script's cookie turns an ALLOW into a
+// [*DeniedError] with the reason BROWSER_OPT_OUT.
 type Guard struct {
 	Client  *Client
 	Purpose string
@@ -48,7 +52,7 @@ func AnswerFrom(ctx context.Context) (Answer, bool) {
 func (g Guard) check(r *http.Request) (Answer, error) {
 	person := g.Identify(r)
 	// Some proxies join repeated headers with commas.
-	if first, _, _ := strings.Cut(r.Header.Get("Sec-GPC"), ","); g.ForwardGPC && strings.TrimSpace(first) == "1" {
+	if g.ForwardGPC && slices.Contains(splitHeader(r.Header, "Sec-GPC", ","), "1") {
 		signal, err := g.Client.ReportSignal(r.Context(), person)
 		if err != nil {
 			return Answer{}, err
@@ -57,7 +61,13 @@ func (g Guard) check(r *http.Request) (Answer, error) {
 			return Answer{}, &Error{Reason: "SIGNAL_SPOOLED", Message: "the privacy signal is not in effect yet", Outcome: Unknown}
 		}
 	}
-	return g.Client.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+	answer, err := g.Client.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+	if err == nil && answer.Reason != "essential" && CookieDenies(r.Header, g.Purpose, true) {
+		// The decision ID is omitted, because it would prove an ALLOW.
+		denial := Answer{Decision: "deny", Reason: "BROWSER_OPT_OUT", Revision: answer.Revision, EvaluatedAt: answer.EvaluatedAt}
+		return denial, &DeniedError{denial}
+	}
+	return answer, err
 }
 
 func refuse(w http.ResponseWriter, r *http.Request, err error) {

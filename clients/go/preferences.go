@@ -71,3 +71,32 @@ func (c *Client) UnsubscribeLink(ctx context.Context, person Person, purposes ..
 	}
 	return link.Path, nil
 }
+
+// SiteLinkRequest asks for a site link.
+type SiteLinkRequest struct {
+	Person Person `json:"identifiers"`
+	// Minutes is the link's lifetime, up to 1,440. The default is 30.
+	Minutes uint32 `json:"minutes,omitempty"`
+}
+
+// SiteLink identifies a signed-in person to the browser script. It cannot be used to opt in.
+type SiteLink struct {
+	// Path is relative to the nodes' public URL.
+	Path      string    `json:"path"`
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+func (l *SiteLink) valid() bool { return strings.HasPrefix(l.Path, "/u/") && !l.ExpiresAt.IsZero() }
+
+// SiteLink creates a link for the browser script on your website.
+func (c *Client) SiteLink(ctx context.Context, r SiteLinkRequest) (SiteLink, error) {
+	body := struct {
+		SiteLinkRequest
+		ForSite bool `json:"for_site"`
+	}{r, true}
+	var link SiteLink
+	if err := c.call(ctx, request{method: http.MethodPost, path: "page-links", body: body}, &link); err != nil {
+		return SiteLink{}, err
+	}
+	return link, nil
+}
