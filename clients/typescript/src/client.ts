@@ -112,6 +112,18 @@ export class Client {
     return response.path as string;
   }
 
+  /** Creates a link for the browser script on your website. */
+  async siteLink(person: Person, options: api.SiteLinkOptions = {}): Promise<api.SiteLink> {
+    const { abortSignal, minutes } = options;
+    const body = { identifiers: identifiers(person), minutes, for_site: true };
+    const response = await this.#nodes.call(
+      { method: "POST", path: "page-links", body, abortSignal },
+      ({ path, expires_at }) =>
+        typeof path === "string" && path.startsWith("/u/") && typeof expires_at === "string",
+    );
+    return toCamelCase(response) as api.SiteLink;
+  }
+
   /** Records a Global Privacy Control signal. */
   async reportSignal(person: Person, options: api.WriteOptions = {}): Promise<api.SignalResult> {
     const headers = { "sec-gpc": "1" };

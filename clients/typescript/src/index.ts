@@ -1,4 +1,5 @@
 export { Client } from "./client.js";
+export { cookieDenies } from "./cookie.js";
 export { DeniedError, type Outcome, RefrainError } from "./errors.js";
 export { account, device, email, type Identifier, type Person, phone } from "./identifier.js";
 export { type GuardOptions, type GuardRequest, type GuardResponse, guard } from "./middleware.js";

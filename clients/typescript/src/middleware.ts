@@ -1,4 +1,5 @@
 import type { Client } from "./client.js";
+import { cookieDenies, splitHeader } from "./cookie.js";
 import { DeniedError, RefrainError } from "./errors.js";
 import type { Person } from "./identifier.js";
 import type { Answer } from "./types.js";
@@ -26,6 +27,9 @@ export interface GuardOptions<Req, Res> {
 /**
  * Returns middleware that calls the next handler only after an ALLOW. It responds with 403 after a
  * DENY or if the person cannot be identified, and with 503 if there is no decision.
+ *
+ * Unless the purpose is essential, an opt-out in the browser script's cookie turns an ALLOW into a
+ * `DeniedError` with the reason `BROWSER_OPT_OUT`.
  */
 export function guard<Req extends GuardRequest, Res extends GuardResponse>(
   client: Client,
@@ -37,11 +41,19 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
     try {
       const person = await identify(request);
       if (!person) throw new RefrainError("IDENTIFIERS_REQUIRED", "the request names no person");
-      const hasSignal = forwardGpc && /^1(\s*,\s*1)*$/.test(String(request.headers["sec-gpc"]));
+      const hasSignal = forwardGpc && splitHeader(request.headers["sec-gpc"], ",").includes("1");
       if (hasSignal && (await client.reportSignal(person)).spooled) {
         throw new RefrainError("SIGNAL_SPOOLED", "the privacy signal is not in effect yet");
       }
-      request.refrain = await client.check(person, purpose);
+      const answer = await client.check(person, purpose);
+      const { reason, revision, evaluatedAt } = answer;
+      const { cookie } = request.headers;
+      if (reason !== "essential" && cookieDenies(cookie, purpose, { signedIn: true })) {
+        // The decision ID is omitted, because it would prove an ALLOW.
+        const fields = { revision, evaluatedAt, decisionId: "" };
+        throw new DeniedError({ decision: "deny", reason: "BROWSER_OPT_OUT", ...fields });
+      }
+      request.refrain = answer;
     } catch (error) {
       // The error is not passed to `next`, because a plain callback could ignore it and continue.
       try {

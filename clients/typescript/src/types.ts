@@ -62,6 +62,11 @@ export interface OptInOptions extends OptOutOptions {
   confirm?: boolean;
 }
 
+export interface SiteLinkOptions extends CallOptions {
+  /** The link's lifetime, up to 1,440. The default is 30. */
+  minutes?: number;
+}
+
 export interface WatchOptions extends CallOptions {
   /** The first revision to deliver. By default, only new events are delivered. */
   fromRevision?: number;
@@ -95,6 +100,13 @@ export interface Preferences {
   revision: number;
   /** The revision of the person's last change. */
   lastRevision: number;
+}
+
+/** Identifies a signed-in person to the browser script. It cannot be used to opt in. */
+export interface SiteLink {
+  /** Relative to the nodes' public URL. */
+  path: string;
+  expiresAt: string;
 }
 
 /** One use of a person's data. */

@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
-import { account, Client, email, guard } from "../dist/index.js";
+import { account, Client, cookieDenies, DeniedError, email, guard } from "../dist/index.js";
 
 const ada = email("ada@example.com");
 const answer = (decision) => ({ decision, reason: "r", revision: 1, decision_id: "d" });
@@ -133,5 +134,61 @@ test("the guard admits a request only after an ALLOW", async (t) => {
     });
     const response = await fetch(url, { headers: { "sec-gpc": "1" } });
     assert.deepEqual([response.status, (await response.text()) === "d"], [status, status === 200]);
+  }
+});
+
+test("the cookie matches the shared vectors", () => {
+  const file = new URL("../../../tests/browser/cookies.json", import.meta.url);
+  for (const vector of JSON.parse(readFileSync(file, "utf8"))) {
+    const { cookie, allowed, denied, denied_if_anonymous: anonymous = [] } = vector;
+    for (const purpose of [...allowed, ...denied]) {
+      assert.deepEqual(
+        [cookieDenies(cookie, purpose, { signedIn: true }), cookieDenies(cookie, purpose)],
+        [denied.includes(purpose), [...denied, ...anonymous].includes(purpose)],
+        `${purpose} with ${cookie}`,
+      );
+    }
+  }
+});
+
+test("an oversized cookie denies every purpose", () => {
+  const denies = (size) => cookieDenies(`refrain_choices=${"1~a-b-".padEnd(size, "0")}`, "sale");
+  assert.deepEqual([denies(4096), denies(4097)], [false, true]);
+});
+
+test("the guard applies the cookie only to a nonessential ALLOW", async (t) => {
+  for (const [decision, reason, value, denial] of [
+    ["allow", "default_allow", "1~sale-b-5", "BROWSER_OPT_OUT"],
+    ["allow", "default_allow", "1~sharing-b-5"],
+    ["allow", "opted_in", "1~sale-a-5~sale-c-6"],
+    ["allow", "essential", "1~*-b-5"],
+    ["deny", "opted_out", "1~sale-i-5", "opted_out"],
+    ["deny", "opted_out", "1~sale-b-5", "opted_out"],
+  ]) {
+    const { client } = await fakeNode(t, () => ({ ...answer(decision), reason }));
+    const request = { headers: { cookie: ["a=b", `refrain_choices=${value}`] } };
+    const [onRefusal, next] = [t.mock.fn(), t.mock.fn()];
+    await guard(client, "sale", () => ada, { onRefusal })(request, {}, next);
+    assert.deepEqual([next.mock.callCount(), "refrain" in request], [denial ? 0 : 1, !denial]);
+    if (!denial) continue;
+    const [error] = onRefusal.mock.calls[0].arguments;
+    assert.ok(error instanceof DeniedError);
+    assert.deepEqual([error.answer.decision, error.answer.reason], ["deny", denial]);
+    assert.equal(error.answer.decisionId, decision === "deny" ? "d" : "");
+  }
+});
+
+test("the guard forwards GPC if any value is 1", async (t) => {
+  for (const [value, calls] of [
+    ["0, 1", 2],
+    ["1,0", 2],
+    [["0", "1"], 2],
+    ["0, 11", 1],
+    [undefined, 1],
+  ]) {
+    const { client, requests } = await fakeNode(t, () => ({ ...answer("allow"), ...change }));
+    const middleware = guard(client, "sale", () => ada, { forwardGpc: true });
+    await middleware({ headers: { "sec-gpc": value } }, {}, () => {});
+    assert.equal(requests.length, calls, String(value));
   }
 });
