@@ -22,14 +22,23 @@ if not settings.configured:
     settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["127.0.0.1"], SECRET_KEY=secrets.token_hex())
 
 
+# The header is a placeholder for authentication. In a real site, use `request.user.pk`.
+@client.requires(
+    "personalization",
+    lambda request: refrain.account(request.headers.get("x-account", "")),
+    cookie=lambda request: request.headers.get("cookie"),
+)
+def recommend(request: HttpRequest) -> list[str]:
+    return ["teapot"]
+
+
 def recommendations(request: HttpRequest) -> JsonResponse:
-    # The header is a placeholder for authentication. In a real site, use `request.user.pk`.
-    decision = client.check(refrain.account(request.headers.get("x-account", "")), "personalization")
-    if decision:
-        return JsonResponse({"items": ["teapot"]})
-    if decision.error is None:
-        return JsonResponse({"reason": decision.reason}, status=403)
-    return JsonResponse({"reason": decision.reason}, status=400 if decision.error.bad_identifier else 503)
+    try:
+        return JsonResponse({"items": recommend(request)})
+    except refrain.Denied as denial:
+        return JsonResponse({"reason": denial.reason}, status=403)
+    except refrain.Error as error:
+        return JsonResponse({"reason": error.reason}, status=400 if error.bad_identifier else 503)
 
 
 urlpatterns = [path("recommendations", recommendations)]

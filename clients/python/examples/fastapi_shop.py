@@ -4,9 +4,8 @@ Run it with `uvicorn fastapi_shop:app`.
 """
 
 import os
-from typing import Annotated
 
-from fastapi import FastAPI, Header, Request
+from fastapi import FastAPI, Request
 from fastapi.responses import JSONResponse
 
 import refrain
@@ -31,6 +30,10 @@ async def check_failed(_: Request, error: refrain.Error) -> JSONResponse:
 
 # The header is a placeholder for authentication. In a real service, read the account from the session.
 @app.get("/recommendations")
-@client.requires("personalization", lambda x_account: refrain.account(x_account))
-async def recommendations(x_account: Annotated[str, Header()] = "") -> dict[str, list[str]]:
+@client.requires(
+    "personalization",
+    lambda request: refrain.account(request.headers.get("x-account", "")),
+    cookie=lambda request: request.headers.getlist("cookie"),
+)
+async def recommendations(request: Request) -> dict[str, list[str]]:
     return {"items": ["teapot"]}

@@ -188,6 +188,7 @@ def test_async_client_supports_checks_writes_and_watches(node: Node) -> None:
                     pass
                 assert event.id == response.event_id
             await client.opt_in(ada, "sale", evidence="a form")
+            assert (await client.site_link(ada, minutes=5)).path.startswith("/u/")
             assert all(await client.check_many([ada], "sale"))
         assert (await client.check(ada, "sale")).reason == "CLOSED"
 

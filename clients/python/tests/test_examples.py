@@ -25,10 +25,12 @@ def test_shop_recommends_only_when_allowed(
         django.setup()
     browser = django.test.Client() if name == "django_shop" else TestClient(shop.app)
 
-    def status(person: str) -> object:
-        return browser.get("/recommendations", headers={"x-account": person, "host": "127.0.0.1"}).status_code
+    def status(person: str, **headers: str) -> object:
+        headers |= {"x-account": person, "host": "127.0.0.1"}
+        return browser.get("/recommendations", headers=headers).status_code
 
     assert (status(name), status("")) == (200, 400)
+    assert status(name, cookie='a={"b; refrain_choices=1~personalization-b-5') == 403
     client.opt_out(account(name), "personalization")
     assert status(name) == 403
     if closing := shop.client.close():

@@ -2,6 +2,7 @@
 
 from ._async_client import AsyncClient
 from ._client import Client
+from ._cookie import cookie_denies
 from ._decision import Decision, Decisions, Denied
 from ._error import Error
 from ._frames import Scrubbed
@@ -25,6 +26,7 @@ __all__ = [
     "Scrubbed",
     "Watch",
     "account",
+    "cookie_denies",
     "device",
     "email",
     "phone",

@@ -17,7 +17,7 @@ from ._permit import Permit
 from ._reports import Processing, report_processing
 from ._watch import AsyncWatch, Inbox
 from .v1.monitor_pb2 import ReportProcessingResponse
-from .v1.preference_pb2 import Evidence, SetOptInResponse, SetOptOutResponse
+from .v1.preference_pb2 import CreatePageLinkResponse, Evidence, SetOptInResponse, SetOptOutResponse
 
 
 class AsyncClient(BaseClient):
@@ -62,6 +62,13 @@ class AsyncClient(BaseClient):
     ) -> SetOptInResponse:
         """Records an opt-in. `evidence` describes how the person gave consent. Raises `Error` on failure."""
         return await run_async(self._session.changes.opt_in(person, purposes, evidence, options))
+
+    async def site_link(self, person: Person, *, minutes: int = 0) -> CreatePageLinkResponse:
+        """Creates a link that identifies a signed-in person to the browser script. Raises `Error` on failure.
+
+        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes.
+        """
+        return await run_async(self._session.site_link(person, minutes))
 
     async def report_processing(self, uses: Iterable[Processing]) -> ReportProcessingResponse:
         """Reports up to 1,000 uses of data, and returns their violations. Requires the `service` setting.

@@ -10,13 +10,15 @@ from typing import Any, TypeVar, Unpack, cast
 from ._background import run, run_async
 from ._changes import Changes, names
 from ._checks import CheckOptions, check, check_request
-from ._decision import Decision
+from ._cookie import CookieHeader, cookie_denies
+from ._decision import Decision, Denied
 from ._feed import Feed
-from ._identifier import Person
+from ._identifier import Person, messages
 from ._nodes import Nodes
 from ._renewal import Renewal
 from ._settings import Settings, endpoint
 from ._watch import Inbox
+from .v1.preference_pb2 import CreatePageLinkRequest, CreatePageLinkResponse
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -32,6 +34,12 @@ class Session:
 
     async def check(self, person: Person, purpose: str, options: CheckOptions) -> Decision:
         return (await check(self.nodes, check_request(self.nodes.settings, person, purpose, options)))[0]
+
+    async def site_link(self, person: Person, minutes: int) -> CreatePageLinkResponse:
+        request = CreatePageLinkRequest(
+            namespace=self.nodes.settings.namespace, identifiers=messages(person), minutes=minutes, for_site=True
+        )
+        return (await self.nodes.call("PreferenceService/CreatePageLink", request, CreatePageLinkResponse))[0]
 
     async def watch(self, from_revision: int, purposes: str | Sequence[str]) -> Inbox:
         inbox = Inbox(Feed(self.nodes, from_revision, names(purposes)))
@@ -94,24 +102,39 @@ class BaseClient:
         return self._session.changes.new_request_id()
 
     def requires(
-        self, purpose: str, person: Callable[..., Person], **options: Unpack[CheckOptions]
+        self,
+        purpose: str,
+        person: Callable[..., Person],
+        *,
+        cookie: Callable[..., CookieHeader] | None = None,
+        **options: Unpack[CheckOptions],
     ) -> Callable[[F], F]:
         """Decorates a sync or async function so that it runs only if the check returns ALLOW.
 
         The decorated function raises `Denied` on DENY, or `Error` if the check fails. The `person` callback receives
         the function's arguments and returns the identifiers to check.
+
+        The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
+        is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
         """
+
+        def enforce(decision: Decision, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+            decision.require()
+            if cookie is None or decision.reason == "ESSENTIAL":
+                return
+            if cookie_denies(cookie(*args, **kwargs), purpose, signed_in=True):
+                raise Denied("BROWSER_OPT_OUT")
 
         def decorate(function: F) -> F:
             if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
                 raise TypeError("cannot guard a generator, which keeps running after the check; use a permit inside it")
 
             def guarded(*args: Any, **kwargs: Any) -> Any:
-                run(self._session.check(person(*args, **kwargs), purpose, options)).require()
+                enforce(run(self._session.check(person(*args, **kwargs), purpose, options)), args, kwargs)
                 return function(*args, **kwargs)
 
             async def guarded_async(*args: Any, **kwargs: Any) -> Any:
-                (await run_async(self._session.check(person(*args, **kwargs), purpose, options))).require()
+                enforce(await run_async(self._session.check(person(*args, **kwargs), purpose, options)), args, kwargs)
                 return await function(*args, **kwargs)
 
             return cast(F, wraps(function)(guarded_async if inspect.iscoroutinefunction(function) else guarded))
