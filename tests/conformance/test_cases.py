@@ -1,8 +1,10 @@
 """Runs each case in cases.toml with each client."""
 
+import base64
 import json
 import select
 import subprocess
+import time
 import tomllib
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -13,6 +15,7 @@ from harness import closed_address, fetch, running
 from proxy import Proxy
 
 CALL_TIMEOUT = 60
+SITE_LINK_FORMAT = 4
 CASES = [
     pytest.param(client, case, fault, id="-".join([client, name, *([fault] if "each_fault" in case else [])]))
     for name, case in tomllib.loads(Path(__file__).with_name("cases.toml").read_text()).items()
@@ -69,6 +72,10 @@ class Session:
                 url = f"http://{self.nodes[0].address}{self.last['value']}"
                 form = {"content-type": "application/x-www-form-urlencoded"}
                 assert fetch(url, "POST", b"List-Unsubscribe=One-Click", form)[0] == 200
+            case {"site_link_minutes": minutes}:
+                path, expires_at = self.last["value"]
+                assert base64.urlsafe_b64decode(path.removeprefix("/u/")[:4])[0] == SITE_LINK_FORMAT
+                assert -CALL_TIMEOUT < expires_at - time.time() - minutes * 60 <= 1
             case {"nodes": count}:
                 assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
             case {"max_timeout_ms": limit}:

@@ -19,6 +19,7 @@ type step struct {
 	Call, Person, Purpose string
 	People                []string
 	From                  uint64
+	Minutes               uint32
 	MinRevision           uint64 `json:"min_revision"`
 }
 
@@ -81,6 +82,9 @@ func run(client *refrain.Client, s step) reply {
 	case "link":
 		path, err := client.UnsubscribeLink(ctx, person, s.Purpose)
 		return outcome("ok", path, err)
+	case "site_link":
+		link, err := client.SiteLink(ctx, refrain.SiteLinkRequest{Person: person, Minutes: s.Minutes})
+		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
 	case "signal":
 		signal, err := client.ReportSignal(ctx, person)
 		if signal.Spooled {

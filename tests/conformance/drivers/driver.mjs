@@ -20,7 +20,7 @@ function failure(error) {
   return { result: "error", reason: error.reason, outcome: error.outcome };
 }
 
-async function run({ call, person, people, purpose, min_revision: minRevision, from }) {
+async function run({ call, person, people, purpose, min_revision: minRevision, from, minutes }) {
   const ok = (value) => ({ result: "ok", value });
   const id = email(person);
   switch (call) {
@@ -39,6 +39,10 @@ async function run({ call, person, people, purpose, min_revision: minRevision, f
       return ok((await client.preferences(id)).preferences.map((one) => one.purpose));
     case "link":
       return ok(await client.unsubscribeLink(id, purpose));
+    case "site_link": {
+      const { path, expiresAt } = await client.siteLink(id, { minutes });
+      return ok([path, Date.parse(expiresAt) / 1000]);
+    }
     case "signal":
       return ok((await client.reportSignal(id)).spooled ? "spooled" : null);
     case "report":

@@ -30,6 +30,9 @@ def run(call, purpose, person="", people=(), min_revision=0, **other):
             value = client.opt_out([*map(refrain.email, people)] or person, purpose).revision
         case "opt_in":
             value = client.opt_in(person, purpose, evidence="form").revision
+        case "site_link":
+            link = client.site_link(person, minutes=other.get("minutes", 0))
+            value = [link.path, link.expires_at.seconds]
         case "report":
             value = len(client.report_processing([refrain.Processing(person, purpose)]).violations)
         case "watch":

@@ -99,6 +99,17 @@ async fn run(
             };
             success(client.create_link(request).await, |link| link.path.into())
         }
+        "site_link" => {
+            let request = v1::CreatePageLinkRequest {
+                identifiers,
+                minutes: u32::try_from(call["minutes"].as_u64().unwrap_or(0))?,
+                for_site: true,
+                ..Default::default()
+            };
+            success(client.create_page_link(request).await, |link| {
+                json!([link.path, link.expires_at.map(|time| time.seconds)])
+            })
+        }
         "signal" => {
             let signal = v1::Signal::Gpc.into();
             let request = v1::ReportSignalRequest {
