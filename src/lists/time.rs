@@ -72,6 +72,21 @@ pub enum Reading {
     },
 }
 
+impl Word {
+    /// Like [`Self::classify`], but also recognizes dates, which is slower.
+    ///
+    /// `9999-12-31` is blank only in a column that `is_time` of an event. Elsewhere, as in
+    /// `Suppressed until`, it means "forever".
+    pub fn classify_with_dates(text: &str, key: &str, is_time: bool) -> Self {
+        match Self::classify(text, key) {
+            Self::Unknown if !is_time && is_end_of_time(text) => Self::Date,
+            Self::Unknown if is_missing(text) => Self::Blank,
+            Self::Unknown if read(text).is_some() => Self::Date,
+            word => word,
+        }
+    }
+}
+
 /// Returns whether a cell in a time column stands for a missing value.
 pub fn is_missing(text: &str) -> bool {
     text.bytes().all(|byte| b"0-:./ ".contains(&byte))

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use crate::{columns::simplified, time};
+use crate::columns::simplified;
 
 /// The general meaning of a value, regardless of its column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -227,19 +227,6 @@ impl Word {
             Self::List
         } else {
             Self::Unknown
-        }
-    }
-
-    /// Like [`Self::classify`], but also recognizes dates, which is slower.
-    ///
-    /// `9999-12-31` is blank only in a column that `is_time` of an event. Elsewhere, as in
-    /// `Suppressed until`, it means "forever".
-    pub fn classify_with_dates(text: &str, key: &str, is_time: bool) -> Self {
-        match Self::classify(text, key) {
-            Self::Unknown if !is_time && time::is_end_of_time(text) => Self::Date,
-            Self::Unknown if time::is_missing(text) => Self::Blank,
-            Self::Unknown if time::read(text).is_some() => Self::Date,
-            word => word,
         }
     }
 }
