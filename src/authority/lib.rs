@@ -275,6 +275,12 @@ impl Authority {
         self.consensus.with_state(State::shared_registry)
     }
 
+    /// Returns a namespace's GPC purposes from the local state, which may be stale.
+    pub fn signal_purposes(&self, namespace: &Namespace) -> Result<Vec<PurposeName>, Rejection> {
+        self.consensus
+            .with_state(|state| state.namespace_signal_purposes(namespace))
+    }
+
     /// Authorizes the caller and performs a linearizable read, which reflects every write
     /// acknowledged before the call.
     ///

@@ -2,6 +2,7 @@
 
 #[cfg(unix)]
 pub mod atomic_file;
+pub mod browser_cookie;
 pub mod clock;
 mod ids;
 pub mod limits;

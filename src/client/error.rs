@@ -32,6 +32,8 @@ pub mod reason {
     pub const SETTING_INVALID: &str = "SETTING_INVALID";
     /// The guard middleware could not run a check, because the request does not identify a subject.
     pub const NOBODY_NAMED: &str = "NOBODY_NAMED";
+    /// The guard middleware denied a request because of an opt-out in the browser's cookie.
+    pub const BROWSER_OPT_OUT: &str = refrain_base::browser_cookie::REASON;
 }
 
 /// Indicates whether a failed call may have been applied.

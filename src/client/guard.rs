@@ -18,7 +18,8 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::StatusCode;
-use refrain_proto::v1::CheckRequest;
+use refrain_base::browser_cookie;
+use refrain_proto::v1::{CheckRequest, Reason};
 use tonic::Code;
 use tower::{Layer, Service};
 
@@ -35,6 +36,7 @@ pub struct GuardLayer<Req, Q, A> {
     make_check: Arc<Q>,
     denied: Arc<A>,
     hand_over: fn(&mut Req, Allowed),
+    cookie_denies: fn(&Req, &str) -> bool,
     allow_anonymous: bool,
 }
 
@@ -61,6 +63,7 @@ impl<Req, Q, A> GuardLayer<Req, Q, A> {
             make_check: Arc::new(make_check),
             denied: Arc::new(denied),
             hand_over: |_, _| {},
+            cookie_denies: |_, _| false,
             allow_anonymous: false,
         }
     }
@@ -93,6 +96,7 @@ impl<Req, Q, A> GuardLayer<Req, Q, A> {
             make_check: self.make_check,
             denied: Arc::new(denied),
             hand_over: self.hand_over,
+            cookie_denies: self.cookie_denies,
             allow_anonymous: self.allow_anonymous,
         }
     }
@@ -102,7 +106,9 @@ impl<B, C: Default, Q> GuardLayer<http::Request<B>, Q, fn(Denied) -> http::Respo
     /// Creates a layer for HTTP services. See [`GuardLayer::new`].
     ///
     /// The [`Allowed`] decision is inserted into the request's extensions. A denial produces an
-    /// empty response with the code returned by [`status`].
+    /// empty response with the code returned by [`status`]. An opt-out in the cookie of
+    /// `refrain.js` also denies a nonessential purpose, with the reason
+    /// [`BROWSER_OPT_OUT`](reason::BROWSER_OPT_OUT).
     pub fn http(client: Client, make_check: Q) -> Self
     where
         Q: Fn(&http::Request<B>) -> Option<CheckRequest>,
@@ -112,20 +118,37 @@ impl<B, C: Default, Q> GuardLayer<http::Request<B>, Q, fn(Denied) -> http::Respo
             *response.status_mut() = status(&denied);
             response
         };
-        Self::new(client, make_check, denied).hand_over(|request, allowed| {
-            request.extensions_mut().insert(allowed);
-        })
+        Self {
+            hand_over: |request, allowed| {
+                request.extensions_mut().insert(allowed);
+            },
+            cookie_denies: |request, purpose| cookie_denies(request.headers(), purpose, true),
+            ..Self::new(client, make_check, denied)
+        }
     }
+}
+
+/// Returns whether the cookie of `refrain.js` contains an opt-out of `purpose`.
+///
+/// Use this for requests that no guard handles, such as anonymous ones. The cookie can only deny:
+/// `false` does not replace a check. Do not call this for an essential purpose.
+pub fn cookie_denies(headers: &http::HeaderMap, purpose: &str, signed_in: bool) -> bool {
+    let cookies = headers.get_all(http::header::COOKIE).into_iter();
+    let cookies = browser_cookie::read(cookies.map(http::HeaderValue::as_bytes), signed_in);
+    cookies.iter().any(|choices| choices.deny(purpose))
 }
 
 /// Returns the HTTP status code for a denial.
 ///
-/// The code is 403 for a DENY decision or a request without a subject, and 503 if the check failed.
+/// The code is 403 for a DENY decision, an opt-out in the cookie or a request without a subject,
+/// and 503 if the check failed.
 pub fn status(denied: &Denied) -> StatusCode {
     match &denied.cause {
         Cause::Decided(_) => StatusCode::FORBIDDEN,
-        Cause::Unanswered(error) if error.reason() == reason::NOBODY_NAMED => StatusCode::FORBIDDEN,
-        Cause::Unanswered(_) => StatusCode::SERVICE_UNAVAILABLE,
+        Cause::Unanswered(error) => match error.reason() {
+            reason::NOBODY_NAMED | reason::BROWSER_OPT_OUT => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        },
     }
 }
 
@@ -162,9 +185,16 @@ where
         let mut ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
         let check = (layer.make_check)(&request);
+        let has_opt_out =
+            (check.as_ref()).is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
         Box::pin(async move {
             match check {
                 Some(check) => match layer.client.check(check).await {
+                    Ok(allowed)
+                        if has_opt_out && allowed.answer().reason() != Reason::Essential =>
+                    {
+                        return Ok((layer.denied)(browser_opt_out()));
+                    }
                     Ok(allowed) => (layer.hand_over)(&mut request, allowed),
                     Err(denied) => return Ok((layer.denied)(denied)),
                 },
@@ -181,6 +211,11 @@ fn missing_subject() -> Denied {
     Error::local(Code::InvalidArgument, reason::NOBODY_NAMED, message).into()
 }
 
+fn browser_opt_out() -> Denied {
+    let message = "the visitor opted out in this browser";
+    Error::local(Code::PermissionDenied, reason::BROWSER_OPT_OUT, message).into()
+}
+
 // Implemented manually, because `#[derive(Clone)]` would require the request type and the closures
 // to be `Clone`.
 
@@ -191,6 +226,7 @@ impl<Req, Q, A> Clone for GuardLayer<Req, Q, A> {
             make_check: Arc::clone(&self.make_check),
             denied: Arc::clone(&self.denied),
             hand_over: self.hand_over,
+            cookie_denies: self.cookie_denies,
             allow_anonymous: self.allow_anonymous,
         }
     }

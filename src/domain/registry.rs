@@ -188,6 +188,12 @@ impl Registry {
         self.also_denied_by.get(&id).map_or(&[], Vec::as_slice)
     }
 
+    /// Like `also_denied_by`, but by name.
+    pub fn related(&self, name: &PurposeName) -> impl Iterator<Item = &PurposeName> {
+        let others = self.id(name).map_or(&[][..], |id| self.also_denied_by(id));
+        (others.iter()).filter_map(|id| Some(&self.purpose(*id)?.name))
+    }
+
     /// Returns each purpose that is also denied by opt-outs of other purposes, paired with those
     /// other purposes. This follows `also_denied_by` transitively.
     pub(crate) fn relations(&self) -> impl Iterator<Item = (PurposeId, &[PurposeId])> {

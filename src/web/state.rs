@@ -1,6 +1,9 @@
 //! The state that all page handlers share.
 
-use std::{ops::Deref, sync::Arc};
+use std::{
+    ops::Deref,
+    sync::{Arc, OnceLock},
+};
 
 use refrain_api::Api;
 use refrain_base::limits;
@@ -8,7 +11,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     console::{UploadSlots, session::SessionKey},
-    preference_center::PublicLimits,
+    preference_center::{PublicLimits, Script},
 };
 
 /// The API plus the state that only pages need. Cheap to clone.
@@ -26,6 +29,8 @@ pub struct Shared {
     pub uploads: UploadSlots,
     /// Limits the load that unauthenticated visitors can generate.
     pub public: PublicLimits,
+    /// `refrain.js`, which is assembled on its first request.
+    pub script: OnceLock<Script>,
 }
 
 impl WebState {
@@ -35,6 +40,7 @@ impl WebState {
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
             uploads: UploadSlots::default(),
             public: PublicLimits::new(),
+            script: OnceLock::new(),
         });
         Self { api, shared }
     }

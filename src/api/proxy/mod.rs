@@ -1,14 +1,19 @@
 //! External authorization for reverse proxies. Envoy uses gRPC, and other proxies use plain HTTP.
 
+mod cookie;
 pub mod envoy;
 pub mod http;
 mod readings;
 mod request;
 mod subjects;
 
-use axum::http::StatusCode;
+use std::sync::Arc;
+
+use axum::http::{HeaderValue, StatusCode, header};
 use futures::future::join_all;
+use refrain_base::browser_cookie;
 use refrain_config::proxies::{Rule, Source};
+use refrain_domain::Registry;
 use refrain_formats::labels;
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier};
 use serde_json::json;
@@ -85,6 +90,9 @@ impl From<Failure> for ProxyDenial {
 pub trait Decider {
     fn rule(&self, name: &str) -> Option<&Rule>;
 
+    /// Returns the local purpose registry. A gate without a lease has none.
+    fn registry(&self) -> Option<Arc<Registry>>;
+
     async fn decide(&self, request: CheckRequest) -> Result<CheckResponse, Failure>;
 }
 
@@ -97,6 +105,10 @@ impl Decider for (&Api, Call) {
             .filter(|rule| rule.principal == self.1.caller.principal().as_str())
     }
 
+    fn registry(&self) -> Option<Arc<Registry>> {
+        Some(self.0.authority().registry())
+    }
+
     async fn decide(&self, request: CheckRequest) -> Result<CheckResponse, Failure> {
         self.0.check(self.1.clone(), request).await
     }
@@ -104,6 +116,7 @@ impl Decider for (&Api, Call) {
 
 /// Authorizes a proxied request and returns the ID of the ALLOW decision. If the request has no
 /// identifier and the rule permits anonymous requests, returns the string `anonymous` instead.
+/// In both cases, an opt-out in the browser's cookie denies the request.
 async fn authorize(
     decider: &impl Decider,
     name: &str,
@@ -113,10 +126,37 @@ async fn authorize(
         "RULE_UNKNOWN",
         "no proxy rule with this name is configured for the calling principal",
     ))?;
-    let Subjects { values, variants } = Subjects::of(rule, original)?;
-    if values.is_empty() && variants.is_empty() {
-        return Ok("anonymous".to_owned());
+    let subjects = Subjects::of(rule, original)?;
+    let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
+    let id = if is_identified {
+        check_subjects(decider, (name, rule), original, subjects).await?
+    } else {
+        "anonymous".to_owned()
+    };
+    let cookies = original.headers.get_all(header::COOKIE).into_iter();
+    for choices in browser_cookie::read(cookies.map(HeaderValue::as_bytes), is_identified) {
+        let has_opt_out = choices.0.iter().any(|entry| !entry.is_opt_in);
+        if has_opt_out
+            && cookie::denies(
+                choices,
+                &purpose(rule, original)?,
+                decider.registry().as_deref(),
+            )
+        {
+            let detail = "the visitor opted out in this browser";
+            return Err(ProxyDenial::new(browser_cookie::REASON, detail));
+        }
     }
+    Ok(id)
+}
+
+/// Checks the identifiers in a request, and returns the ID of the ALLOW decision.
+async fn check_subjects(
+    decider: &impl Decider,
+    (name, rule): (&str, &Rule),
+    original: &ProxiedRequest<'_>,
+    Subjects { values, variants }: Subjects,
+) -> Result<String, ProxyDenial> {
     let purpose = purpose(rule, original)?;
     let check = |identifiers: Vec<Identifier>| {
         let request = CheckRequest {

@@ -25,7 +25,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const NO_STORE: &str = "no-store";
 
 /// The date on which Refrain's support for Global Privacy Control last changed.
-const GPC_LAST_UPDATE: &str = "2026-11-24";
+const GPC_LAST_UPDATE: &str = "2026-12-30";
 
 pub(super) fn routes() -> Router<Api> {
     let tiles = CallPolicy::of("JournalService/GetReceipt");
@@ -93,8 +93,11 @@ async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Respon
     ))
 }
 
-async fn gpc_support() -> Json<Value> {
-    Json(json!({ "gpc": true, "lastUpdate": GPC_LAST_UPDATE }))
+async fn gpc_support(State(api): State<Api>) -> Result<Json<Value>, Failure> {
+    if api.parts().pages.gpc_json == Some(false) {
+        return Err(Transport::RouteUnknown.into());
+    }
+    Ok(Json(json!({ "gpc": true, "lastUpdate": GPC_LAST_UPDATE })))
 }
 
 async fn tile(

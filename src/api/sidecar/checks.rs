@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use refrain_authority::Unavailable;
 use refrain_client::{Cause, Error};
 use refrain_config::proxies::Rule;
-use refrain_domain::{Rejection, RejectionKind};
+use refrain_domain::{Registry, Rejection, RejectionKind};
 use refrain_proto::{
     envoy::{self, authorization_server::Authorization},
     v1::{self, batch_check_item, check_stream_response, decision_service_server::DecisionService},
@@ -24,6 +24,10 @@ use crate::{
 impl Decider for Sidecar {
     fn rule(&self, name: &str) -> Option<&Rule> {
         self.proxies.get(name)
+    }
+
+    fn registry(&self) -> Option<Arc<Registry>> {
+        self.gate.registry()
     }
 
     async fn decide(&self, request: v1::CheckRequest) -> Result<v1::CheckResponse, Failure> {

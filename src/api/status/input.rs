@@ -96,6 +96,8 @@ failures! {
         NumberInvalid "NUMBER_INVALID" ("invalid number; enter a whole number using only digits");
         LinkUnknown "LINK_UNKNOWN" ("the link was not issued by this cluster or has been modified")
             NotFound "open the original link without modifying it";
+        NotPublished "NOT_PUBLISHED" ("the pages file publishes no purposes for this namespace")
+            NotFound "list the purposes under `[published]` in the pages file";
         LinkBodyInvalid "LINK_BODY_INVALID"
             ("the request is not a one-click unsubscribe; send the form field \
                  `List-Unsubscribe=One-Click`");

@@ -55,6 +55,7 @@ const INPUTS: [Input; 49] = [
     Input::TimeInvalid,
     Input::LinkTooLarge,
     Input::LinkUnknown,
+    Input::NotPublished,
     Input::MinutesInvalid,
     Input::FileRequired,
     Input::NumberInvalid,

@@ -10,6 +10,7 @@ mod scenario;
 mod services;
 #[cfg(feature = "nats")]
 mod shop;
+mod storefront;
 mod temp_dir;
 
 use std::{io, time::Duration};
@@ -20,7 +21,10 @@ use refrain::client::{Client, ClientBuilder};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
-use self::{load::LoadResults, node::DemoNode, reporter::DemoReporter, temp_dir::DemoDir};
+use self::{
+    load::LoadResults, node::DemoNode, reporter::DemoReporter, storefront::Storefront,
+    temp_dir::DemoDir,
+};
 use super::shared::{Bold, CommandResult, Dim, Failure, Format, Output, Paint, exit};
 
 const DEMO_TIMEOUT: Duration = Duration::from_secs(60);
@@ -108,7 +112,12 @@ impl DemoArgs {
             dir.path().join(node::RULES_FILE),
             include_str!("../../../deploy/proxies/rules.toml"),
         )?;
-        let pages = "[company]\nname = \"Example Shop\"\n";
+        let storefront = Storefront::bind().await?;
+        let site = storefront.url.clone();
+        let pages = format!(
+            "sites = [\"{site}\"]\n[company]\nname = \"Example Shop\"\n\
+             [forms.do-not-sell]\npurposes = [\"sale\", \"sharing\"]\n"
+        );
         std::fs::write(dir.path().join(node::PAGES_FILE), pages)?;
         reporter.section("Starting a cluster")?;
         if !(self.once || self.shop || self.providers) {
@@ -135,7 +144,8 @@ impl DemoArgs {
         reporter.print(summary(&results, output.paint))?;
         if !self.once {
             let page = services::preference_center_path(&client_builder(&nodes).build()?).await?;
-            reporter.print(next_steps(&nodes, &page, output.paint))?;
+            storefront.serve(&nodes[0].uri(), client_builder(&nodes).build()?);
+            reporter.print(next_steps(&nodes, &page, &site, output.paint))?;
         }
         if output.format == Format::Json {
             output.line(as_json(&nodes, imported, &results))?;
@@ -173,7 +183,7 @@ fn summary(results: &LoadResults, paint: Paint) -> String {
 }
 
 /// Formats the node addresses and some example commands to try.
-fn next_steps(nodes: &[DemoNode], page: &str, paint: Paint) -> String {
+fn next_steps(nodes: &[DemoNode], page: &str, site: &str, paint: Paint) -> String {
     let executable = executable().unwrap_or_else(|_| "refrain".to_owned());
     let endpoint = &nodes[0].client;
     let heading = |text: &str| paint.text(Bold, text);
@@ -187,7 +197,8 @@ fn next_steps(nodes: &[DemoNode], page: &str, paint: Paint) -> String {
          {}\n  console  http://{endpoint}/console\n\n\
          {}\n  Look up ada@example.com in the console (on this machine, you are signed in as \
          `local`):\n    http://{endpoint}/console/person\n  Open Ada's preference center:\n    \
-         http://{endpoint}{page}\n  curl http://{endpoint}/readyz\n  grpcurl -plaintext -d \
+         http://{endpoint}{page}\n  Opt out in the shop and watch its tracker stop:\n    {site}\n  \
+         curl http://{endpoint}/readyz\n  grpcurl -plaintext -d \
          '{{\"identifiers\":[{{\"type\":\"email\",\"value\":\"grace@example.com\"}}],\
          \"purpose\":\"marketing.email\"}}' \
          {endpoint} refrain.v1.DecisionService/Check\n  {executable} --endpoint {endpoint} check \

@@ -231,6 +231,13 @@ impl Gate {
         self.0.shared.respond_all(requests)
     }
 
+    /// Returns the purpose registry, or `None` if the gate has no lease.
+    #[cfg(feature = "sidecar")]
+    #[doc(hidden)]
+    pub fn registry(&self) -> Option<Arc<refrain_domain::Registry>> {
+        self.0.shared.registry()
+    }
+
     pub(super) fn shared(&self) -> &Shared {
         &self.0.shared
     }

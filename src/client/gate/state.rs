@@ -120,6 +120,11 @@ impl Shared {
         lock(&self.observers).push(Box::new(observer));
     }
 
+    #[cfg(feature = "sidecar")]
+    pub fn registry(&self) -> Option<std::sync::Arc<refrain_domain::Registry>> {
+        self.with_lease(|replica, _| Some(replica.registry()))
+    }
+
     pub fn lease(&self) -> Result<Duration, Error> {
         let last_error = || {
             lock(&self.last_error)

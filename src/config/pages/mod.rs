@@ -4,6 +4,7 @@
 #[cfg(test)]
 mod tests;
 mod texts;
+mod website;
 
 use std::{
     collections::BTreeMap,
@@ -30,6 +31,10 @@ pub struct Pages {
     language: Option<String>,
     /// The origins that may embed the opt-out forms and preference pages in an iframe.
     pub sites: Vec<String>,
+    /// Whether to serve `/.well-known/gpc.json`, which is the default.
+    pub gpc_json: Option<bool>,
+    /// The purposes whose defaults anonymous visitors may read, by namespace.
+    published: BTreeMap<String, Vec<String>>,
     company: Brand,
     /// Branding by namespace. An entry overrides the default branding in `company`.
     brands: BTreeMap<String, Brand>,
@@ -118,6 +123,7 @@ impl Pages {
                  https://shop.example.com"
             ));
         }
+        self.check_published()?;
         self.company.resolve(dir)?;
         for (namespace, brand) in &mut self.brands {
             Namespace::parse(namespace).map_err(|error| format!("brands.{namespace}: {error}"))?;

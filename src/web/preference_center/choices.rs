@@ -45,12 +45,18 @@ pub async fn visit(
     }
     if !ctx.is_post() {
         if ctx.for_site && ctx.query.has("follow") {
-            return Ok(site::follow(ctx.web.clone(), holder));
+            return Ok(site::stream::follow(ctx, holder));
         }
         return holder.show(ctx, StatusCode::OK, "", &html! {}).await;
     }
     ctx.read_form(body).await?;
     match (ctx.form.get("off"), ctx.form.get("on")) {
+        ("", "") if ctx.for_site && ctx.form.has("opted_out") => {
+            site::upload::opt_outs(ctx, &holder).await
+        }
+        ("", "") if ctx.for_site && ctx.form.get("gpc") == "1" => {
+            site::upload::signal(ctx, &holder).await
+        }
         ("", "") => Err(Input::PurposeRequired.into()),
         ("", purpose) => holder.turn_on(ctx, purpose).await,
         (purpose, _) => holder.turn_off(ctx, purpose).await,
@@ -58,12 +64,6 @@ pub async fn visit(
 }
 
 impl LinkHolder {
-    /// Returns the tokens under which a change is stored. The link has tokens with roles only if
-    /// the cluster supports them.
-    fn writable_tokens(&self) -> Vec<SubjectToken> {
-        convert::writable_tokens(self.tokens.clone(), true)
-    }
-
     async fn switches(&self, ctx: &PageContext) -> Result<Option<Switches>, Failure> {
         let web = &ctx.web;
         // Generate the form's request ID now, so that its timestamp is the page's render time. If

@@ -1,5 +1,6 @@
 //! Public opt-out forms. Anyone can submit an email address. The form then records an opt-out for
-//! that address, covering the purposes configured for the form.
+//! that address, covering the purposes configured for the form. On a page that has `refrain.js`,
+//! `form.js` first opts the browser out, and the address is optional.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -98,10 +99,16 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
         }
     }
     let purposes = ctx.web.unsubscribe_purposes(&link, deadline).await?;
+    let names: Vec<_> = purposes.iter().map(|(name, _)| name.as_str()).collect();
     let content = html! {
         (ctx.list(&purposes))
+        button #browser type="button" hidden data-intro=(ctx.text("form_browser"))
+            data-purposes=(names.join(" ")) { (ctx.text("form_button")) }
+        p #status role="status" data-signal=(ctx.text("site_signal"))
+            data-opted-out=(ctx.text("site_opted_out")) data-unsaved=(ctx.text("site_unsaved")) {}
         @if ctx.is_post() { p.said role="alert" { (ctx.text("form_invalid")) } }
-        form method="post" {
+        form #address method="post" {
+            p #optional hidden { (ctx.text("form_optional")) }
             // Avoid `type="email"`, because browsers would reject non-ASCII addresses.
             label { (ctx.text("form_address"))
                 input name="email" inputmode="email" autocomplete="email" spellcheck="false"
@@ -115,7 +122,8 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
     } else {
         StatusCode::OK
     };
-    Ok(ctx.page(code, "form", &content))
+    let script = include_str!("form.js");
+    Ok(ctx.page_with_script(code, "form", &content, Some(script)))
 }
 
 #[cfg(test)]

@@ -1,8 +1,16 @@
 //! Read access to a person's preferences through a short-lived link.
 
-use refrain_api::{Call, convert::responses, signed::link::PageLink, status::Failure};
+use refrain_api::{
+    Call,
+    convert::{self, responses},
+    signed::link::PageLink,
+    status::Failure,
+};
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::{DecisionQuery, Namespace, PurposeName, ServiceName, SubjectToken};
+use refrain_domain::{
+    DecisionQuery, Namespace, Preferences, PurposeName, Region, Rejection, ServiceName, State,
+    SubjectToken,
+};
 use refrain_proto::v1::GetPreferencesResponse;
 
 use crate::WebState;
@@ -16,14 +24,32 @@ pub struct LinkHolder {
 }
 
 impl LinkHolder {
-    /// Returns the preferences for `tokens`, or `None` if the link has expired. The expiry is
-    /// checked against the state machine's evaluation time, which also determines when consent
-    /// expires.
+    /// Returns the tokens under which a change is stored. The link has tokens with roles only if
+    /// the cluster supports them.
+    pub fn writable_tokens(&self) -> Vec<SubjectToken> {
+        convert::writable_tokens(self.tokens.clone(), true)
+    }
+
+    /// Returns the preferences for `tokens`, or `None` if the link has expired.
     pub async fn preferences(
         &self,
         web: &WebState,
         tokens: &[SubjectToken],
     ) -> Result<Option<GetPreferencesResponse>, Failure> {
+        let read = self.read(web, tokens, None, |_, preferences| Ok(preferences));
+        Ok(read.await?.map(responses::preferences))
+    }
+
+    /// Passes the preferences for `tokens` and the state that they come from to `map`. Returns
+    /// `None` if the link has expired. The expiry is checked against the state machine's evaluation
+    /// time, which also determines when consent expires.
+    pub async fn read<T>(
+        &self,
+        web: &WebState,
+        tokens: &[SubjectToken],
+        region: Option<Region>,
+        map: impl Fn(&State, Preferences) -> Result<T, Rejection> + Sync,
+    ) -> Result<Option<T>, Failure> {
         let namespace = &self.namespace;
         let need = Requirement::over(Permission::Check, Some(namespace));
         let result = web.read_all_purposes(
@@ -41,14 +67,14 @@ impl LinkHolder {
                     schema_version: state.registry().schema_version(),
                     min_revision: 0,
                     at,
-                    region: None,
+                    region,
                 };
                 let is_valid = state.evaluation_time(at) < self.link.expires_at;
                 is_valid
-                    .then(|| state.preferences_of(tokens, &query))
+                    .then(|| map(state, state.preferences_of(tokens, &query)?))
                     .transpose()
             },
         );
-        Ok(result.await?.map(responses::preferences))
+        result.await
     }
 }

@@ -36,6 +36,17 @@ impl PageContext {
     /// Renders a page. The localized strings `{name}_title` and `{name}` provide the heading and
     /// the introduction.
     pub fn page(&self, code: StatusCode, name: &str, content: &Markup) -> Response {
+        self.page_with_script(code, name, content, None)
+    }
+
+    /// Like [`Self::page`], with an inline script that the page does not depend on.
+    pub fn page_with_script(
+        &self,
+        code: StatusCode,
+        name: &str,
+        content: &Markup,
+        script: Option<&str>,
+    ) -> Response {
         let (brand, pages) = (self.brand(), self.pages());
         let (title, style) = (self.text(&format!("{name}_title")), style(brand));
         let page = html! {
@@ -75,16 +86,22 @@ impl PageContext {
                             }
                         }
                     }
+                    @if let Some(script) = script { script { (PreEscaped(script)) } }
                 }
             }
         };
-        // The CSP blocks external resources and scripts. To prevent clickjacking, only pages
-        // without opt-in controls may be embedded in a frame.
+        // The CSP blocks external resources and other scripts. To prevent clickjacking, only
+        // pages without opt-in controls may be embedded in a frame.
         let framed = self.for_site && !pages.sites.is_empty();
+        let hash = |text: &str| format!("'sha256-{}'", STANDARD.encode(Sha256::digest(text)));
         let policy = format!(
-            "default-src 'none'; style-src 'sha256-{}'; img-src data:; form-action 'self'; \
+            "default-src 'none'; style-src {}; {}img-src data:; form-action 'self'; \
              frame-ancestors {}; base-uri 'none'",
-            STANDARD.encode(Sha256::digest(&style)),
+            hash(&style),
+            script.map_or_else(String::new, |script| format!(
+                "script-src {}; ",
+                hash(script)
+            )),
             if framed {
                 pages.sites.join(" ")
             } else {

@@ -32,6 +32,7 @@ use refrain_base::limits;
 use tokio::sync::Semaphore;
 
 use self::context::PageContext;
+pub use self::site::script::Script;
 use crate::WebState;
 use refrain_api::status::Transport;
 
@@ -59,7 +60,8 @@ impl PublicLimits {
 pub fn routes() -> Router<WebState> {
     let visit = || get(visit).post(visit).fallback(other_method);
     Router::new()
-        .route("/u/refrain.js", get(site::script))
+        .route("/u/refrain.js", get(site::script::serve))
+        .route("/u/defaults/{namespace}", get(site::defaults::serve))
         .route("/u/verify", get(receipts::visit).post(receipts::visit))
         .route("/u/form/{name}", get(form::visit).post(form::visit))
         .route("/u/{link}", visit())

@@ -2,6 +2,7 @@
 //!
 //! A link is created for one subject and acts as a bearer credential.
 
+mod browser;
 mod confirm;
 
 use refrain_auth::{Caller, Permission, Requirement, Requirements};

@@ -199,6 +199,10 @@ impl PartialReplica {
         })
     }
 
+    pub fn registry(&self) -> std::sync::Arc<crate::Registry> {
+        self.rules.shared_registry()
+    }
+
     /// Returns `name` if it is a current or former name of a subscribed purpose.
     pub fn purpose(&self, name: &str) -> Option<Cow<'_, PurposeName>> {
         self.resolve(name).map(|(name, _)| name)

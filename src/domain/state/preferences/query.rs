@@ -34,6 +34,8 @@ pub struct StoredPreference {
     pub revision: Revision,
     /// The time at which the leader received the change.
     pub received_at: Millis,
+    /// The time at which the person stated the preference, which can be earlier.
+    pub stated_at: Millis,
     /// Whether the record comes from a browser signal rather than from the person's stated
     /// preference.
     pub from_signal: bool,
@@ -209,6 +211,7 @@ impl State {
             event_id: record.event_id(),
             revision: record.revision(),
             received_at: record.received_at(),
+            stated_at: record.stated_at(),
             from_signal: record.is_signal(),
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,

@@ -70,6 +70,14 @@ impl State {
         self.names(&ids)
     }
 
+    /// Like [`Self::signal_purposes`], but takes the namespace's name.
+    pub fn namespace_signal_purposes(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<Vec<PurposeName>, Rejection> {
+        Ok(self.signal_purposes(self.namespaces.id(namespace)?))
+    }
+
     /// Returns the namespace's configured GPC purposes. If none are configured, returns the default
     /// GPC purposes that exist in the registry. The result may include purposes that were later
     /// marked essential.

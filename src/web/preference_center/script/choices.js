@@ -1,0 +1,149 @@
+// Records the visitor's explicit choices.
+
+import { changeEntries } from "./cookie.js";
+import { nextTime, session } from "./decisions.js";
+import { currentName, deniedBy, rules, within } from "./rules.js";
+import { connect, source } from "./source.js";
+import { uploadOptOut } from "./uploads.js";
+
+const PURPOSE = /^(\*|(?=.{1,128}$)[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*){0,7})$/;
+const HAND_OFF_TIMEOUT_MS = 30_000;
+
+/** Reaches the other tabs of this origin. Tabs of other subdomains poll the cookie. */
+export const tabs = new BroadcastChannel("refrain");
+/** @type {Set<Promise<unknown>>} The calls that a reload should wait for. */
+export const inFlight = new Set();
+/** @type {Set<string>} The opt-outs that the visitor made during a hand-off. */
+const overtaken = new Set();
+/** @type {(() => void)[]} */
+export const waitingForRules = [];
+
+/** @type {() => Promise<void>} */
+export const untilSettled = async () => {
+  if (!source.isSettled) await new Promise((resolve) => waitingForRules.push(() => resolve(0)));
+};
+
+/** @type {(purpose: unknown) => boolean} */
+const isWellFormed = (purpose) => typeof purpose === "string" && PURPOSE.test(purpose);
+
+/** @type {(purpose: string) => boolean} */
+const isChoosable = (purpose) => {
+  const rule = rules.purposes.get(currentName(purpose));
+  const isUnverified = purpose === "*" || !rules.purposes.size;
+  return isWellFormed(purpose) && (isUnverified || (!!rule && !rule.essential));
+};
+
+/**
+ * Stores opt-outs, applies them in every tab, and records them for the account.
+ * @type {(purposes: string[]) => Promise<void>}
+ */
+export const recordOptOuts = async (purposes) => {
+  if (!purposes.length) return;
+  const { link } = source;
+  const time = nextTime();
+  const origin = link === undefined ? "b" : "a";
+  const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));
+  changeEntries((entries) => [...entries, ...optOuts]);
+  if (session.handOffs) for (const purpose of purposes) overtaken.add(purpose);
+  const upload = link !== undefined && uploadOptOut({ link, purposes, time });
+  tabs.postMessage({ optOuts });
+  source.onChange();
+  await upload;
+};
+
+/**
+ * Passes opt-ins to the site's backend, because any tag on the page could use the site link.
+ * @type {(purposes: string[]) => Promise<void>}
+ */
+const handOff = async (purposes) => {
+  const { link } = source;
+  const send = window.refrain?.onOptIn;
+  if (!send) throw new Error("Refrain: set refrain.onOptIn to record a signed-in visitor's opt-in");
+  session.handOffs++;
+  try {
+    const timeout = new Promise((_, reject) =>
+      setTimeout(reject, HAND_OFF_TIMEOUT_MS, new Error("Refrain: onOptIn timed out")),
+    );
+    const response = await Promise.race([timeout, (async () => send(purposes))()]);
+    if (response instanceof Response && !response.ok) {
+      throw new Error(`Refrain: onOptIn failed with status ${response.status}`);
+    }
+  } finally {
+    // The backend may have recorded the opt-in after a later opt-out, so repeat that opt-out.
+    const repeated = [...overtaken];
+    if (!--session.handOffs) overtaken.clear();
+    if (link === source.link) {
+      connect();
+      await recordOptOuts(repeated);
+    }
+  }
+};
+
+/**
+ * Records opt-ins, and returns those that the browser's signal rules out.
+ * @type {(purposes: string[], overrideGpc: boolean, time: number) => Promise<string[]>}
+ */
+const recordOptIns = async (purposes, overrideGpc, time) => {
+  const signaled = navigator.globalPrivacyControl && !overrideGpc ? rules.gpc : [];
+  const ignored = purposes.filter((purpose) => {
+    const names = [currentName(purpose), ...deniedBy(currentName(purpose))];
+    return signaled.some((covered) => names.some((name) => within(name, covered)));
+  });
+  const accepted = purposes.filter((purpose) => !ignored.includes(purpose));
+  if (!accepted.length) return ignored;
+  if (source.link !== undefined) await handOff(accepted);
+  else {
+    const { revision } = rules;
+    const optIns = accepted.map((purpose) => ({ purpose, origin: "i", time, revision }));
+    changeEntries((entries) => [...entries, ...optIns]);
+    tabs.postMessage({});
+    source.onChange();
+  }
+  return ignored;
+};
+
+/** The number of calls that have contained an opt-out. */
+let optOutCalls = 0;
+
+/** @type {(choices: [string, unknown][], overrideGpc: boolean) => Promise<{ignored: string[]}>} */
+const recordChoices = async (choices, overrideGpc) => {
+  const { link } = source;
+  const isUserAction = navigator.userActivation?.isActive;
+  /** @type {(value: boolean) => string[]} */
+  const named = (value) => choices.filter((choice) => choice[1] === value).map(([name]) => name);
+  // Opt-outs are recorded first, whatever is wrong with the rest of the call.
+  const optOuts = named(false).filter(isWellFormed);
+  if (optOuts.length) optOutCalls++;
+  const call = optOutCalls;
+  const upload = recordOptOuts(optOuts);
+  const time = nextTime();
+  await Promise.all([upload, named(true).length && untilSettled()]);
+  const invalid = choices.filter(([name, value]) => value !== !!value || !isChoosable(name));
+  if (invalid.length) {
+    const names = invalid.map(([name]) => name);
+    throw new Error(`Refrain: expected true or false for known, non-essential purposes: ${names}`);
+  }
+  if (!named(true).length) return { ignored: [] };
+  if (!isUserAction) throw new Error("Refrain: an opt-in must result from a click or a key press");
+  if (call !== optOutCalls || link !== source.link) {
+    throw new Error("Refrain: the visitor has opted out, or signed in or out, since this opt-in");
+  }
+  return { ignored: await recordOptIns(named(true), overrideGpc, time) };
+};
+
+/** @type {RefrainApi["choose"]} */
+export const choose = async (choices, { overrideGpc = false } = {}) => {
+  const call = recordChoices(Object.entries(choices), overrideGpc);
+  inFlight.add(call);
+  try {
+    return await call;
+  } finally {
+    inFlight.delete(call);
+    source.onChange();
+  }
+};
+
+/** @type {(purposes: string[]) => Promise<void>} */
+export const optOutOf = async (purposes) => {
+  await choose(Object.fromEntries(purposes.map((purpose) => [purpose, false])));
+};

@@ -1,0 +1,74 @@
+// The status element, the opt-out control, and the first step of an embedded form.
+
+import { optOutOf, untilSettled } from "./choices.js";
+import { currentEntries, session } from "./decisions.js";
+import { currentName, optOutsOf, rules, within } from "./rules.js";
+import { settings, warnOnce, words } from "./settings.js";
+import { hasUnsaved } from "./uploads.js";
+
+/** @type {(element: HTMLElement, name: string) => string} */
+const translate = (element, name) => {
+  const tags = [element.closest("[lang]")?.getAttribute("lang") ?? "", ...navigator.languages];
+  const languages = tags.flatMap((tag) => [tag, tag.split("-")[0] ?? ""]);
+  const found = languages.map((language) => TEXTS[language.toLowerCase()]).find(Boolean);
+  return (found ?? TEXTS["*"])?.[name] ?? "";
+};
+
+/** @type {(attribute: string | undefined) => string[]} */
+const purposesOrSignal = (attribute) => (words(attribute).length ? words(attribute) : rules.gpc);
+
+/** @type {(purposes: string[]) => "none" | "unsaved" | "signal" | "opted-out"} */
+const statusOf = (purposes) => {
+  const entries = currentEntries();
+  const known = [...rules.purposes].filter(([, rule]) => !rule.essential).map(([name]) => name);
+  // One opt-out of a descendant denies a purpose, but the status must hold for all descendants.
+  const parts = purposes
+    .map(currentName)
+    .flatMap((purpose) => [purpose, ...known.filter((name) => within(name, purpose))]);
+  const causes = parts.map((purpose) => optOutsOf(entries, purpose));
+  for (const purpose of purposes) session.used.add(purpose);
+  if (!causes.length || causes.some((optOuts) => !optOuts.length)) return "none";
+  if (hasUnsaved()) return "unsaved";
+  return causes.flat().some((entry) => entry.origin === "g") ? "signal" : "opted-out";
+};
+
+export const updateControls = () => {
+  // The parser may not have reached an element's own text yet.
+  if (document.readyState === "loading") return;
+  for (const element of document.querySelectorAll("[data-refrain-status]")) {
+    const status = /** @type {HTMLElement} */ (element);
+    const state = statusOf(purposesOrSignal(status.dataset.refrainStatus));
+    const text = state === "none" ? "" : translate(status, state);
+    if (!status.hasAttribute("role")) status.setAttribute("role", "status");
+    status.dataset.state = state;
+    // Screen readers announce every assignment.
+    if (status.textContent !== text) status.textContent = text;
+  }
+  for (const element of document.querySelectorAll("[data-refrain-opt-out]")) {
+    const control = /** @type {HTMLElement} */ (element);
+    control.dataset.state = statusOf(purposesOrSignal(control.dataset.refrainOptOut));
+    if (!control.innerHTML.trim()) control.textContent = translate(control, "button");
+  }
+};
+
+/** @type {(event: MouseEvent) => Promise<void>} */
+export const onClick = async (event) => {
+  const control = event.target instanceof Element && event.target.closest("[data-refrain-opt-out]");
+  if (!(control instanceof HTMLElement)) return;
+  event.preventDefault();
+  const purposes = () => purposesOrSignal(control.dataset.refrainOptOut);
+  const first = purposes();
+  // The namespace's own list of GPC purposes may arrive after the click.
+  const rest = untilSettled().then(() => purposes().filter((name) => !first.includes(name)));
+  await Promise.all([optOutOf(first), rest.then(optOutOf)]).catch((error) => warnOnce(`${error}`));
+};
+
+/**
+ * Serves an embedded form, which reports success only after this page has confirmed it.
+ * @type {(event: MessageEvent) => Promise<void>}
+ */
+export const onFormMessage = async ({ origin, data, source: frame }) => {
+  if (origin !== settings.base.origin || !Array.isArray(data?.refrainForm)) return;
+  if (data.optOut) await optOutOf(data.refrainForm).catch((error) => warnOnce(`${error}`));
+  frame?.postMessage({ refrainStatus: statusOf(data.refrainForm) }, { targetOrigin: origin });
+};

@@ -1,0 +1,30 @@
+/** The texts of the controls by language, which the node inserts. `*` is the fallback. */
+declare const TEXTS: Record<string, Record<string, string>>;
+
+/** The API of `window.refrain`. */
+interface RefrainApi {
+  allows(purpose: string): boolean;
+  optOut(purpose?: string | string[]): Promise<void>;
+  choose(
+    choices: Record<string, boolean>,
+    options?: { overrideGpc?: boolean },
+  ): Promise<{ ignored: string[] }>;
+  setLink(link: string | null): void;
+  onOptIn?: (purposes: string[]) => unknown;
+}
+
+interface TrustedTypePolicy {
+  createScript(text: string): string;
+  createScriptURL(url: string): string;
+}
+
+interface Window {
+  refrain?: RefrainApi;
+  dataLayer?: unknown[];
+  fbq?: ((...command: string[]) => void) & { callMethod?: unknown; queue?: unknown[] };
+  trustedTypes?: { createPolicy(name: string, rules: TrustedTypePolicy): TrustedTypePolicy };
+}
+
+interface Navigator {
+  readonly globalPrivacyControl?: boolean;
+}

@@ -1,0 +1,167 @@
+// Starts the script and updates the page after every change. `site/script.rs` joins the modules
+// into one classic script, so their top-level names must differ.
+
+import { choose, inFlight, optOutOf, tabs, waitingForRules } from "./choices.js";
+import { onClick, onFormMessage, updateControls } from "./controls.js";
+import { allCookies, changeEntries, deleteCookies, probeStorage, unstored } from "./cookie.js";
+import {
+  allows,
+  currentEntries,
+  decide,
+  hasConsent,
+  isGranted,
+  session,
+  storeAccount,
+  storeSignal,
+  withoutConsents,
+} from "./decisions.js";
+import { rules } from "./rules.js";
+import { settings, warnOnce, words } from "./settings.js";
+import { connect, isFresh, source } from "./source.js";
+import { started, updateTags } from "./tags.js";
+import { hasUnsaved, uploadPending } from "./uploads.js";
+import { updateVendors } from "./vendors.js";
+
+const POLL_MS = 1_000;
+/** The time that the caller of `choose` has to react before the page reloads. */
+const RELOAD_DELAY_MS = 100;
+const RELOAD_TIMEOUT_MS = 3_000;
+const MAX_FUTURE_MS = 60_000;
+const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-opt-out]";
+
+/** @type {string | undefined} The purposes in the latest `refrain` event. */
+let announced;
+let polled = "";
+let isReloading = false;
+
+/** @type {(purpose: string) => boolean} */
+const isDenied = (purpose) => decide(purpose) === false;
+
+const deleteDeniedCookies = () => {
+  for (const [purposes, names] of Object.entries(settings.cookies)) {
+    for (const purpose of words(purposes)) session.used.add(purpose);
+    if (words(purposes).some(isDenied)) words(`${names}`).forEach(deleteCookies);
+  }
+};
+
+/** Reloads the page, which is the only way to stop a script that has run. */
+const reload = async () => {
+  if (!settings.reload || isReloading) return;
+  isReloading = true;
+  /** @type {(ms: number) => Promise<void>} */
+  const delay = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+  await delay(0);
+  await Promise.race([Promise.allSettled(inFlight), delay(RELOAD_TIMEOUT_MS)]);
+  await delay(RELOAD_DELAY_MS);
+  // A reload must not lose the only copy of an opt-out.
+  if (unstored && hasUnsaved()) isReloading = false;
+  else location.reload();
+};
+
+const announce = () => {
+  const entries = currentEntries();
+  const published = [...rules.purposes].filter(([, rule]) => rule.allow !== undefined);
+  const names = source.account?.allowed ?? published.map(([name]) => name);
+  const allowed = isFresh() ? names.filter((name) => isGranted(name, entries)) : [];
+  if (announced === allowed.join()) return;
+  announced = allowed.join();
+  document.dispatchEvent(new CustomEvent("refrain", { detail: { allowed } }));
+};
+
+const upload = () => uploadPending(session.isInDoubt ? undefined : source.link);
+
+const update = () => {
+  storeSignal();
+  storeAccount();
+  if (source.isSettled) for (const resume of waitingForRules.splice(0)) resume();
+  updateVendors();
+  updateTags(isDenied);
+  deleteDeniedCookies();
+  // The steps above may have found more purposes that the page uses.
+  storeAccount();
+  updateControls();
+  announce();
+  upload();
+  if ([...started].some(isDenied)) reload();
+};
+
+/** @type {(link: string | null | undefined) => void} */
+const switchAccount = (link) => {
+  if (link == null && [...started].some(hasConsent)) reload();
+  if (link == null || source.link !== undefined) changeEntries(withoutConsents);
+  Object.assign(session, { isInDoubt: false, consents: [] });
+  Object.assign(source, { account: undefined, isKnown: false, isSettled: false });
+  source.link = link?.split("/").pop();
+  connect();
+  update();
+};
+
+/** @type {(event: MessageEvent) => void} */
+const onTabMessage = ({ data }) => {
+  // The other tab's write may have been lost to a concurrent one, or cookies may be blocked.
+  if (data.optOuts) changeEntries((entries) => [...entries, ...data.optOuts]);
+  if (data.signedOut && source.link !== undefined) switchAccount(null);
+  if (data.anonymous && source.link !== undefined) session.isInDoubt = true;
+  update();
+};
+
+/** Updates the cookie for a new page view. */
+const openCookie = () => {
+  probeStorage();
+  const now = Date.now();
+  changeEntries(
+    (entries) =>
+      entries.map((entry) => ({
+        ...entry,
+        // A signal that disappears is not consent.
+        origin: entry.origin === "g" && !navigator.globalPrivacyControl ? "b" : entry.origin,
+        time: entry.time > now + MAX_FUTURE_MS ? now : entry.time,
+      })),
+    true,
+  );
+};
+
+const listen = () => {
+  source.onChange = update;
+  tabs.onmessage = onTabMessage;
+  addEventListener("click", onClick, true);
+  addEventListener("message", onFormMessage);
+  addEventListener("pagehide", deleteDeniedCookies);
+  document.addEventListener("DOMContentLoaded", update);
+  // This also fires when the page returns from the back/forward cache.
+  document.addEventListener("visibilitychange", () => {
+    if (source.link !== undefined) source.readAt = 0;
+    if (!isFresh()) connect();
+    update();
+  });
+  new MutationObserver((records) => {
+    const isRelevant = (/** @type {Node} */ node) =>
+      node instanceof Element && (node.matches(WATCHED) || node.querySelector(WATCHED));
+    if (records.some((record) => record.attributeName || [...record.addedNodes].some(isRelevant))) {
+      update();
+    }
+  }).observe(document, { childList: true, subtree: true, attributeFilter: ["data-refrain"] });
+  setInterval(() => {
+    const current = `${isFresh()} ${session.used.size} ${allCookies()}`;
+    if (current === polled) upload();
+    else update();
+    polled = current;
+  }, POLL_MS);
+};
+
+if (window.refrain?.allows) warnOnce("the script is included twice");
+else {
+  window.refrain = {
+    allows,
+    choose,
+    optOut: (purpose = "*") => optOutOf([purpose].flat()),
+    setLink: (link) => {
+      if (link == null) tabs.postMessage({ signedOut: true });
+      switchAccount(link);
+    },
+  };
+  openCookie();
+  listen();
+  if (settings.link === undefined) tabs.postMessage({ anonymous: true });
+  switchAccount(settings.link);
+}

@@ -1,0 +1,40 @@
+// The settings in the attributes of the script tag.
+
+const { dataset, src, nonce } = /** @type {HTMLScriptElement} */ (document.currentScript);
+
+/** @type {(text: string | undefined) => string[]} */
+export const words = (text) => text?.match(/[^\s,]+/g) ?? [];
+
+const advertising = "advertising.targeted sale sharing";
+
+export const settings = {
+  /** The URL of `/u/` on the node. */
+  base: new URL(dataset.endpoint?.replace(/\/*$/, "/u/") ?? ".", src || location.href),
+  link: dataset.link,
+  namespace: dataset.namespace || "default",
+  query: `region=${encodeURIComponent(dataset.region ?? "")}`,
+  domain: dataset.domain,
+  reload: dataset.reload !== "false",
+  nonce,
+  /** @type {Record<string, string>} The trackers' cookie names by purpose. */
+  cookies: JSON.parse(dataset.cookies || "{}"),
+  consentMode: dataset.consentMode,
+  /** @type {Record<string, string>} The purposes that each vendor's consent type requires. */
+  consentTypes: {
+    ad_storage: advertising,
+    ad_user_data: advertising,
+    ad_personalization: advertising,
+    analytics_storage: "analytics",
+    personalization_storage: "personalization",
+    meta: advertising,
+    ...(dataset.consentMode !== "off" && JSON.parse(dataset.consentMode || "{}")),
+  },
+};
+
+const warnings = new Set();
+
+/** @type {(message: string) => void} */
+export const warnOnce = (message) => {
+  if (!warnings.has(message)) console.warn(`Refrain: ${message}`);
+  warnings.add(message);
+};

@@ -1,0 +1,113 @@
+// Shows, hides and activates the elements that have a `data-refrain` attribute.
+
+import { allows } from "./decisions.js";
+import { settings, warnOnce, words } from "./settings.js";
+import { source } from "./source.js";
+
+/** How long an external script may delay the scripts that follow it. */
+const LOAD_TIMEOUT_MS = 10_000;
+
+/** @type {Set<string>} The purposes for which a tag has run. */
+export const started = new Set();
+/** @type {WeakSet<Element>} */
+const activated = new WeakSet();
+let isRunning = false;
+/** @type {TrustedTypePolicy | undefined} */
+let policy;
+
+/** @type {(script: HTMLScriptElement, url: string | undefined, text: string) => void} */
+const setSource = (script, url, text) => {
+  try {
+    if (url) script.src = policy?.createScriptURL(url) ?? url;
+    else script.text = policy?.createScript(text) ?? text;
+  } catch (error) {
+    // The page requires Trusted Types.
+    if (policy || !window.trustedTypes) throw error;
+    const unchanged = (/** @type {string} */ value) => value;
+    policy = window.trustedTypes.createPolicy("refrain", {
+      createScript: unchanged,
+      createScriptURL: unchanged,
+    });
+    setSource(script, url, text);
+  }
+};
+
+/**
+ * Runs a marked script, and returns whether later scripts must wait for it to load.
+ * @type {(marked: HTMLScriptElement) => boolean}
+ */
+const runScript = (marked) => {
+  // With `strict-dynamic`, injected markup could otherwise use this script to bypass the policy.
+  if (settings.nonce && marked.nonce !== settings.nonce) throw new Error("it lacks the nonce");
+  const script = document.createElement("script");
+  for (const { name, value } of marked.attributes) {
+    if (!/^(type|src|hidden|data-refrain)$/.test(name)) script.setAttribute(name, value);
+  }
+  const { type, refrainSrc, src: dataSrc } = marked.dataset;
+  const url = marked.src || refrainSrc || dataSrc;
+  script.nonce = marked.nonce;
+  if (type) script.type = type;
+  setSource(script, url, marked.text);
+  const blocks = !!url && !marked.hasAttribute("async");
+  if (blocks) {
+    new Promise((resolve) => {
+      script.addEventListener("load", resolve);
+      script.addEventListener("error", resolve);
+      setTimeout(resolve, LOAD_TIMEOUT_MS);
+    }).then(() => {
+      isRunning = false;
+      source.onChange();
+    });
+  }
+  marked.after(script);
+  return blocks;
+};
+
+/** @type {(element: HTMLElement, purposes: string[]) => void} */
+const activate = (element, purposes) => {
+  const isScript = element instanceof HTMLScriptElement;
+  // The parser may not have reached the end of a script yet.
+  if (isScript && (isRunning || document.readyState === "loading")) return;
+  activated.add(element);
+  for (const purpose of purposes) started.add(purpose);
+  try {
+    if (isScript) {
+      isRunning = true;
+      isRunning = runScript(element);
+    } else {
+      const url = new URL(element.dataset.refrainSrc ?? "", document.baseURI);
+      if (!/^https?:$/.test(url.protocol)) throw new Error("its URL is not HTTP or HTTPS");
+      element.setAttribute("src", url.href);
+    }
+  } catch (error) {
+    if (isScript) isRunning = false;
+    warnOnce(`cannot run a tag for "${purposes}": ${error}`);
+  }
+};
+
+/**
+ * Updates the marked elements in document order. Frames are unloaded once `isDenied`.
+ * @type {(isDenied: (purpose: string) => boolean) => void}
+ */
+export const updateTags = (isDenied) => {
+  for (const element of document.querySelectorAll("[data-refrain]")) {
+    const marked = /** @type {HTMLElement} */ (element);
+    const purposes = words(marked.dataset.refrain);
+    const isAllowed = purposes.length > 0 && purposes.map(allows).every(Boolean);
+    marked.toggleAttribute("hidden", !isAllowed);
+    const isTag =
+      marked instanceof HTMLScriptElement
+        ? marked.type.toLowerCase() === "text/plain"
+        : "refrainSrc" in marked.dataset;
+    if (!isTag) {
+      if (marked.matches("script, iframe, img[src]")) {
+        warnOnce('a marked tag needs type="text/plain" or data-refrain-src, or it always loads');
+      }
+    } else if (!activated.has(marked)) {
+      if (isAllowed) activate(marked, purposes);
+    } else if (marked.matches("iframe") && purposes.some(isDenied)) {
+      marked.setAttribute("src", "about:blank");
+      activated.delete(marked);
+    }
+  }
+};
