@@ -1,5 +1,12 @@
 # shellcheck shell=bash
-# Lints and tests the TypeScript and Go clients. Sourced by `.ci/run`.
+# Lints and tests the browser script and the TypeScript and Go clients. Sourced by `.ci/run`.
+
+lint_browser_script() (
+    cd src/web/preference_center
+    biome ci --error-on-warnings .
+    tsc
+    script/build --check
+)
 
 test_typescript() (
     cd clients/typescript
@@ -23,6 +30,7 @@ conformance() {
 }
 
 test_clients() {
+    step "browser script" lint_browser_script
     step "TypeScript client" test_typescript
     step "Go client" test_go
     step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py

@@ -100,6 +100,7 @@ have_go() { conda_install go go-nocgo=1.26 staticcheck && go version && staticch
 have_node() {
     local types=clients/typescript/node_modules/@types version
     conda_install node nodejs=22 typescript=5.9 biome=2.4
+    conda_install esbuild esbuild=0.28.0
     # The package's `tsc` script locates the compiler through this variable.
     export CONDA_PREFIX=$target/conda/node
     # Debian's nodejs package contains the type definitions.
@@ -109,7 +110,7 @@ have_node() {
         (cd "$scratch" && apt-get download -qq -o APT::Sandbox::User=root "nodejs=$version" && dpkg-deb -x nodejs_*.deb nodejs) &&
             mkdir -p "$types" && cp -rL "$scratch/nodejs/usr/share/nodejs/@types/node" "$types" || return
     fi
-    node --version && tsc --version && biome --version
+    node --version && tsc --version && biome --version && esbuild --version
 }
 
 have_openapi() {

@@ -58,6 +58,16 @@ async fn preference_center_shows_and_changes_preferences() {
 }
 
 #[tokio::test]
+async fn opt_out_stops_trackers() {
+    browse(&["trackers.py"]).await;
+}
+
+#[tokio::test]
+async fn script_agrees_with_node_and_follows_latest_choice() {
+    browse(&["tracker_properties.py"]).await;
+}
+
+#[tokio::test]
 async fn officer_gets_answers_reports_and_signed_documents() {
     browse(&["officer_setup.py", "officer.py"]).await;
 }
@@ -97,6 +107,8 @@ fn demo_has_something_to_show_on_every_page() {
         demo.0.id(),
         dir.path(),
     );
+    let shop = printed.iter().skip_while(|line| !line.contains("tracker"));
+    browser.env("SHOP", shop.map(|line| line.trim()).nth(1).expect(&log));
     assert_passes(&mut browser, || log);
 }
 
@@ -163,7 +175,10 @@ async fn browse(scripts: &[&str]) {
     assert!(!node.log().contains("@example.com"), "{}", node.log());
 
     // The files that the browser downloaded can be verified offline.
-    let mut downloads = vec![("receipt.json", "opted out of *")];
+    let mut downloads = Vec::new();
+    if !scripts[0].starts_with("tracker") {
+        downloads.push(("receipt.json", "opted out of *"));
+    }
     if scripts.contains(&"officer.py") {
         downloads
             .extend(["confirmation.html", "dossier.html"].map(|name| (name, "ada@example.com")));

@@ -15,7 +15,7 @@
   };
   addEventListener("message", ({ source, data }) => {
     if (source !== parent || typeof data?.refrainStatus !== "string") return;
-    const isDone = data.refrainStatus !== "none";
+    const isDone = !["none", "partial"].includes(data.refrainStatus);
     const text = status.getAttribute(`data-${data.refrainStatus}`) ?? "";
     if (status.textContent !== text) status.textContent = text;
     find("main > p").textContent = button.dataset.intro ?? "";

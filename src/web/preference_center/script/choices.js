@@ -91,14 +91,12 @@ const recordOptIns = async (purposes, overrideGpc, time) => {
   });
   const accepted = purposes.filter((purpose) => !ignored.includes(purpose));
   if (!accepted.length) return ignored;
-  if (source.link !== undefined) await handOff(accepted);
-  else {
-    const { revision } = rules;
-    const optIns = accepted.map((purpose) => ({ purpose, origin: "i", time, revision }));
-    changeEntries((entries) => [...entries, ...optIns]);
-    tabs.postMessage({});
-    source.onChange();
-  }
+  const { link } = source;
+  const origin = link === undefined ? "i" : "c";
+  if (link !== undefined) await handOff(accepted);
+  const optIns = accepted.map((purpose) => ({ purpose, origin, time, revision: rules.revision }));
+  if (link === source.link) changeEntries((entries) => [...entries, ...optIns]);
+  tabs.postMessage({});
   return ignored;
 };
 

@@ -17,7 +17,7 @@ const translate = (element, name) => {
 /** @type {(attribute: string | undefined) => string[]} */
 const purposesOrSignal = (attribute) => (words(attribute).length ? words(attribute) : rules.gpc);
 
-/** @type {(purposes: string[]) => "none" | "unsaved" | "signal" | "opted-out"} */
+/** @type {(purposes: string[]) => "none" | "partial" | "unsaved" | "signal" | "opted-out"} */
 const statusOf = (purposes) => {
   const entries = currentEntries();
   const known = [...rules.purposes].filter(([, rule]) => !rule.essential).map(([name]) => name);
@@ -27,7 +27,8 @@ const statusOf = (purposes) => {
     .flatMap((purpose) => [purpose, ...known.filter((name) => within(name, purpose))]);
   const causes = parts.map((purpose) => optOutsOf(entries, purpose));
   for (const purpose of purposes) session.used.add(purpose);
-  if (!causes.length || causes.some((optOuts) => !optOuts.length)) return "none";
+  if (!causes.flat().length) return "none";
+  if (causes.some((optOuts) => !optOuts.length)) return "partial";
   if (hasUnsaved()) return "unsaved";
   return causes.flat().some((entry) => entry.origin === "g") ? "signal" : "opted-out";
 };

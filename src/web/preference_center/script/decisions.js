@@ -87,7 +87,12 @@ export const storeAccount = () => {
   if (!session.handOffs) {
     // A node ranks the first signal that it receives above all earlier consents.
     const isSignalNew = navigator.globalPrivacyControl && !account.hasSignal;
-    session.consents = account.consents.filter(
+    // A node keeps the first time of a repeated consent, and the cookie has the latest.
+    const repeats = readEntries().filter(
+      ({ purpose, origin }) =>
+        origin === "c" && account.consents.some((consent) => consent.purpose === purpose),
+    );
+    session.consents = normalize([...account.consents, ...repeats]).filter(
       ({ purpose }) => !(isSignalNew && isCoveredBySignal(purpose)),
     );
   }

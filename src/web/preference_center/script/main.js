@@ -1,5 +1,4 @@
-// Starts the script and updates the page after every change. `site/script.rs` joins the modules
-// into one classic script, so their top-level names must differ.
+// Starts the script and updates the page after every change.
 
 import { choose, inFlight, optOutOf, tabs, waitingForRules } from "./choices.js";
 import { onClick, onFormMessage, updateControls } from "./controls.js";

@@ -1,4 +1,4 @@
-//! Assembles `refrain.js` from its modules and the texts of the pages file.
+//! Assembles `refrain.js` from its bundle and the texts of the pages file.
 
 use std::{collections::BTreeMap, io::Write as _};
 
@@ -14,26 +14,15 @@ use serde_json::json;
 
 use crate::WebState;
 
-/// The modules, each after those that it needs while it loads.
-const MODULES: [&str; 11] = [
-    include_str!("../script/settings.js"),
-    include_str!("../script/rules.js"),
-    include_str!("../script/cookie.js"),
-    include_str!("../script/source.js"),
-    include_str!("../script/uploads.js"),
-    include_str!("../script/decisions.js"),
-    include_str!("../script/tags.js"),
-    include_str!("../script/vendors.js"),
-    include_str!("../script/choices.js"),
-    include_str!("../script/controls.js"),
-    include_str!("../script/main.js"),
-];
+/// The modules in `script`, as bundled by `script/build`.
+const BUNDLE: &str = include_str!("../refrain.min.js");
 
 /// The script's name for each text, and its key in the pages file.
-const TEXTS: [(&str, &str); 4] = [
+const TEXTS: [(&str, &str); 5] = [
     ("button", "site_button"),
     ("signal", "site_signal"),
     ("opted-out", "site_opted_out"),
+    ("partial", "site_partial"),
     ("unsaved", "site_unsaved"),
 ];
 
@@ -52,7 +41,7 @@ impl Script {
         let text = format!(
             "// Refrain, Apache-2.0\n(()=>{{\"use strict\";const TEXTS={};\n{}}})();\n",
             json!(texts.collect::<BTreeMap<_, _>>()),
-            MODULES.map(minify).concat()
+            BUNDLE
         );
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
         let gzip = (encoder.write_all(text.as_bytes())).and_then(|()| encoder.finish());
@@ -61,26 +50,6 @@ impl Script {
             gzip: gzip.ok().map(Bytes::from),
         }
     }
-}
-
-/// Removes a module's imports, `export` keywords, comments and indentation. This relies on the
-/// formatter's layout, and on the absence of `/**` and line breaks in string literals.
-fn minify(module: &str) -> String {
-    let mut parts = module.split("/**");
-    let mut code = parts.next().unwrap_or_default().to_owned();
-    code.extend(parts.filter_map(|part| Some(part.split_once("*/")?.1)));
-    let (mut minified, mut is_import) = (String::new(), false);
-    for line in code.lines().map(str::trim) {
-        is_import |= line.starts_with("import ");
-        if !is_import && !line.is_empty() && !line.starts_with("//") {
-            minified += line.strip_prefix("export ").unwrap_or(line);
-            if !line.ends_with([';', ',', '{', '(', '[']) {
-                minified.push('\n');
-            }
-        }
-        is_import &= !line.ends_with(';');
-    }
-    minified
 }
 
 pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response {

@@ -1,0 +1,171 @@
+"""Compares `refrain.js` with a node on shared vectors, and with a model on random sequences of actions.
+
+TEST_SEQUENCES sets the number of sequences.
+"""
+
+import json
+import os
+import random
+from pathlib import Path
+
+from browser import call
+from website import Device, launch, new_account, prefer, reason, until
+
+VECTORS = json.loads((Path(__file__).parent.parent / "browser/choices.json").read_text())
+PURPOSES = ["sale", "analytics", "profiling"]
+SIGNALED, DEFAULT_DENY = "sale", "profiling"
+
+
+class Model:
+    """The choices that the people at one device have made, as (step, is_opt_in) by purpose."""
+
+    def __init__(self):
+        self.accounts = {new_account(): {} for _ in range(2)}
+        self.account, self.signal_since, self.step = None, None, 0
+        # The anonymous choices, and the opt-outs of accounts that were signed in.
+        self.device = {}
+        # The step of the latest anonymous opt-out, which the device may record for an account.
+        self.anonymous_opt_outs = {}
+        # The step at which each account first sent the signal.
+        self.first_signal = {}
+
+    def choose(self, account, purpose, is_opt_in):
+        (self.accounts[account] if account else self.device)[purpose] = self.step, is_opt_in
+        if not account and not is_opt_in:
+            self.anonymous_opt_outs[purpose] = self.step
+
+    def observe(self):
+        if self.account:
+            for purpose, choice in self.accounts[self.account].items():
+                if not choice[1]:
+                    self.device[purpose] = max(choice, self.device.get(purpose, choice))
+            if self.signal_since and self.account not in self.first_signal:
+                self.first_signal[self.account] = self.step
+                self.choose(self.account, SIGNALED, False)
+                self.observe()
+
+    def must_deny(self, purpose):
+        own = self.accounts[self.account].get(purpose) if self.account else None
+        device = self.device.get(purpose)
+        if self.account and device and device[1]:
+            # An anonymous consent does not apply to an account.
+            device = None
+        latest = max(filter(None, (own, device)), default=None)
+        return not latest[1] if latest else purpose == DEFAULT_DENY
+
+    def must_allow(self, purpose):
+        """Returns whether the visitor's latest choice is a consent that nothing contradicts."""
+        choice = (self.accounts[self.account] if self.account else self.device).get(purpose)
+        return choice == (self.step, True)
+
+
+def act(random_source, model, device, tags):
+    """Performs a random action and returns its description."""
+    action = random_source.choice(["signal", "choice", "choice", "remote choice", "sign-in", "sign-out", "reload"])
+    purpose, is_opt_in = random_source.choice(PURPOSES), random_source.random() < 0.5
+    account = random_source.choice(list(model.accounts))
+    if action == "choice":
+        result = device.choose({purpose: is_opt_in}, model.account)
+        is_ignored = is_opt_in and device.gpc and purpose == SIGNALED
+        assert result == {"ignored": [purpose] if is_ignored else []}, result
+        if not is_ignored:
+            model.choose(model.account, purpose, is_opt_in)
+        return f"choose {purpose} {is_opt_in}"
+    if action == "remote choice":
+        prefer(account, {purpose: "in" if is_opt_in else "out"})
+        model.choose(account, purpose, is_opt_in)
+        if account == model.account and not is_opt_in:
+            device.wait(f"document.cookie.includes('{purpose}-a-') && !document.cookie.includes('{purpose}-c-')")
+        return f"{account} chooses {purpose} {is_opt_in} elsewhere"
+    if action == "signal":
+        device.gpc = not device.gpc
+        model.signal_since = model.step if device.gpc else None
+        if device.gpc:
+            model.choose(None, SIGNALED, False)
+    model.account = {"sign-in": account, "sign-out": None}.get(action, model.account)
+    model.observe()
+    device.visit(tags, model.account)
+    # Nothing may run even briefly on a new page.
+    wrong = [name for name in device.running() if model.must_deny(name)]
+    assert not wrong, f"{wrong} ran after {action}"
+    if model.account:
+        device.wait("!/-b-/.test(document.cookie)")
+        device.wait("document.querySelector('[data-refrain-status]').dataset.state !== 'unsaved'")
+    return f"{action} as {model.account}, signal {device.gpc}"
+
+
+def no_tag_runs_against_latest_choice(browser, seed):
+    random_source, model, history, runs = random.Random(seed), Model(), [], 0
+    with Device(browser) as device:
+        tags = "".join(map(device.tag, PURPOSES))
+        device.visit(tags)
+        device.running()
+        try:
+            for model.step in range(1, 16):
+                history.append(act(random_source, model, device, tags))
+                model.observe()
+                denied, allowed = set(filter(model.must_deny, PURPOSES)), set(filter(model.must_allow, PURPOSES))
+
+                def is_consistent(denied=denied, allowed=allowed):
+                    running = set(device.running())
+                    return allowed <= running and not running & denied
+
+                until(is_consistent, f"{allowed} run and {denied} do not")
+                runs += len(device.running())
+                check_cluster(model)
+        except AssertionError as error:
+            raise AssertionError(f"seed {seed}: {history}: {device.cookies()}") from error
+    return runs
+
+
+def check_cluster(model):
+    for account, choices in model.accounts.items():
+        for purpose in PURPOSES:
+            step, is_opt_in = choices.get(purpose, (0, None))
+            is_opted_out = reason(account, purpose) == "opted_out"
+            if is_opt_in is False:
+                assert is_opted_out, f"{account} lost an opt-out of {purpose}"
+            elif step >= model.anonymous_opt_outs.get(purpose, 0):
+                assert not is_opted_out, f"{account} has an opt-out of {purpose} that is older or another account's"
+
+
+def script_agrees_with_node(browser):
+    for name, definition in VECTORS["purposes"].items():
+        call("PUT", f"/admin/v1/purposes/{name}", {"default_deny": False, "essential": False, **definition})
+    for name, new_name in VECTORS["renamed"].items():
+        call("POST", f"/admin/v1/purposes/{name}/rename", {"new_name": new_name})
+    for case in VECTORS["cases"]:
+        account = new_account()
+        with Device(browser) as device:
+            device.visit("")
+            device.running()
+            for choice in case["choices"].split():
+                purpose, is_opt_in = choice[1:], choice[0] == "+"
+                text = VECTORS["purposes"].get(purpose, {}).get("consent_text", "")
+                prefer(account, {purpose: "in" if is_opt_in else "out"}, consent_text=text)
+                assert device.choose({purpose: is_opt_in}) == {"ignored": []}
+            for purpose in f"{case['allowed']} {case['denied']}".split():
+                expected = purpose in case["allowed"].split()
+                on_node = reason(account, purpose) in ("default_allow", "opted_in", "essential")
+                in_script = device.page.evaluate("purpose => refrain.allows(purpose)", purpose)
+                assert on_node == in_script == expected, (case["choices"], purpose, on_node, in_script)
+
+
+def new_consent_text_ends_anonymous_consent(browser):
+    with Device(browser) as device:
+        tag = device.tag("advertising.contextual")
+        device.visit(tag)
+        device.running()
+        device.choose({"advertising.contextual": True})
+        device.wait("window.ran")
+        definition = {"default_deny": True, "essential": False, "consent_text": "v2"}
+        call("PUT", "/admin/v1/purposes/advertising.contextual", definition)
+        device.visit(tag)
+        assert device.running() == []
+
+
+with launch() as instance:
+    seeds = range(int(os.environ.get("TEST_SEQUENCES", 8)))
+    assert sum(no_tag_runs_against_latest_choice(instance, seed) for seed in seeds) > 0, "no tag ever ran"
+    script_agrees_with_node(instance)
+    new_consent_text_ends_anonymous_consent(instance)

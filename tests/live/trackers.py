@@ -1,0 +1,345 @@
+"""Browser tests of `refrain.js` that count the requests reaching a tracker. TEST_ONLY selects tests by name."""
+
+import os
+import re
+import signal
+import time
+import types
+import urllib.request
+from datetime import UTC, datetime, timedelta
+
+from browser import PID, URL, assert_accessible, call, expect
+from website import SITE, Device, launch, new_account, prefer, reason, site_link, until
+
+BOTH = ["sale", "analytics"]
+COOKIE = "refrain_choices"
+COPY = {"script": "/refrain.js", "attributes": f'data-endpoint="{URL}"'}
+FORM = f'<iframe title="Form" src="{URL}/u/form/do-not-sell" height="700"></iframe>'
+NO_COOKIES = "Object.defineProperty(document, 'cookie', { get: () => '', set() {} });"
+NO_STORAGE = """for (const [owner, name] of [[document, 'cookie'], [window, 'localStorage']]) {
+    const deny = () => { throw new DOMException('blocked', 'SecurityError'); };
+    Object.defineProperty(owner, name, { get: deny, set: deny });
+}"""
+CONSENT_STATE = "dataLayer.filter(entry => entry[0] === 'consent').map(entry => `${entry[1]} ${entry[2].ad_storage}`)"
+
+
+def set_hidden(device, is_hidden):
+    device.page.evaluate(
+        """value => {
+            Object.defineProperty(document, 'hidden', { value, configurable: true });
+            document.dispatchEvent(new Event('visibilitychange'));
+        }""",
+        is_hidden,
+    )
+
+
+def metric(name):
+    request = urllib.request.Request(URL + "/metrics", headers={"authorization": "Bearer ida"})
+    with urllib.request.urlopen(request) as response:
+        return float(re.search(f"^{name} (.*)", response.read().decode(), re.MULTILINE)[1])
+
+
+def test_control_run_sees_requests_and_sets_no_cookie(browser):
+    with Device(browser) as device:
+        device.visit()
+        device.expect_running(BOTH)
+        device.expect_status("none")
+        assert set(device.cookies()) == {"_sale_id", "_analytics_id"}
+
+
+def test_anonymous_views_cause_no_write_and_no_read_index(_browser):
+    reads = "refrain_read_round_seconds_count"
+    revision, rounds, started = metric("refrain_revision"), metric(reads), time.monotonic()
+    for _ in range(300):
+        with urllib.request.urlopen(URL + "/u/defaults/default") as response:
+            assert response.headers["cache-control"] == "public, max-age=60"
+    assert metric("refrain_revision") == revision
+    # Background tasks read a few times per second.
+    assert metric(reads) - rounds <= 5 + 5 * (time.monotonic() - started)
+
+
+def test_gpc_stops_tags_and_outlasts_the_signal(browser):
+    with Device(browser, gpc=True) as device:
+        device.visit()
+        assert device.running() == ["analytics"]
+        expect(device.page.get_by_role("status")).to_contain_text("opt-out signal is honored")
+        assert device.choose({"sale": True, "analytics": True}) == {"ignored": ["sale"]}
+        device.gpc = False
+        device.visit()
+        assert device.running() == ["analytics"] and "sale" not in device.hits
+        device.gpc = True
+        device.visit()
+        device.running()
+        device.choose({"sale": True, "sharing": True}, options="{ overrideGpc: true }")
+        device.visit()
+        device.expect_running(BOTH)
+
+
+def test_gpc_is_recorded_once_and_beats_an_older_consent(browser):
+    account = new_account()
+    with Device(browser, gpc=True) as device:
+        device.visit()
+        device.running()
+        prefer(account, {"sale": "in", "sharing": "in"})
+        device.visit(account=account)
+        device.expect_status("signal")
+        assert reason(account, "sale") == "opted_out" and "sale" not in device.hits
+        prefer(account, {"sale": "in", "sharing": "in"})
+        device.visit(account=account)
+        device.expect_running(BOTH)
+        assert reason(account, "sale") == "opted_in"
+
+
+def test_control_stops_all_tabs_and_deletes_cookies(browser):
+    attributes = """data-cookies='{"sale": "_sale_* other", "analytics": ["_analytics_id"]}'"""
+    with Device(browser) as device:
+        other = device.new_tab()
+        for page in other, device.page:
+            device.visit(attributes=attributes, page=page, lang="de-AT")
+            assert device.running(page) == BOTH
+        device.page.evaluate("document.cookie = 'other=1; path=/shop'")
+        device.page.get_by_role("button", name="Ihre Datenschutzoptionen").press("Enter")
+        device.wait("window.isDone && ran.length === 1", other)
+        device.expect_running(["analytics"])
+        expect(device.page.get_by_role("status")).to_have_text("Ihr Widerspruch wird beachtet.")
+        assert set(device.cookies()) == {COOKIE, "_analytics_id"}
+        assert re.fullmatch(r"1(~[a-z.]+-b-\d+){3}", device.cookies()[COOKIE])
+        assert_accessible(types.SimpleNamespace(page=device.page), "the controls")
+
+
+def test_form_stops_tags_before_it_asks_for_an_address(browser):
+    with Device(browser) as device:
+        device.visit(device.tag("sale") + FORM)
+        device.expect_running(["sale"])
+        form = device.page.frame_locator("iframe")
+        expect(form.get_by_label("Email address")).to_be_hidden()
+        form.locator("#browser").click()
+        device.expect_running([])
+        expect(form.get_by_role("status")).to_have_text("Your opt-out request is honored.")
+        expect(form.get_by_label("Email address")).to_be_visible()
+        # Without the script, the form cannot stop tags and must not claim to.
+        device.visit(FORM, script="/missing.js")
+        expect(form.get_by_label("Email address")).to_be_visible()
+        expect(form.get_by_role("status", include_hidden=True)).to_be_empty()
+
+
+def test_banner_choices_need_a_user_action(browser):
+    on_load = "<script>refrain.choose({ profiling: true }).catch(error => document.title = error.message)</script>"
+    with Device(browser) as device:
+        tags = device.tag("analytics") + device.tag("profiling")
+        device.visit(tags + on_load)
+        assert device.running() == ["analytics"] and "click" in device.page.title()
+        device.visit(tags)
+        device.running()
+        assert "sales" in device.choose({"analytics": False, "sales": False})
+        device.expect_running([])
+        device.choose({"profiling": True})
+        device.expect_running(["profiling"])
+
+
+def test_opt_out_reaches_other_devices_and_outlasts_sign_out(browser):
+    account = new_account()
+    with Device(browser) as laptop, Device(browser) as phone:
+        prefer(account, {"marketing.email": "out"})
+        for device in laptop, phone:
+            device.visit(account=account)
+            device.expect_running(BOTH)
+        assert laptop.click("refrain.optOut('sale')") is None
+        assert reason(account, "sale") == "opted_out"
+        phone.expect_running(["analytics"])
+        phone.visit()
+        phone.expect_running(["analytics"])
+        phone.expect_status("partial")
+        assert re.fullmatch(r"1~sale-a-\d+", phone.cookies()[COOKIE])
+
+
+def test_old_device_keeps_newer_opt_in_despite_its_clock(browser):
+    def clock(hours):
+        return f"{{ const {{ now }} = Date; Date.now = () => now() + {hours} * 3600000; }}"
+
+    for skew in 0, 72, -72:
+        account = new_account()
+        prefer(account, {"analytics": "in"}, expressed_at=(datetime.now(UTC) - timedelta(hours=2)).isoformat())
+        with Device(browser, setup=clock(skew - 1)) as device:
+            device.visit("")
+            device.running()
+            device.click("refrain.optOut()")
+            prefer(account, {"sale": "in", "sharing": "in"})
+            device.setup = clock(skew)
+            device.visit(account=account)
+            until(lambda account=account: reason(account, "analytics") == "opted_out", "the upload")
+            assert (device.running(), reason(account, "sale")) == (["sale"], "opted_in"), skew
+
+
+def test_shared_device_keeps_accounts_apart(browser):
+    first, second = new_account(), new_account()
+    prefer(first, {"profiling": "in"})
+    with Device(browser) as device:
+        tags = device.tag("sale") + device.tag("profiling")
+        device.visit(tags, account=first)
+        device.expect_running(["sale", "profiling"])
+        device.page.evaluate("window.name = 'no uploads'")
+        assert device.click("refrain.optOut(['sale', 'sharing', 'advertising'])") == "offline"
+        device.expect_running(["profiling"])
+        device.expect_status("unsaved")
+        device.visit(tags)
+        device.expect_running([])
+        device.page.evaluate("window.name = ''")
+        device.visit(tags, account=second)
+        until(lambda: reason(first, "sale") == "opted_out", "the retry")
+        device.expect_running([])
+        device.wait("!localStorage.length")
+        assert reason(second, "sale") == "default_allow"
+
+
+def test_sign_out_ends_consents_in_other_tabs(browser):
+    account = new_account()
+    prefer(account, {"profiling": "in"})
+    with Device(browser) as device:
+        other = device.new_tab()
+        device.visit("", account=account, page=other)
+        device.wait("refrain.allows('profiling')", other)
+        device.visit("")
+        device.wait("!refrain.allows('profiling') && refrain.allows('sale')", other)
+        device.page.evaluate("link => refrain.setLink(link)", site_link(account))
+        device.wait("refrain.allows('profiling')")
+        device.page.evaluate("refrain.setLink(null)")
+        device.wait("!refrain.allows('profiling') && refrain.allows('sale')")
+
+
+def test_opt_in_goes_through_the_backend_and_loses_to_a_later_opt_out(browser):
+    account = new_account()
+    with Device(browser) as device:
+        device.visit(device.tag("profiling") + device.tag("ai_training"), account=account)
+        assert device.running() == []
+        assert "onOptIn" in device.click("refrain.choose({ profiling: true })")
+        device.choose({"profiling": True}, account)
+        device.expect_running(["profiling"])
+        body = f"JSON.stringify({{ account: '{account}', purposes, delay: 1 }})"
+        device.click(
+            f"""new Promise(resolve => {{
+                refrain.onOptIn = purposes => {{
+                    setTimeout(() => refrain.optOut('ai_training'));
+                    return fetch('/', {{ method: 'POST', body: {body} }});
+                }};
+                resolve(refrain.choose({{ ai_training: true }}));
+            }})"""
+        )
+        device.expect_running(["profiling"])
+        assert reason(account, "ai_training") == "opted_out"
+
+
+def test_tags_run_once_in_order_under_strict_csp(browser):
+    policy = "script-src 'nonce-n' 'strict-dynamic'; require-trusted-types-for 'script'"
+    with Device(browser) as device:
+        slow = device.url("slow") + "&delay=0.3"
+        body = f"""<script type="text/plain" data-refrain="sale" nonce="n" src="{slow}"></script>
+            <script type="text/plain" data-refrain="sale" nonce="n">ran.push("inline")</script>
+            <script type="text/plain" data-refrain="sale" src="{device.url("injected")}"></script>
+            {device.tag("sale profiling")}{device.tag("typo")}{device.tag("analytics")}
+            <img alt="" data-refrain="sale" data-refrain-src="{device.url("pixel", "/hit")}">
+            <img alt="" data-refrain="profiling" data-refrain-src="{device.url("denied", "/hit")}">
+            <iframe title="Ad" data-refrain="sale" data-refrain-src="{device.url("frame", "/hit")}"></iframe>"""
+        device.visit(body, headers={"content-security-policy": policy})
+        assert device.running() == ["slow", "inline", "analytics"]
+        until(lambda: device.hits["pixel"] and device.hits["frame"], "the pixel and the frame load")
+        assert set(device.hits) == {"slow", "analytics", "pixel", "frame"} and device.hits["pixel"] == 1
+        device.visit(device.tag("analytics"), attributes='data-reload="false"')
+        device.running()
+        device.page.evaluate("html => document.body.insertAdjacentHTML('beforeend', html)", device.tag("sale"))
+        device.wait("ran.length === 2")
+        device.click("refrain.optOut('sale')")
+        device.choose({"sale": True})
+        device.expect_running(["analytics", "sale"])
+
+
+def test_regional_defaults_are_strictest_for_unknown_region(browser):
+    definition = {"default_deny": False, "essential": False, "regions": [{"region": "EU", "deny": True}]}
+    call("PUT", "/admin/v1/purposes/personalization", definition)
+    with Device(browser) as device:
+        for region, tags in ("US-CA", ["personalization"]), ("de", []), ("", []), ("XX", []):
+            for account in None, new_account():
+                device.visit(device.tag("personalization"), account, f'data-region="{region}"')
+                assert device.running() == tags, region
+        device.visit(attributes='data-namespace="unpublished"')
+        device.wait("reads")
+        device.expect_requests([])
+
+
+def test_vendor_consent_follows_choices_but_not_tab_switches(browser):
+    pixel = """<script>
+        window.fbq = (...command) => fbq.callMethod ? fbq.callMethod(command) : fbq.queue.push(command);
+        fbq.queue = [];
+        fbq('init', '1');
+    </script>"""
+    with Device(browser) as device:
+        device.visit(pixel, new_account(), 'data-consent-mode data-reload="false"')
+        device.running()
+        assert device.page.evaluate("fbq.queue") == [["consent", "grant"], ["init", "1"]]
+        device.page.evaluate("void (fbq.callMethod = command => window.last = command)")
+        for is_hidden in True, False:
+            reads = device.page.evaluate("reads")
+            set_hidden(device, is_hidden)
+            device.wait(f"reads > {reads} && refrain.allows('sale') === {str(not is_hidden).lower()}")
+        assert device.page.evaluate(CONSENT_STATE) == ["default denied", "update granted"]
+        device.click("refrain.optOut('sharing')")
+        assert device.page.evaluate(CONSENT_STATE)[2:] == ["update denied"]
+        assert device.page.evaluate("[last, dataLayer.at(-1)[2].analytics_storage]") == [["consent", "revoke"], "granted"]
+
+
+def test_corrupt_cookie_denies_until_the_visitor_opts_in(browser):
+    for value in "", "2", "1~sale-b-1~analyt", "%7B%7D", "1~analytics-i-1-0~":
+        with Device(browser) as device:
+            device.context.add_cookies([{"name": COOKIE, "value": value, "url": SITE}])
+            account = new_account()
+            for visitor in None, account:
+                device.visit(account=visitor)
+                assert device.running() == [] and not device.hits, value
+            assert reason(account, "analytics") == "default_allow"
+            device.visit()
+            device.running()
+            device.choose({"analytics": True})
+            device.wait("window.ran == 'analytics'")
+
+
+def test_blocked_storage_denies_unless_the_account_allows(browser):
+    for setup in NO_COOKIES, NO_STORAGE:
+        with Device(browser, setup=setup) as device:
+            device.visit()
+            assert device.running() == [] and not device.hits
+            device.visit(account=new_account())
+            assert device.running() == BOTH
+            device.click("refrain.optOut('sale')")
+            device.expect_running(["analytics"])
+
+
+def test_nothing_runs_without_script_or_valid_link(browser):
+    with Device(browser) as device:
+        device.visit(script="/missing.js")
+        device.expect_requests([])
+        device.visit(attributes='data-link=""')
+        assert "invalid" in device.click("refrain.optOut('sale')")
+        device.expect_requests([])
+        device.visit(**COPY)
+        assert device.running() == ["analytics"]
+
+
+def test_nothing_runs_with_the_node_down(browser):
+    link = site_link(new_account())
+    os.kill(PID, signal.SIGKILL)
+    for gpc, attributes, status in (False, "", "none"), (True, "", "signal"), (True, f'data-link="{link}"', "unsaved"):
+        with Device(browser, gpc=gpc) as device:
+            device.visit(script="/refrain.js", attributes=f"{COPY['attributes']} {attributes}")
+            device.wait("reads")
+            device.expect_status(status)
+            time.sleep(0.3)
+            assert not device.hits
+            device.page.get_by_role("button", name="Your privacy choices").click()
+            device.wait("/sale-[ab]-/.test(document.cookie)")
+
+
+with launch() as instance:
+    for name, test in list(globals().items()):
+        if name.startswith("test_") and re.search(os.environ.get("TEST_ONLY", ""), name):
+            print(name, flush=True)
+            test(instance)
