@@ -1,6 +1,8 @@
 //! Reads the cookie in which `refrain.js` stores a visitor's choices. The format is described in
 //! `docs/reference/browser-script.md`.
 
+use std::collections::HashSet;
+
 use crate::purpose_tree;
 
 const NAME: &str = "refrain_choices";
@@ -94,11 +96,13 @@ impl Choices {
     /// Returns whether the visitor opted out of the purpose, an ancestor or a descendant. The
     /// caller must exempt essential purposes.
     pub fn deny(&self, purpose: &str) -> bool {
-        let names = self.0.iter().map(|entry| entry.purpose.as_str());
-        let mut parts = names
-            .chain([purpose])
-            .filter(|name| is_within(name, purpose));
-        parts.any(|part| self.opt_outs(part).next().is_some())
+        let parts = |is_opt_in| {
+            let entries = (self.0.iter()).filter(move |entry| entry.is_opt_in == is_opt_in);
+            let names = entries.map(|entry| entry.purpose.as_str());
+            names.filter(|name| is_within(name, purpose))
+        };
+        let opted_in: HashSet<_> = parts(true).collect();
+        self.opt_outs(purpose).next().is_some() || parts(false).any(|name| !opted_in.contains(name))
     }
 
     /// Returns the opt-outs of the purpose and its ancestors that no opt-in revokes. The script
@@ -106,9 +110,9 @@ impl Choices {
     pub fn opt_outs<'a>(&'a self, purpose: &'a str) -> impl Iterator<Item = &'a Entry> {
         let on_path = self.0.iter();
         let on_path = on_path.filter(|entry| is_within(purpose, &entry.purpose));
-        let (opt_ins, opt_outs): (Vec<_>, Vec<_>) = on_path.partition(|entry| entry.is_opt_in);
-        opt_outs.into_iter().filter(move |opt_out| {
-            !(opt_ins.iter()).any(|opt_in| is_within(&opt_in.purpose, &opt_out.purpose))
-        })
+        let depth = |entry: &Entry| entry.purpose.trim_start_matches('*').len();
+        let opt_ins = on_path.clone().filter(|entry| entry.is_opt_in);
+        let deepest_opt_in = opt_ins.map(depth).max();
+        on_path.filter(move |entry| Some(depth(entry)) > deepest_opt_in)
     }
 }

@@ -61,3 +61,4 @@ mod unsubscribe_link;
 mod violated_requests;
 mod walk;
 mod watch;
+mod website;

@@ -90,7 +90,7 @@ def act(random_source, model, device, tags):
     assert not wrong, f"{wrong} ran after {action}"
     if model.account:
         device.wait("!/-b-/.test(document.cookie)")
-        device.wait("document.querySelector('[data-refrain-status]').dataset.state !== 'unsaved'")
+        until(lambda: not device.gpc or reason(model.account, "sharing") == "opted_out", "the signal is recorded")
     return f"{action} as {model.account}, signal {device.gpc}"
 
 

@@ -190,6 +190,11 @@ def test_shared_device_keeps_accounts_apart(browser):
         device.expect_running([])
         device.wait("!localStorage.length")
         assert reason(second, "sale") == "default_allow"
+        # The first account's opt-out applies in this browser, but the status must not claim more.
+        device.expect_status("unsaved")
+        device.page.get_by_role("button", name="Your privacy choices").click()
+        device.expect_status("opted-out")
+        assert reason(second, "sale") == "opted_out"
 
 
 def test_sign_out_ends_consents_in_other_tabs(browser):
@@ -197,6 +202,11 @@ def test_sign_out_ends_consents_in_other_tabs(browser):
     prefer(account, {"profiling": "in"})
     with Device(browser) as device:
         other = device.new_tab()
+        device.visit(device.tag("profiling"), account=account, page=other)
+        device.expect_running(["profiling"], other)
+        device.sign_out_on_server(other)
+        device.visit("")
+        device.expect_running([], other)
         device.visit("", account=account, page=other)
         device.wait("refrain.allows('profiling')", other)
         device.visit("")
@@ -205,6 +215,55 @@ def test_sign_out_ends_consents_in_other_tabs(browser):
         device.wait("refrain.allows('profiling')")
         device.page.evaluate("refrain.setLink(null)")
         device.wait("!refrain.allows('profiling') && refrain.allows('sale')")
+
+
+def test_stale_tab_keeps_the_next_visitors_opt_in(browser):
+    account = new_account()
+    prefer(account, {"analytics": "out"})
+    with Device(browser) as device:
+        other = device.new_tab()
+        device.visit("", account=account, page=other)
+        device.wait("document.cookie.includes('analytics-a-')", other)
+        device.visit(device.tag("analytics"))
+        assert device.running() == []
+        device.choose({"analytics": True})
+        reads = other.evaluate("reads")
+        prefer(account, {"marketing": "out"})
+        device.wait(f"reads > {reads}", other)
+        assert "analytics-i-" in device.cookies()[COOKIE]
+
+
+def test_app_does_not_reload_when_it_signs_in_or_renews_its_link(browser):
+    account = new_account()
+    with Device(browser) as device:
+
+        def set_link():
+            reads = device.page.evaluate("window.isSamePage = true, reads")
+            device.page.evaluate("link => refrain.setLink(link)", site_link(account))
+            device.wait(f"reads > {reads} || !window.isSamePage")
+
+        device.visit(device.tag("profiling") + device.tag("sale"))
+        device.running()
+        device.choose({"profiling": True, "sale": False})
+        device.wait("window.isDone && window.ran == 'profiling'")
+        set_link()
+        device.choose({"sale": True}, account)
+        device.wait("document.cookie.includes('sale-c-') && ran.includes('sale')")
+        set_link()
+        device.expect_requests(["profiling", "sale"])
+        assert device.page.evaluate("window.isSamePage")
+
+
+def test_cookie_keeps_an_opt_in_for_a_purpose_without_tags(browser):
+    account = new_account()
+    with Device(browser) as device:
+        device.visit("", account)
+        device.running()
+        device.click("refrain.optOut()")
+        device.choose({"marketing.email": True}, account)
+        device.visit("", account)
+        device.running()
+        assert "marketing.email-c-" in device.cookies()[COOKIE]
 
 
 def test_opt_in_goes_through_the_backend_and_loses_to_a_later_opt_out(browser):
@@ -216,17 +275,21 @@ def test_opt_in_goes_through_the_backend_and_loses_to_a_later_opt_out(browser):
         device.choose({"profiling": True}, account)
         device.expect_running(["profiling"])
         body = f"JSON.stringify({{ account: '{account}', purposes, delay: 1 }})"
-        device.click(
-            f"""new Promise(resolve => {{
-                refrain.onOptIn = purposes => {{
-                    setTimeout(() => refrain.optOut('ai_training'));
-                    return fetch('/', {{ method: 'POST', body: {body} }});
-                }};
-                resolve(refrain.choose({{ ai_training: true }}));
-            }})"""
-        )
-        device.expect_running(["profiling"])
-        assert reason(account, "ai_training") == "opted_out"
+        device.page.evaluate("document.body.insertAdjacentHTML('beforeend', `<iframe src='${location}'></iframe>`)")
+        device.wait("frames[0].isDone")
+        # The frame stands for another tab.
+        for tab in "window", "frames[0]":
+            device.click(
+                f"""new Promise(resolve => {{
+                    refrain.onOptIn = purposes => {{
+                        setTimeout(() => {tab}.refrain.optOut('ai_training'));
+                        return fetch('/', {{ method: 'POST', body: {body} }});
+                    }};
+                    resolve(refrain.choose({{ ai_training: true }}));
+                }})"""
+            )
+            device.expect_running(["profiling"])
+            assert reason(account, "ai_training") == "opted_out", tab
 
 
 def test_tags_run_once_in_order_under_strict_csp(browser):
@@ -284,7 +347,17 @@ def test_vendor_consent_follows_choices_but_not_tab_switches(browser):
         assert device.page.evaluate(CONSENT_STATE) == ["default denied", "update granted"]
         device.click("refrain.optOut('sharing')")
         assert device.page.evaluate(CONSENT_STATE)[2:] == ["update denied"]
-        assert device.page.evaluate("[last, dataLayer.at(-1)[2].analytics_storage]") == [["consent", "revoke"], "granted"]
+        assert device.page.evaluate("[last, dataLayer.at(-1)[2].analytics_storage]") == [
+            ["consent", "revoke"],
+            "granted",
+        ]
+
+
+def test_consent_default_precedes_an_unmarked_google_tag(browser):
+    with Device(browser) as device:
+        device.visit("<script>(window.dataLayer ??= []).push(['config', 'G-1'])</script>", new_account())
+        device.running()
+        assert device.page.evaluate("dataLayer.map(entry => entry[1])") == ["default", "G-1", "update"]
 
 
 def test_corrupt_cookie_denies_until_the_visitor_opts_in(browser):

@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import time
 import urllib.request
 from http.server import BaseHTTPRequestHandler
@@ -29,7 +30,7 @@ TRACKER = """{
     try { document.cookie = `_${tag}_id=1; path=/`; } catch {}
     setInterval(() => fetch(`/hit${url.search}`), 100);
 }"""
-# Counts the reads of the node's state that have ended, and lets a test fail uploads.
+# Counts the finished reads of the node's state, bypasses the HTTP cache for defaults, and lets a test fail uploads.
 OBSERVER = """
     window.reads = 0;
     const ended = () => setTimeout(() => window.reads++, 20);
@@ -38,7 +39,7 @@ OBSERVER = """
         if (options?.keepalive && window.name === "no uploads") throw new TypeError("offline");
         if (!`${url}`.includes("/defaults/")) return realFetch(url, options);
         try {
-            const response = await realFetch(url, { ...options, cache: window.name === "cached" ? "default" : "reload" });
+            const response = await realFetch(url, { ...options, cache: "reload" });
             await response.clone().text();
             return response;
         } finally { ended(); }
@@ -158,6 +159,11 @@ class Device:
         pages[path] = {"content-type": "text/html", **(headers or {})}, html.encode()
         (page or self.page).goto(SITE + path)
 
+    def sign_out_on_server(self, page):
+        """Removes the site link from a page, as its next load will show."""
+        path = urlsplit(page.url).path
+        pages[path] = pages[path][0], re.sub(b'data-link="[^"]*"', b"", pages[path][1])
+
     def wait(self, expression, page=None):
         until(lambda: (page or self.page).evaluate(f"!!({expression})"), expression)
 
@@ -200,7 +206,9 @@ class Device:
         return json.loads(result[-1])
 
     def choose(self, choices, account=None, options="{}"):
-        send = f"purposes => fetch('/', {{ method: 'POST', body: JSON.stringify({{ account: '{account}', purposes }}) }})"
+        send = (
+            f"purposes => fetch('/', {{ method: 'POST', body: JSON.stringify({{ account: '{account}', purposes }}) }})"
+        )
         return self.click(f"(refrain.onOptIn = {send}, refrain.choose({json.dumps(choices)}, {options}))")
 
     def cookies(self):

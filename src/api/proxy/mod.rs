@@ -15,7 +15,7 @@ use refrain_base::browser_cookie;
 use refrain_config::proxies::{Rule, Source};
 use refrain_domain::Registry;
 use refrain_formats::labels;
-use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, Reason};
 use serde_json::json;
 
 use self::{request::ProxiedRequest, subjects::Subjects};
@@ -129,7 +129,12 @@ async fn authorize(
     let subjects = Subjects::of(rule, original)?;
     let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
     let id = if is_identified {
-        check_subjects(decider, (name, rule), original, subjects).await?
+        let allowed = check_subjects(decider, (name, rule), original, subjects).await?;
+        // A gate without a lease has no registry in which to look this up.
+        if allowed.reason() == Reason::Essential {
+            return Ok(allowed.decision_id);
+        }
+        allowed.decision_id
     } else {
         "anonymous".to_owned()
     };
@@ -150,13 +155,13 @@ async fn authorize(
     Ok(id)
 }
 
-/// Checks the identifiers in a request, and returns the ID of the ALLOW decision.
+/// Checks the identifiers in a request, and returns the ALLOW decision.
 async fn check_subjects(
     decider: &impl Decider,
     (name, rule): (&str, &Rule),
     original: &ProxiedRequest<'_>,
     Subjects { values, variants }: Subjects,
-) -> Result<String, ProxyDenial> {
+) -> Result<CheckResponse, ProxyDenial> {
     let purpose = purpose(rule, original)?;
     let check = |identifiers: Vec<Identifier>| {
         let request = CheckRequest {
@@ -167,7 +172,7 @@ async fn check_subjects(
             schema_version: rule.schema_version,
             ..CheckRequest::default()
         };
-        decision_id(decider, request)
+        require_allow(decider, request)
     };
     // First try a single check that includes all candidate identifiers. The service may later cite
     // the decision ID in a processing report, and this way the ID is valid for any of the
@@ -188,11 +193,11 @@ async fn check_subjects(
     // A variant is a substring or an alternative decoding of an identifier. Deny the request if a
     // variant has an opt-out, but do not require an opt-in for each variant. Otherwise, a request
     // for the user `ada.king` would also require consent from the user `ada`.
-    let id = check(values).await?;
+    let allowed = check(values).await?;
     let outcomes = join_all(variants.into_iter().map(|variant| check(vec![variant]))).await;
     let mut denials = outcomes.into_iter().filter_map(Result::err);
     let denial = denials.find(|denial| denial.reason != "DEFAULT_DENY");
-    denial.map_or(Ok(id), Err)
+    denial.map_or(Ok(allowed), Err)
 }
 
 /// Extracts the purpose from the request. Fails if different backends could read different purposes
@@ -214,13 +219,66 @@ fn purpose(rule: &Rule, original: &ProxiedRequest<'_>) -> Result<String, ProxyDe
     Ok(purpose)
 }
 
-async fn decision_id(decider: &impl Decider, request: CheckRequest) -> Result<String, ProxyDenial> {
+async fn require_allow(
+    decider: &impl Decider,
+    request: CheckRequest,
+) -> Result<CheckResponse, ProxyDenial> {
     let response = decider.decide(request).await?;
     if response.decision() == Decision::Allow {
-        return Ok(response.decision_id);
+        return Ok(response);
     }
     Err(ProxyDenial::new(
         labels::short_enum_name(response.reason().as_str_name(), "REASON_"),
         labels::describe_reason(response.reason()),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use ::http::HeaderMap;
+
+    use super::*;
+
+    /// A gate without a lease, whose cluster allows every check for the given reason.
+    struct Forwarding(Rule, Reason);
+
+    impl Decider for Forwarding {
+        fn rule(&self, _: &str) -> Option<&Rule> {
+            Some(&self.0)
+        }
+
+        fn registry(&self) -> Option<Arc<Registry>> {
+            None
+        }
+
+        async fn decide(&self, _: CheckRequest) -> Result<CheckResponse, Failure> {
+            Ok(CheckResponse {
+                decision: Decision::Allow.into(),
+                reason: self.1.into(),
+                ..CheckResponse::default()
+            })
+        }
+    }
+
+    #[tokio::test]
+    async fn cookie_does_not_deny_essential_purpose_without_registry() {
+        let cookie = HeaderValue::from_static("refrain_choices=1~*-b-1");
+        let request = ProxiedRequest {
+            headers: &HeaderMap::from_iter([(header::COOKIE, cookie)]),
+            target: "/",
+        };
+        for (reason, allows) in [(Reason::Essential, true), (Reason::DefaultAllow, false)] {
+            let rule = Rule {
+                principal: String::new(),
+                namespace: None,
+                service: None,
+                schema_version: 0,
+                purpose: Source::Fixed("service".into()),
+                person: [("email".into(), Source::Fixed("ada@example.com".into()))].into(),
+                allow_anonymous: false,
+            };
+            let outcome = authorize(&Forwarding(rule, reason), "shop", &request).await;
+            assert_eq!(outcome.is_ok(), allows);
+        }
+    }
 }

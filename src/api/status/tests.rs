@@ -23,7 +23,7 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 49] = [
+const INPUTS: [Input; 50] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,

@@ -98,6 +98,8 @@ fn invalid_file_error_names_the_setting() {
         ("language = 'it'", "no translations for language"),
         ("[texts.en]\nsavd = 'x'", "unknown text `savd`"),
         ("[forms.all]\npurposes = []", "forms.all"),
+        ("published.default = ['*']", "list each purpose by name"),
+        ("published.'A B' = ['sale']", "published.A B"),
         (
             "[mailer]\nurl = 'http://example.com'\nsecret_file = 'mailer.secret'",
             "mailer.url",

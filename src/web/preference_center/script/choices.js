@@ -33,6 +33,12 @@ const isChoosable = (purpose) => {
   return isWellFormed(purpose) && (isUnverified || (!!rule && !rule.essential));
 };
 
+/** @type {(optOuts: import("./rules.js").Entry[]) => void} */
+export const storeOptOuts = (optOuts) => {
+  changeEntries((entries) => [...entries, ...optOuts]);
+  if (session.handOffs) for (const { purpose } of optOuts) overtaken.add(purpose);
+};
+
 /**
  * Stores opt-outs, applies them in every tab, and records them for the account.
  * @type {(purposes: string[]) => Promise<void>}
@@ -43,8 +49,7 @@ export const recordOptOuts = async (purposes) => {
   const time = nextTime();
   const origin = link === undefined ? "b" : "a";
   const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));
-  changeEntries((entries) => [...entries, ...optOuts]);
-  if (session.handOffs) for (const purpose of purposes) overtaken.add(purpose);
+  storeOptOuts(optOuts);
   const upload = link !== undefined && uploadOptOut({ link, purposes, time });
   tabs.postMessage({ optOuts });
   source.onChange();

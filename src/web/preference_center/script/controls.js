@@ -4,14 +4,24 @@ import { optOutOf, untilSettled } from "./choices.js";
 import { currentEntries, session } from "./decisions.js";
 import { currentName, optOutsOf, rules, within } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
+import { source } from "./source.js";
 import { hasUnsaved } from "./uploads.js";
+
+/** @type {WeakSet<Element>} The controls without a label of their own. */
+const unlabeled = new WeakSet();
+
+/** @type {(element: HTMLElement, text: string) => void} */
+const setText = (element, text) => {
+  // Screen readers announce every assignment.
+  if (element.textContent !== text) element.textContent = text;
+};
 
 /** @type {(element: HTMLElement, name: string) => string} */
 const translate = (element, name) => {
   const tags = [element.closest("[lang]")?.getAttribute("lang") ?? "", ...navigator.languages];
   const languages = tags.flatMap((tag) => [tag, tag.split("-")[0] ?? ""]);
-  const found = languages.map((language) => TEXTS[language.toLowerCase()]).find(Boolean);
-  return (found ?? TEXTS["*"])?.[name] ?? "";
+  const found = languages.map((language) => rules.texts[language.toLowerCase()]).find(Boolean);
+  return (found ?? TEXTS)[name] ?? "";
 };
 
 /** @type {(attribute: string | undefined) => string[]} */
@@ -29,7 +39,9 @@ const statusOf = (purposes) => {
   for (const purpose of purposes) session.used.add(purpose);
   if (!causes.flat().length) return "none";
   if (causes.some((optOuts) => !optOuts.length)) return "partial";
-  if (hasUnsaved()) return "unsaved";
+  // The opt-out may be another account's, or may have been made without a valid link.
+  if (hasUnsaved() || source.account?.allowed.some((name) => parts.includes(name)))
+    return "unsaved";
   return causes.flat().some((entry) => entry.origin === "g") ? "signal" : "opted-out";
 };
 
@@ -39,16 +51,15 @@ export const updateControls = () => {
   for (const element of document.querySelectorAll("[data-refrain-status]")) {
     const status = /** @type {HTMLElement} */ (element);
     const state = statusOf(purposesOrSignal(status.dataset.refrainStatus));
-    const text = state === "none" ? "" : translate(status, state);
     if (!status.hasAttribute("role")) status.setAttribute("role", "status");
     status.dataset.state = state;
-    // Screen readers announce every assignment.
-    if (status.textContent !== text) status.textContent = text;
+    setText(status, translate(status, state));
   }
   for (const element of document.querySelectorAll("[data-refrain-opt-out]")) {
     const control = /** @type {HTMLElement} */ (element);
     control.dataset.state = statusOf(purposesOrSignal(control.dataset.refrainOptOut));
-    if (!control.innerHTML.trim()) control.textContent = translate(control, "button");
+    if (!control.innerHTML.trim()) unlabeled.add(control);
+    if (unlabeled.has(control)) setText(control, translate(control, "button"));
   }
 };
 

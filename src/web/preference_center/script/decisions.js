@@ -97,13 +97,15 @@ export const storeAccount = () => {
     );
   }
   changeEntries((stored) => {
-    const entries = withoutConsents(stored);
-    const names = [...rules.used, ...session.used, ...entries.map((entry) => entry.purpose)];
+    const names = [...rules.used, ...session.used, ...stored.map((entry) => entry.purpose)];
     const used = new Set(names.map(currentName));
     const copies = account.optOuts.filter(([name]) => used.has(name)).map(([, copy]) => copy);
     // A node does not report when an opt-out was last repeated, so it beats any anonymous opt-in.
-    const kept = entries.filter(
-      (entry) => isOptOut(entry) || !copies.some((copy) => within(entry.purpose, copy.purpose)),
+    const kept = withoutConsents(stored).filter(
+      (entry) =>
+        isOptOut(entry) ||
+        session.isInDoubt ||
+        !copies.some((copy) => within(entry.purpose, copy.purpose)),
     );
     const choices = [...kept, ...copies];
     const consents = session.consents.filter(

@@ -1,5 +1,5 @@
-/** The texts of the controls by language, which the node inserts. `*` is the fallback. */
-declare const TEXTS: Record<string, Record<string, string>>;
+/** The texts of the controls in the fallback language, which the node inserts. */
+declare const TEXTS: Record<string, string>;
 
 /** The API of `window.refrain`. */
 interface RefrainApi {

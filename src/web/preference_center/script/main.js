@@ -1,6 +1,6 @@
 // Starts the script and updates the page after every change.
 
-import { choose, inFlight, optOutOf, tabs, waitingForRules } from "./choices.js";
+import { choose, inFlight, optOutOf, storeOptOuts, tabs, waitingForRules } from "./choices.js";
 import { onClick, onFormMessage, updateControls } from "./controls.js";
 import { allCookies, changeEntries, deleteCookies, probeStorage, unstored } from "./cookie.js";
 import {
@@ -14,7 +14,7 @@ import {
   storeSignal,
   withoutConsents,
 } from "./decisions.js";
-import { rules } from "./rules.js";
+import { currentName, optOutsOf, rules } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { connect, isFresh, source } from "./source.js";
 import { started, updateTags } from "./tags.js";
@@ -35,6 +35,14 @@ let isReloading = false;
 
 /** @type {(purpose: string) => boolean} */
 const isDenied = (purpose) => decide(purpose) === false;
+
+/** @type {(purpose: string) => unknown} */
+const mustStop = (purpose) =>
+  (session.isInDoubt && hasConsent(purpose)) ||
+  // A page that starts without a link would run the tag again, unless the cookie has an opt-out.
+  (settings.link === undefined && source.link !== undefined
+    ? optOutsOf(currentEntries(), currentName(purpose)).length
+    : isDenied(purpose));
 
 const deleteDeniedCookies = () => {
   for (const [purposes, names] of Object.entries(settings.cookies)) {
@@ -81,13 +89,15 @@ const update = () => {
   updateControls();
   announce();
   upload();
-  if ([...started].some(isDenied)) reload();
+  if ([...started].some(mustStop)) reload();
 };
 
 /** @type {(link: string | null | undefined) => void} */
 const switchAccount = (link) => {
-  if (link == null && [...started].some(hasConsent)) reload();
-  if (link == null || source.link !== undefined) changeEntries(withoutConsents);
+  if (link == null) {
+    if ([...started].some(hasConsent)) reload();
+    changeEntries(withoutConsents);
+  }
   Object.assign(session, { isInDoubt: false, consents: [] });
   Object.assign(source, { account: undefined, isKnown: false, isSettled: false });
   source.link = link?.split("/").pop();
@@ -98,7 +108,7 @@ const switchAccount = (link) => {
 /** @type {(event: MessageEvent) => void} */
 const onTabMessage = ({ data }) => {
   // The other tab's write may have been lost to a concurrent one, or cookies may be blocked.
-  if (data.optOuts) changeEntries((entries) => [...entries, ...data.optOuts]);
+  if (data.optOuts) storeOptOuts(data.optOuts);
   if (data.signedOut && source.link !== undefined) switchAccount(null);
   if (data.anonymous && source.link !== undefined) session.isInDoubt = true;
   update();

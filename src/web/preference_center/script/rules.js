@@ -28,6 +28,8 @@ export const rules = {
   /** @type {string[]} The purposes that the site uses, also on other pages. */
   used: [],
   revision: 0,
+  /** @type {Record<string, typeof TEXTS>} The texts of the controls by language. */
+  texts: {},
 };
 
 /** @type {(json: {purposes: Record<string, Rule>, aliases: Record<string, string>}) => void} */

@@ -17,8 +17,10 @@ let metaState;
  */
 function gtag(..._command) {
   window.dataLayer ??= [];
+  // The defaults must precede the page's commands. Google's tag replaces `push` when it has loaded.
+  const isFirst = !googleState && window.dataLayer.push === [].push;
   // biome-ignore lint/complexity/noArguments: see above
-  window.dataLayer.push(arguments);
+  window.dataLayer[isFirst ? "unshift" : "push"](arguments);
 }
 
 /** @type {(purposes: string | undefined) => boolean} */

@@ -42,6 +42,7 @@ fn defaults(ctx: &PageContext, namespace: &str) -> Result<Value, Failure> {
     let registry = authority.registry();
     let rules = Rules {
         registry: &registry,
+        pages: ctx.pages(),
         published: names.iter().filter_map(|name| registry.get(name)).collect(),
         gpc: &gpc,
         used: &[],

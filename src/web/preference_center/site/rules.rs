@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use refrain_config::pages::Pages;
 use refrain_domain::{Purpose, PurposeName, Region, Registry};
 use serde_json::{Value, json};
 
 /// The purposes that may be disclosed to a visitor, and the settings that apply to them.
 pub struct Rules<'a> {
     pub registry: &'a Registry,
+    pub pages: &'a Pages,
     /// The purposes whose defaults are disclosed.
     pub published: Vec<&'a Purpose>,
     /// The namespace's Global Privacy Control purposes.
@@ -18,7 +20,7 @@ pub struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// Returns the published purposes, and all others that can affect their decisions.
+    /// Returns the published and GPC purposes, and all others that can affect their decisions.
     fn relevant(&self) -> BTreeMap<&str, &Purpose> {
         let registry = self.registry;
         let is_part = |purpose: &&Purpose| {
@@ -28,7 +30,12 @@ impl Rules<'_> {
             affects() && published.any(|whole| purpose.name.is_within(&whole.name))
         };
         let parts = registry.purposes().filter(is_part);
-        let mut names = BTreeSet::new();
+        // A browser must store the signal for backends even if no tag has these purposes.
+        let mut names: BTreeSet<_> = self
+            .gpc
+            .iter()
+            .filter(|name| name.as_str() != "*")
+            .collect();
         for purpose in self.published.iter().copied().chain(parts) {
             names.insert(&purpose.name);
             names.extend(registry.related(&purpose.name));
@@ -74,6 +81,7 @@ impl Rules<'_> {
         json!({
             "purposes": purposes,
             "aliases": aliases,
+            "texts": super::script::translations(self.pages),
             "gpc": gpc.filter(is_disclosed).collect::<Vec<_>>(),
             "used": self.used.iter().map(PurposeName::as_str).collect::<Vec<_>>(),
             "revision": revisions.max().unwrap_or_default(),

@@ -10,7 +10,7 @@ use axum::{
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use refrain_config::pages::Pages;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::WebState;
 
@@ -26,6 +26,18 @@ const TEXTS: [(&str, &str); 5] = [
     ("unsaved", "site_unsaved"),
 ];
 
+fn texts(pages: &Pages, language: &str) -> Value {
+    let texts = TEXTS.map(|(name, key)| (name, pages.text(language, key)));
+    json!(BTreeMap::from(texts))
+}
+
+/// Returns the texts by language. They are sent with the rules, so that the script's size does not
+/// depend on the number of languages.
+pub fn translations(pages: &Pages) -> Value {
+    let languages = pages.languages().into_iter();
+    Value::from_iter(languages.map(|language| (language, texts(pages, language))))
+}
+
 pub struct Script {
     text: Bytes,
     gzip: Option<Bytes>,
@@ -33,14 +45,9 @@ pub struct Script {
 
 impl Script {
     fn new(pages: &Pages) -> Self {
-        let translate =
-            |language| BTreeMap::from(TEXTS.map(|(name, key)| (name, pages.text(language, key))));
-        let languages = pages.languages().into_iter();
-        let texts = languages.map(|language| (language, translate(language)));
-        let texts = texts.chain([("*", translate(pages.language_for("")))]);
         let text = format!(
             "// Refrain, Apache-2.0\n(()=>{{\"use strict\";const TEXTS={};\n{}}})();\n",
-            json!(texts.collect::<BTreeMap<_, _>>()),
+            texts(pages, pages.language_for("")),
             BUNDLE
         );
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());

@@ -92,6 +92,7 @@ impl Follower {
         if !is_sent {
             let rules = Rules {
                 registry: &registry,
+                pages: &web.parts().pages,
                 published: registry.purposes().collect(),
                 gpc: &gpc,
                 used: &web.parts().pages.used(holder.namespace.as_str()),
