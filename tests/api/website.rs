@@ -98,10 +98,20 @@ async fn defaults_disclose_only_published_purposes() {
             response.assert_rejected(404, "NOT_PUBLISHED");
             continue;
         };
-        let defaults = response.ok();
+        let defaults = response.document();
         assert_eq!(defaults["purposes"].as_object().unwrap().len(), count);
         assert_eq!(defaults["purposes"]["sale"]["allow"], true);
         assert_eq!(defaults["gpc"].as_array().unwrap().len(), 3);
+    }
+}
+
+#[tokio::test]
+async fn form_has_a_browser_step_only_if_it_concerns_tags() {
+    for (purpose, expected) in [("advertising", true), ("*", true), ("marketing", false)] {
+        let node = start(&format!("forms.stop.purposes = ['{purpose}']")).await;
+        let response = send(&node, "GET", "/u/form/stop", &[], "").await;
+        response.assert_status(200);
+        assert_eq!(response.body.contains("refrainForm"), expected, "{purpose}");
     }
 }
 

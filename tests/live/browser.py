@@ -161,7 +161,8 @@ def first_paint(page):
 
 def call(method, path, body=None):
     headers = {"authorization": "Bearer ida", "content-type": "application/json"}
-    request = urllib.request.Request(URL + path, body and json.dumps(body).encode(), headers, method=method)
+    data = None if body is None else json.dumps(body).encode()
+    request = urllib.request.Request(URL + path, data, headers, method=method)
     with urllib.request.urlopen(request, timeout=TIMEOUT / 1000) as response:
         return json.load(response)
 

@@ -9,7 +9,7 @@ import urllib.request
 from datetime import UTC, datetime, timedelta
 
 from browser import PID, URL, assert_accessible, call, expect
-from website import SITE, Device, launch, new_account, prefer, reason, site_link, until
+from website import SITE, Device, hits, launch, new_account, prefer, reason, site_link, until
 
 BOTH = ["sale", "analytics"]
 COOKIE = "refrain_choices"
@@ -98,6 +98,8 @@ def test_control_stops_all_tabs_and_deletes_cookies(browser):
             device.visit(attributes=attributes, page=page, lang="de-AT")
             assert device.running(page) == BOTH
         device.page.evaluate("document.cookie = 'other=1; path=/shop'")
+        device.page.evaluate("document.cookie = '_sale_2=1; path=/; secure; partitioned'")
+        device.page.bring_to_front()
         device.page.get_by_role("button", name="Ihre Datenschutzoptionen").press("Enter")
         device.wait("window.isDone && ran.length === 1", other)
         device.expect_running(["analytics"])
@@ -125,8 +127,13 @@ def test_form_stops_tags_before_it_asks_for_an_address(browser):
 
 def test_banner_choices_need_a_user_action(browser):
     on_load = "<script>refrain.choose({ profiling: true }).catch(error => document.title = error.message)</script>"
-    with Device(browser) as device:
+    # Firefox starts a page with the user activation of the click that opened it.
+    inherited = "Object.defineProperty(UserActivation.prototype, 'isActive', { value: true });"
+    with Device(browser, setup=inherited) as device:
         tags = device.tag("analytics") + device.tag("profiling")
+        device.visit(tags + on_load)
+        assert device.running() == ["analytics"] and "click" in device.page.title()
+        device.setup = ""
         device.visit(tags + on_load)
         assert device.running() == ["analytics"] and "click" in device.page.title()
         device.visit(tags)
@@ -292,6 +299,46 @@ def test_opt_in_goes_through_the_backend_and_loses_to_a_later_opt_out(browser):
             assert reason(account, "ai_training") == "opted_out", tab
 
 
+def test_slow_opt_in_loses_to_an_opt_out_on_the_next_page(browser):
+    account = new_account()
+    with Device(browser, setup="{ const { now } = Date; Date.now = () => now() + 3600000; }") as device:
+        device.visit(account=account)
+        device.running()
+        body = f"JSON.stringify({{ account: '{account}', purposes, at, delay: 3 }})"
+        send = f"(purposes, at) => void fetch('/', {{ method: 'POST', keepalive: true, body: {body} }})"
+        device.click(f"(refrain.onOptIn = {send}, refrain.choose({{ sale: true }}))")
+        device.visit(account=account)
+        device.click("refrain.optOut('sale')")
+        until(lambda: hits[account]["hand-off"], "the backend handles the opt-in")
+        assert reason(account, "sale") == "opted_out"
+
+
+def test_old_tab_follows_the_account_that_signed_in_last(browser):
+    first, second = new_account(), new_account()
+    prefer(first, {"profiling": "in"})
+    with Device(browser) as device:
+        device.visit(device.tag("profiling"), first, 'data-reload="false"')
+        device.wait("refrain.allows('profiling')")
+        device.visit("", second, page=device.new_tab())
+        device.wait("!refrain.allows('profiling') && refrain.allows('sale')")
+        device.click("refrain.optOut('sale')")
+        assert [reason(account, "sale") for account in (first, second)] == ["default_allow", "opted_out"]
+
+
+def test_configuration_errors_are_reported_and_confirm_nothing(browser):
+    body = f"""<button id="typo" data-refrain-opt-out="sales">Stop</button>{FORM}
+        <img alt="" data-refrain="sale" data-refrain-src="/a" srcset="/b">"""
+    call("PUT", "/admin/v1/namespaces/outlet", {})
+    link = site_link(new_account(), "outlet")
+    with Device(browser, setup="window.warnings = []; console.warn = text => warnings.push(text);") as device:
+        device.visit(body, attributes=f'data-link="{link}"')
+        for text in "unknown or essential purpose: sales", "always loads", "another namespace":
+            device.wait(f"warnings.join().includes('{text}')")
+        device.page.click("#typo")
+        device.wait("document.cookie.includes('sales-') && typo.dataset.state === 'none'")
+        expect(device.page.frame_locator("iframe").get_by_label("Email address")).to_be_visible()
+
+
 def test_tags_run_once_in_order_under_strict_csp(browser):
     policy = "script-src 'nonce-n' 'strict-dynamic'; require-trusted-types-for 'script'"
     with Device(browser) as device:
@@ -395,6 +442,9 @@ def test_nothing_runs_without_script_or_valid_link(browser):
         device.expect_requests([])
         device.visit(**COPY)
         assert device.running() == ["analytics"]
+        account = new_account()
+        device.visit(account=account)
+        until(lambda: reason(account, "sale") == "opted_out", "the upload")
 
 
 def test_nothing_runs_with_the_node_down(browser):

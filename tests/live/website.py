@@ -12,6 +12,7 @@ import re
 import time
 import urllib.request
 from http.server import BaseHTTPRequestHandler
+from urllib.error import HTTPError
 from urllib.parse import parse_qs, urlsplit
 
 from browser import TIMEOUT, URL, call, chromium, email, serve
@@ -28,7 +29,7 @@ TRACKER = """{
     const url = new URL(document.currentScript.src), tag = url.searchParams.get("tag");
     (window.ran ??= []).push(tag);
     try { document.cookie = `_${tag}_id=1; path=/`; } catch {}
-    setInterval(() => fetch(`/hit${url.search}`), 100);
+    setInterval(() => fetch(`/hit${url.search}`).catch(() => {}), 100);
 }"""
 # Counts the finished reads of the node's state, bypasses the HTTP cache for defaults, and lets a test fail uploads.
 OBSERVER = """
@@ -75,9 +76,14 @@ class Site(BaseHTTPRequestHandler):
     def do_POST(self):
         request = json.loads(self.rfile.read(int(self.headers["content-length"])))
         time.sleep(request.get("delay", 0))
-        prefer(request["account"], dict.fromkeys(request["purposes"], "in"))
-        self.send_response(204)
-        self.end_headers()
+        try:
+            prefer(request["account"], dict.fromkeys(request["purposes"], "in"), expressed_at=request.get("at"))
+            self.send_response(204)
+        except HTTPError as error:
+            self.send_response(error.code)
+        hits[request["account"]]["hand-off"] += 1
+        with contextlib.suppress(ConnectionError):
+            self.end_headers()
 
     def log_message(self, *_):
         pass
@@ -90,8 +96,8 @@ def new_account():
     return f"person{next(numbers)}@example.com"
 
 
-def site_link(account):
-    return call("POST", "/v1/default/page-links", {"identifiers": email(account), "for_site": True})["path"]
+def site_link(account, namespace="default"):
+    return call("POST", f"/v1/{namespace}/page-links", {"identifiers": email(account), "for_site": True})["path"]
 
 
 def prefer(account, preferences, **fields):
@@ -206,9 +212,8 @@ class Device:
         return json.loads(result[-1])
 
     def choose(self, choices, account=None, options="{}"):
-        send = (
-            f"purposes => fetch('/', {{ method: 'POST', body: JSON.stringify({{ account: '{account}', purposes }}) }})"
-        )
+        body = f"JSON.stringify({{ account: '{account}', purposes, at }})"
+        send = f"(purposes, at) => fetch('/', {{ method: 'POST', body: {body} }})"
         return self.click(f"(refrain.onOptIn = {send}, refrain.choose({json.dumps(choices)}, {options}))")
 
     def cookies(self):

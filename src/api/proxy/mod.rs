@@ -235,7 +235,7 @@ async fn require_allow(
 
 #[cfg(test)]
 mod tests {
-    use ::http::HeaderMap;
+    use axum::http::HeaderMap;
 
     use super::*;
 
@@ -263,8 +263,9 @@ mod tests {
     #[tokio::test]
     async fn cookie_does_not_deny_essential_purpose_without_registry() {
         let cookie = HeaderValue::from_static("refrain_choices=1~*-b-1");
+        let from = HeaderValue::from_static("ada@example.com");
         let request = ProxiedRequest {
-            headers: &HeaderMap::from_iter([(header::COOKIE, cookie)]),
+            headers: &HeaderMap::from_iter([(header::COOKIE, cookie), (header::FROM, from)]),
             target: "/",
         };
         for (reason, allows) in [(Reason::Essential, true), (Reason::DefaultAllow, false)] {
@@ -274,7 +275,7 @@ mod tests {
                 service: None,
                 schema_version: 0,
                 purpose: Source::Fixed("service".into()),
-                person: [("email".into(), Source::Fixed("ada@example.com".into()))].into(),
+                person: [("email".into(), Source::Header(header::FROM))].into(),
                 allow_anonymous: false,
             };
             let outcome = authorize(&Forwarding(rule, reason), "shop", &request).await;

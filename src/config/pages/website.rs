@@ -38,6 +38,12 @@ impl Pages {
         listed.map_or_else(|| parse_all(&TAG_PURPOSES), |names| parse_all(names))
     }
 
+    /// Returns whether an opt-out of the purpose may stop a tag on one of the namespace's sites.
+    pub fn concerns_tags(&self, namespace: &str, purpose: &PurposeName) -> bool {
+        let used = [self.used(namespace), parse_all(&TAG_PURPOSES)].concat();
+        (used.iter()).any(|name| name.is_within(purpose) || purpose.is_within(name))
+    }
+
     pub(super) fn check_published(&self) -> Result<(), String> {
         for (namespace, names) in &self.published {
             Namespace::parse(namespace)

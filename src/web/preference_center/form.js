@@ -5,7 +5,10 @@
     /** @type {HTMLElement} */ (document.querySelector(selector));
   const button = find("#browser");
   const status = find("#status");
-  const request = { refrainForm: button.dataset.purposes?.split(" ") };
+  const request = {
+    refrainForm: button.dataset.purposes?.split(" "),
+    namespace: button.dataset.namespace,
+  };
   // The message has no secrets, and `frame-ancestors` limits which pages can embed the form.
   const ask = () => parent.postMessage(request, "*");
   let isClicked = false;

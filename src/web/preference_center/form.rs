@@ -103,6 +103,7 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
     let content = html! {
         (ctx.list(&purposes))
         button #browser type="button" hidden data-intro=(ctx.text("form_browser"))
+            data-namespace=(ctx.namespace)
             data-purposes=(names.join(" ")) { (ctx.text("form_button")) }
         p #status role="status" data-signal=(ctx.text("site_signal"))
             data-opted-out=(ctx.text("site_opted_out")) data-unsaved=(ctx.text("site_unsaved")) {}
@@ -122,8 +123,11 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
     } else {
         StatusCode::OK
     };
-    let script = include_str!("form.js");
-    Ok(ctx.page_with_script(code, "form", &content, Some(script)))
+    // A browser cannot stop email, for example, so such a form always needs an address.
+    let stops_tags =
+        (purposes.iter()).any(|(name, _)| ctx.pages().concerns_tags(&ctx.namespace, name));
+    let script = stops_tags.then_some(include_str!("form.js"));
+    Ok(ctx.page_with_script(code, "form", &content, script))
 }
 
 #[cfg(test)]

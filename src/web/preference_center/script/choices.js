@@ -3,11 +3,12 @@
 import { changeEntries } from "./cookie.js";
 import { nextTime, session } from "./decisions.js";
 import { currentName, deniedBy, rules, within } from "./rules.js";
-import { connect, source } from "./source.js";
+import { connect, isValidLink, source } from "./source.js";
 import { uploadOptOut } from "./uploads.js";
 
 const PURPOSE = /^(\*|(?=.{1,128}$)[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*){0,7})$/;
 const HAND_OFF_TIMEOUT_MS = 30_000;
+const ACTIVATION_MS = 6_000;
 
 /** Reaches the other tabs of this origin. Tabs of other subdomains poll the cookie. */
 export const tabs = new BroadcastChannel("refrain");
@@ -18,6 +19,18 @@ const overtaken = new Set();
 /** @type {(() => void)[]} */
 export const waitingForRules = [];
 
+/** Firefox keeps the user activation of the click that opened the page. */
+let isActivationInherited = navigator.userActivation?.isActive;
+
+export const watchActivation = () => {
+  const end = ({ isTrusted } = { isTrusted: true }) => {
+    isActivationInherited &&= !isTrusted;
+  };
+  for (const type of ["click", "keydown"]) addEventListener(type, end, true);
+  // Input in a banner's frame does not reach those listeners.
+  setTimeout(end, ACTIVATION_MS);
+};
+
 /** @type {() => Promise<void>} */
 export const untilSettled = async () => {
   if (!source.isSettled) await new Promise((resolve) => waitingForRules.push(() => resolve(0)));
@@ -27,7 +40,7 @@ export const untilSettled = async () => {
 const isWellFormed = (purpose) => typeof purpose === "string" && PURPOSE.test(purpose);
 
 /** @type {(purpose: string) => boolean} */
-const isChoosable = (purpose) => {
+export const isChoosable = (purpose) => {
   const rule = rules.purposes.get(currentName(purpose));
   const isUnverified = purpose === "*" || !rules.purposes.size;
   return isWellFormed(purpose) && (isUnverified || (!!rule && !rule.essential));
@@ -47,7 +60,7 @@ export const recordOptOuts = async (purposes) => {
   if (!purposes.length) return;
   const { link } = source;
   const time = nextTime();
-  const origin = link === undefined ? "b" : "a";
+  const origin = isValidLink(link ?? "") ? "a" : "b";
   const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));
   storeOptOuts(optOuts);
   const upload = link !== undefined && uploadOptOut({ link, purposes, time });
@@ -69,12 +82,14 @@ const handOff = async (purposes) => {
     const timeout = new Promise((_, reject) =>
       setTimeout(reject, HAND_OFF_TIMEOUT_MS, new Error("Refrain: onOptIn timed out")),
     );
-    const response = await Promise.race([timeout, (async () => send(purposes))()]);
+    // With its time, a slow opt-in cannot revoke an opt-out that is made on a later page.
+    const expressedAt = new Date(Date.now() - source.skew).toISOString();
+    const response = await Promise.race([timeout, (async () => send(purposes, expressedAt))()]);
     if (response instanceof Response && !response.ok) {
       throw new Error(`Refrain: onOptIn failed with status ${response.status}`);
     }
   } finally {
-    // The backend may have recorded the opt-in after a later opt-out, so repeat that opt-out.
+    // A backend that ignores the time may have revoked a later opt-out, so repeat that opt-out.
     const repeated = [...overtaken];
     if (!--session.handOffs) overtaken.clear();
     if (link === source.link) {
@@ -111,7 +126,7 @@ let optOutCalls = 0;
 /** @type {(choices: [string, unknown][], overrideGpc: boolean) => Promise<{ignored: string[]}>} */
 const recordChoices = async (choices, overrideGpc) => {
   const { link } = source;
-  const isUserAction = navigator.userActivation?.isActive;
+  const isUserAction = navigator.userActivation?.isActive && !isActivationInherited;
   /** @type {(value: boolean) => string[]} */
   const named = (value) => choices.filter((choice) => choice[1] === value).map(([name]) => name);
   // Opt-outs are recorded first, whatever is wrong with the rest of the call.

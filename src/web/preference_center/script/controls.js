@@ -1,6 +1,6 @@
 // The status element, the opt-out control, and the first step of an embedded form.
 
-import { optOutOf, untilSettled } from "./choices.js";
+import { isChoosable, optOutOf, untilSettled } from "./choices.js";
 import { currentEntries, session } from "./decisions.js";
 import { currentName, optOutsOf, rules, within } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
@@ -39,10 +39,18 @@ const statusOf = (purposes) => {
   for (const purpose of purposes) session.used.add(purpose);
   if (!causes.flat().length) return "none";
   if (causes.some((optOuts) => !optOuts.length)) return "partial";
-  // The opt-out may be another account's, or may have been made without a valid link.
+  // The opt-out may be another account's.
   if (hasUnsaved() || source.account?.allowed.some((name) => parts.includes(name)))
     return "unsaved";
   return causes.flat().some((entry) => entry.origin === "g") ? "signal" : "opted-out";
+};
+
+/** @type {(attribute: string | undefined) => string} */
+const stateOf = (attribute) => {
+  const purposes = purposesOrSignal(attribute);
+  if (purposes.every(isChoosable)) return statusOf(purposes);
+  warnOnce(`a control has an unknown or essential purpose: ${purposes}`);
+  return "none";
 };
 
 export const updateControls = () => {
@@ -50,14 +58,14 @@ export const updateControls = () => {
   if (document.readyState === "loading") return;
   for (const element of document.querySelectorAll("[data-refrain-status]")) {
     const status = /** @type {HTMLElement} */ (element);
-    const state = statusOf(purposesOrSignal(status.dataset.refrainStatus));
+    const state = stateOf(status.dataset.refrainStatus);
     if (!status.hasAttribute("role")) status.setAttribute("role", "status");
     status.dataset.state = state;
     setText(status, translate(status, state));
   }
   for (const element of document.querySelectorAll("[data-refrain-opt-out]")) {
     const control = /** @type {HTMLElement} */ (element);
-    control.dataset.state = statusOf(purposesOrSignal(control.dataset.refrainOptOut));
+    control.dataset.state = stateOf(control.dataset.refrainOptOut);
     if (!control.innerHTML.trim()) unlabeled.add(control);
     if (unlabeled.has(control)) setText(control, translate(control, "button"));
   }
@@ -81,6 +89,11 @@ export const onClick = async (event) => {
  */
 export const onFormMessage = async ({ origin, data, source: frame }) => {
   if (origin !== settings.base.origin || !Array.isArray(data?.refrainForm)) return;
+  if (data.namespace !== rules.namespace) {
+    // Without a reply, the form asks for an address.
+    if (source.isSettled) warnOnce("the form is for another namespace, so it stops no tags");
+    return;
+  }
   if (data.optOut) await optOutOf(data.refrainForm).catch((error) => warnOnce(`${error}`));
   frame?.postMessage({ refrainStatus: statusOf(data.refrainForm) }, { targetOrigin: origin });
 };

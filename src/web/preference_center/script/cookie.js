@@ -138,7 +138,7 @@ export const deleteCookies = (pattern) => {
   const domains = ["", ...labels.map((_, index) => labels.slice(index).join("."))];
   const paths = location.pathname.split("/").flatMap((_, index, segments) => {
     const path = segments.slice(0, index + 1).join("/");
-    return [path || "/", `${path}/`];
+    return [path || "/", `${path}/`, `${path || "/"}; secure; partitioned`];
   });
   for (const pair of allCookies().split("; ")) {
     const [name = ""] = pair.split("=");
@@ -146,6 +146,9 @@ export const deleteCookies = (pattern) => {
       ? name.startsWith(pattern.slice(0, -1))
       : name === pattern;
     if (!name || !matches || name === COOKIE) continue;
-    for (const domain of domains) for (const path of paths) setCookie(name, "", domain, path);
+    for (const domain of domains) {
+      // Stop before the public suffix, for which Firefox logs an error.
+      if (cookieValues(name).length) for (const path of paths) setCookie(name, "", domain, path);
+    }
   }
 };

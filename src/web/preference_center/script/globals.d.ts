@@ -10,7 +10,7 @@ interface RefrainApi {
     options?: { overrideGpc?: boolean },
   ): Promise<{ ignored: string[] }>;
   setLink(link: string | null): void;
-  onOptIn?: (purposes: string[]) => unknown;
+  onOptIn?: (purposes: string[], expressedAt: string) => unknown;
 }
 
 interface TrustedTypePolicy {

@@ -1,6 +1,14 @@
 // Starts the script and updates the page after every change.
 
-import { choose, inFlight, optOutOf, storeOptOuts, tabs, waitingForRules } from "./choices.js";
+import {
+  choose,
+  inFlight,
+  optOutOf,
+  storeOptOuts,
+  tabs,
+  waitingForRules,
+  watchActivation,
+} from "./choices.js";
 import { onClick, onFormMessage, updateControls } from "./controls.js";
 import { allCookies, changeEntries, deleteCookies, probeStorage, unstored } from "./cookie.js";
 import {
@@ -32,6 +40,8 @@ const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-op
 let announced;
 let polled = "";
 let isReloading = false;
+/** @type {string | undefined} The link that the other tabs have. */
+let sharedLink;
 
 /** @type {(purpose: string) => boolean} */
 const isDenied = (purpose) => decide(purpose) === false;
@@ -75,6 +85,14 @@ const announce = () => {
   document.dispatchEvent(new CustomEvent("refrain", { detail: { allowed } }));
 };
 
+/** Passes a verified link to the other tabs, which may still have the previous account's. */
+const shareLink = () => {
+  const { link } = source;
+  if (!source.account || link === sharedLink) return;
+  sharedLink = link;
+  tabs.postMessage({ link, namespace: rules.namespace });
+};
+
 const upload = () => uploadPending(session.isInDoubt ? undefined : source.link);
 
 const update = () => {
@@ -88,6 +106,7 @@ const update = () => {
   storeAccount();
   updateControls();
   announce();
+  shareLink();
   upload();
   if ([...started].some(mustStop)) reload();
 };
@@ -111,7 +130,12 @@ const onTabMessage = ({ data }) => {
   if (data.optOuts) storeOptOuts(data.optOuts);
   if (data.signedOut && source.link !== undefined) switchAccount(null);
   if (data.anonymous && source.link !== undefined) session.isInDoubt = true;
-  update();
+  if (data.link && source.link !== undefined && data.namespace === rules.namespace) {
+    // The state remains until the new link is read, because it is usually the same account's.
+    source.link = sharedLink = data.link;
+    session.isInDoubt = false;
+    connect();
+  } else update();
 };
 
 /** Updates the cookie for a new page view. */
@@ -133,6 +157,7 @@ const openCookie = () => {
 const listen = () => {
   source.onChange = update;
   tabs.onmessage = onTabMessage;
+  watchActivation();
   addEventListener("click", onClick, true);
   addEventListener("message", onFormMessage);
   addEventListener("pagehide", deleteDeniedCookies);
@@ -172,5 +197,10 @@ else {
   openCookie();
   listen();
   if (settings.link === undefined) tabs.postMessage({ anonymous: true });
+  // A page from the history may have the link of an account that has signed out.
+  const [navigation] = performance.getEntriesByType("navigation");
+  if (/** @type {PerformanceNavigationTiming} */ (navigation)?.type === "back_forward") {
+    sharedLink = settings.link?.split("/").pop();
+  }
   switchAccount(settings.link);
 }

@@ -1,5 +1,7 @@
 // Evaluates a visitor's choices against the purpose tree, by the same rules as a node.
 
+import { settings } from "./settings.js";
+
 /**
  * A choice. The origins are described in the reference of the cookie.
  * @typedef {{purpose: string, origin: string, time: number, revision?: number}} Entry
@@ -20,6 +22,7 @@ const CONSENT_MS = 365 * 86_400_000;
 
 /** The purpose tree. Until a node has responded, it has only the built-in GPC purposes. */
 export const rules = {
+  namespace: settings.namespace,
   /** @type {Map<string, Rule>} */
   purposes: new Map(),
   /** @type {Map<string, string>} */

@@ -30,6 +30,8 @@ export const source = {
   isSettled: false,
   /** When the state was read, or 0 if it must be read again before a tag may run. */
   readAt: 0,
+  /** The device's clock minus the node's. */
+  skew: 0,
   onChange: () => {},
 };
 
@@ -82,8 +84,7 @@ const loadDefaults = async (started) => {
 /** @type {(link: string) => void} */
 const followAccount = (link) => {
   const openedAt = Date.now();
-  /** @type {number | undefined} The device's clock minus the node's. */
-  let skew;
+  let isFirst = true;
   let stays = true;
   const watch = () =>
     schedule(STREAM_TRUSTED_MS, () => {
@@ -108,12 +109,13 @@ const followAccount = (link) => {
     if (!now && !allowed.length) return settle(false);
     if (rest.rules) setRules(rest.rules);
     // The node read its clock during the request. Assume the smallest skew that explains its time.
-    skew ??= Math.min(Math.max(0, openedAt - now), Date.now() - now);
+    if (isFirst) source.skew = Math.min(Math.max(0, openedAt - now), Date.now() - now);
+    isFirst = false;
     /** @type {(origin: string, purpose: string, time: number) => import("./rules.js").Entry} */
     const entry = (origin, purpose, time) => ({
       purpose,
       origin,
-      time: Math.max(0, time + (skew ?? 0)),
+      time: Math.max(0, time + source.skew),
     });
     settle(true, {
       allowed,

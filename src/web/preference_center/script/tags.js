@@ -99,11 +99,11 @@ export const updateTags = (isDenied) => {
       marked instanceof HTMLScriptElement
         ? marked.type.toLowerCase() === "text/plain"
         : "refrainSrc" in marked.dataset;
-    if (!isTag) {
-      if (marked.matches("script, iframe, img[src]")) {
-        warnOnce('a marked tag needs type="text/plain" or data-refrain-src, or it always loads');
-      }
-    } else if (!activated.has(marked)) {
+    if (marked.matches(isTag ? "[srcset]" : "script, link, [src], [srcset]")) {
+      warnOnce('a marked tag always loads; use only type="text/plain" or data-refrain-src');
+    }
+    if (!isTag) continue;
+    if (!activated.has(marked)) {
       if (isAllowed) activate(marked, purposes);
     } else if (marked.matches("iframe") && purposes.some(isDenied)) {
       marked.setAttribute("src", "about:blank");

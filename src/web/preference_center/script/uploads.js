@@ -83,7 +83,6 @@ const postDated = async (link, optOuts) => {
  * @type {(upload: Upload) => Promise<void>}
  */
 export const uploadOptOut = async (upload) => {
-  rejectedLink = upload.link;
   if (!isValidLink(upload.link)) throw new Error("Refrain: the site link is invalid");
   rejectedLink = undefined;
   writeQueue([...readQueue(), upload].slice(-MAX_QUEUED));

@@ -43,6 +43,7 @@ fn defaults(ctx: &PageContext, namespace: &str) -> Result<Value, Failure> {
     let rules = Rules {
         registry: &registry,
         pages: ctx.pages(),
+        namespace,
         published: names.iter().filter_map(|name| registry.get(name)).collect(),
         gpc: &gpc,
         used: &[],

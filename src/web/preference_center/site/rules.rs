@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 pub struct Rules<'a> {
     pub registry: &'a Registry,
     pub pages: &'a Pages,
+    pub namespace: &'a str,
     /// The purposes whose defaults are disclosed.
     pub published: Vec<&'a Purpose>,
     /// The namespace's Global Privacy Control purposes.
@@ -80,6 +81,7 @@ impl Rules<'_> {
         let revisions = revisions.map(|purpose| purpose.since.max(purpose.consent_since));
         json!({
             "purposes": purposes,
+            "namespace": self.namespace,
             "aliases": aliases,
             "texts": super::script::translations(self.pages),
             "gpc": gpc.filter(is_disclosed).collect::<Vec<_>>(),

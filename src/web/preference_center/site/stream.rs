@@ -93,6 +93,7 @@ impl Follower {
             let rules = Rules {
                 registry: &registry,
                 pages: &web.parts().pages,
+                namespace: holder.namespace.as_str(),
                 published: registry.purposes().collect(),
                 gpc: &gpc,
                 used: &web.parts().pages.used(holder.namespace.as_str()),
