@@ -107,8 +107,9 @@ async fn defaults_disclose_only_published_purposes() {
 
 #[tokio::test]
 async fn form_has_a_browser_step_only_if_it_concerns_tags() {
-    for (purpose, expected) in [("advertising", true), ("*", true), ("marketing", false)] {
-        let node = start(&format!("forms.stop.purposes = ['{purpose}']")).await;
+    for (purpose, expected) in [("profiling", true), ("*", true), ("marketing", false)] {
+        let pages = format!("sites = ['https://a.example']\nforms.stop.purposes = ['{purpose}']");
+        let node = start(&pages).await;
         let response = send(&node, "GET", "/u/form/stop", &[], "").await;
         response.assert_status(200);
         assert_eq!(response.body.contains("refrainForm"), expected, "{purpose}");

@@ -261,6 +261,21 @@ def test_app_does_not_reload_when_it_signs_in_or_renews_its_link(browser):
         assert device.page.evaluate("window.isSamePage")
 
 
+def test_app_reloads_only_when_a_consent_has_ended(browser):
+    account = new_account()
+    prefer(account, {"profiling": "in"})
+    with Device(browser, setup="sessionStorage.loads = 1 + +(sessionStorage.loads ?? 0);") as device:
+        tabs = device.page, device.new_tab()
+        for tab in tabs:
+            body = f"{device.tag('profiling')}<script>refrain.setLink('{site_link(account)}')</script>"
+            device.visit(body, page=tab)
+            device.expect_running(["profiling"], tab)
+        assert [tab.evaluate("sessionStorage.loads") for tab in tabs] == ["1", "1"]
+        tabs[1].close()
+        device.page.evaluate("link => refrain.setLink(link)", site_link(new_account()))
+        device.wait("sessionStorage.loads == 2")
+
+
 def test_cookie_keeps_an_opt_in_for_a_purpose_without_tags(browser):
     account = new_account()
     with Device(browser) as device:
@@ -321,6 +336,9 @@ def test_old_tab_follows_the_account_that_signed_in_last(browser):
         device.wait("refrain.allows('profiling')")
         device.visit("", second, page=device.new_tab())
         device.wait("!refrain.allows('profiling') && refrain.allows('sale')")
+        # A tab that reads its older link late must not pass it on.
+        late = {"link": site_link(first).split("/")[-1], "time": 1, "namespace": "default"}
+        device.page.evaluate("message => new BroadcastChannel('refrain').postMessage(message)", late)
         device.click("refrain.optOut('sale')")
         assert [reason(account, "sale") for account in (first, second)] == ["default_allow", "opted_out"]
 
@@ -332,7 +350,7 @@ def test_configuration_errors_are_reported_and_confirm_nothing(browser):
     link = site_link(new_account(), "outlet")
     with Device(browser, setup="window.warnings = []; console.warn = text => warnings.push(text);") as device:
         device.visit(body, attributes=f'data-link="{link}"')
-        for text in "unknown or essential purpose: sales", "always loads", "another namespace":
+        for text in "unknown or essential purpose: sales", "loads regardless", "another namespace":
             device.wait(f"warnings.join().includes('{text}')")
         device.page.click("#typo")
         device.wait("document.cookie.includes('sales-') && typo.dataset.state === 'none'")

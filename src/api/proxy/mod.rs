@@ -130,7 +130,7 @@ async fn authorize(
     let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
     let id = if is_identified {
         let allowed = check_subjects(decider, (name, rule), original, subjects).await?;
-        // A gate without a lease has no registry in which to look this up.
+        // A gate without a lease has no registry that says which purposes are essential.
         if allowed.reason() == Reason::Essential {
             return Ok(allowed.decision_id);
         }

@@ -1,5 +1,6 @@
 //! The purposes that a website may use through `refrain.js`.
 
+use refrain_base::purpose_tree;
 use refrain_domain::{Namespace, PurposeName, default_purposes};
 
 use super::Pages;
@@ -38,10 +39,11 @@ impl Pages {
         listed.map_or_else(|| parse_all(&TAG_PURPOSES), |names| parse_all(names))
     }
 
-    /// Returns whether an opt-out of the purpose may stop a tag on one of the namespace's sites.
-    pub fn concerns_tags(&self, namespace: &str, purpose: &PurposeName) -> bool {
-        let used = [self.used(namespace), parse_all(&TAG_PURPOSES)].concat();
-        (used.iter()).any(|name| name.is_within(purpose) || purpose.is_within(name))
+    /// Returns the purposes that a tag on one of the namespace's sites may have.
+    pub fn tag_purposes(&self, namespace: &str) -> Vec<PurposeName> {
+        let mut published = self.published(namespace);
+        published.retain(|name| !purpose_tree::is_within(name.as_str(), "marketing"));
+        [published, self.used(namespace), parse_all(&TAG_PURPOSES)].concat()
     }
 
     pub(super) fn check_published(&self) -> Result<(), String> {

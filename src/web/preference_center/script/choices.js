@@ -2,13 +2,12 @@
 
 import { changeEntries } from "./cookie.js";
 import { nextTime, session } from "./decisions.js";
+import { ACTIVATION_MS, HAND_OFF_TIMEOUT_MS } from "./limits.js";
 import { currentName, deniedBy, rules, within } from "./rules.js";
 import { connect, isValidLink, source } from "./source.js";
 import { uploadOptOut } from "./uploads.js";
 
 const PURPOSE = /^(\*|(?=.{1,128}$)[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*){0,7})$/;
-const HAND_OFF_TIMEOUT_MS = 30_000;
-const ACTIVATION_MS = 6_000;
 
 /** Reaches the other tabs of this origin. Tabs of other subdomains poll the cookie. */
 export const tabs = new BroadcastChannel("refrain");
@@ -16,7 +15,9 @@ export const tabs = new BroadcastChannel("refrain");
 export const inFlight = new Set();
 /** @type {Set<string>} The opt-outs that the visitor made during a hand-off. */
 const overtaken = new Set();
-/** @type {(() => void)[]} */
+/** How often the visitor has opted out, in any tab. */
+let optOutCalls = 0;
+/** @type {((value?: unknown) => void)[]} */
 export const waitingForRules = [];
 
 /** Firefox keeps the user activation of the click that opened the page. */
@@ -33,7 +34,7 @@ export const watchActivation = () => {
 
 /** @type {() => Promise<void>} */
 export const untilSettled = async () => {
-  if (!source.isSettled) await new Promise((resolve) => waitingForRules.push(() => resolve(0)));
+  if (!source.isSettled) await new Promise((resolve) => waitingForRules.push(resolve));
 };
 
 /** @type {(purpose: unknown) => boolean} */
@@ -48,6 +49,7 @@ export const isChoosable = (purpose) => {
 
 /** @type {(optOuts: import("./rules.js").Entry[]) => void} */
 export const storeOptOuts = (optOuts) => {
+  optOutCalls++;
   changeEntries((entries) => [...entries, ...optOuts]);
   if (session.handOffs) for (const { purpose } of optOuts) overtaken.add(purpose);
 };
@@ -79,12 +81,14 @@ const handOff = async (purposes) => {
   if (!send) throw new Error("Refrain: set refrain.onOptIn to record a signed-in visitor's opt-in");
   session.handOffs++;
   try {
-    const timeout = new Promise((_, reject) =>
-      setTimeout(reject, HAND_OFF_TIMEOUT_MS, new Error("Refrain: onOptIn timed out")),
-    );
     // With its time, a slow opt-in cannot revoke an opt-out that is made on a later page.
     const expressedAt = new Date(Date.now() - source.skew).toISOString();
-    const response = await Promise.race([timeout, (async () => send(purposes, expressedAt))()]);
+    const response = await Promise.race([
+      send(purposes, expressedAt),
+      new Promise((_, reject) =>
+        setTimeout(reject, HAND_OFF_TIMEOUT_MS, new Error("Refrain: onOptIn timed out")),
+      ),
+    ]);
     if (response instanceof Response && !response.ok) {
       throw new Error(`Refrain: onOptIn failed with status ${response.status}`);
     }
@@ -120,9 +124,6 @@ const recordOptIns = async (purposes, overrideGpc, time) => {
   return ignored;
 };
 
-/** The number of calls that have contained an opt-out. */
-let optOutCalls = 0;
-
 /** @type {(choices: [string, unknown][], overrideGpc: boolean) => Promise<{ignored: string[]}>} */
 const recordChoices = async (choices, overrideGpc) => {
   const { link } = source;
@@ -130,10 +131,8 @@ const recordChoices = async (choices, overrideGpc) => {
   /** @type {(value: boolean) => string[]} */
   const named = (value) => choices.filter((choice) => choice[1] === value).map(([name]) => name);
   // Opt-outs are recorded first, whatever is wrong with the rest of the call.
-  const optOuts = named(false).filter(isWellFormed);
-  if (optOuts.length) optOutCalls++;
+  const upload = recordOptOuts(named(false).filter(isWellFormed));
   const call = optOutCalls;
-  const upload = recordOptOuts(optOuts);
   const time = nextTime();
   await Promise.all([upload, named(true).length && untilSettled()]);
   const invalid = choices.filter(([name, value]) => value !== !!value || !isChoosable(name));

@@ -1,5 +1,6 @@
 // Stores the visitor's choices in a first-party cookie, and deletes the cookies of trackers.
 
+import { MAX_AGE_SECONDS, MAX_COOKIE_LENGTH } from "./limits.js";
 import { currentName, isOptOut, within } from "./rules.js";
 import { settings, warnOnce } from "./settings.js";
 
@@ -7,8 +8,6 @@ import { settings, warnOnce } from "./settings.js";
 
 const COOKIE = "refrain_choices";
 const ENTRY = /^(\*|[a-z][a-z0-9_.]*)-([bgaxic])-(\d+)(?:-(\d+))?$/;
-const MAX_COOKIE_LENGTH = 4_000;
-const MAX_AGE_SECONDS = 400 * 86_400;
 /** The order in which origins take precedence if two entries have the same time. */
 const ORIGINS = "axbgic";
 

@@ -101,6 +101,7 @@ export const storeAccount = () => {
     const used = new Set(names.map(currentName));
     const copies = account.optOuts.filter(([name]) => used.has(name)).map(([, copy]) => copy);
     // A node does not report when an opt-out was last repeated, so it beats any anonymous opt-in.
+    // After a sign-out, however, that opt-in is the next visitor's.
     const kept = withoutConsents(stored).filter(
       (entry) =>
         isOptOut(entry) ||

@@ -22,6 +22,7 @@ import {
   storeSignal,
   withoutConsents,
 } from "./decisions.js";
+import { MAX_FUTURE_MS, POLL_MS, RELOAD_DELAY_MS, RELOAD_TIMEOUT_MS } from "./limits.js";
 import { currentName, optOutsOf, rules } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { connect, isFresh, source } from "./source.js";
@@ -29,11 +30,6 @@ import { started, updateTags } from "./tags.js";
 import { hasUnsaved, uploadPending } from "./uploads.js";
 import { updateVendors } from "./vendors.js";
 
-const POLL_MS = 1_000;
-/** The time that the caller of `choose` has to react before the page reloads. */
-const RELOAD_DELAY_MS = 100;
-const RELOAD_TIMEOUT_MS = 3_000;
-const MAX_FUTURE_MS = 60_000;
 const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-opt-out]";
 
 /** @type {string | undefined} The purposes in the latest `refrain` event. */
@@ -42,15 +38,20 @@ let polled = "";
 let isReloading = false;
 /** @type {string | undefined} The link that the other tabs have. */
 let sharedLink;
+/** When the site provided the current link. */
+let linkedAt = 0;
 
 /** @type {(purpose: string) => boolean} */
 const isDenied = (purpose) => decide(purpose) === false;
 
-/** @type {(purpose: string) => unknown} */
-const mustStop = (purpose) =>
-  (session.isInDoubt && hasConsent(purpose)) ||
-  // A page that starts without a link would run the tag again, unless the cookie has an opt-out.
-  (settings.link === undefined && source.link !== undefined
+/**
+ * Returns whether a reload would stop a tag that must not run. A page that starts without a link
+ * would only run it again, unless the cookie has an opt-out.
+ * @type {(tag: [purpose: string, startedWithLink: string | undefined]) => unknown}
+ */
+const mustStop = ([purpose, link]) =>
+  (session.isInDoubt && settings.link !== undefined && hasConsent(purpose)) ||
+  (link === undefined && source.link !== undefined
     ? optOutsOf(currentEntries(), currentName(purpose)).length
     : isDenied(purpose));
 
@@ -88,9 +89,9 @@ const announce = () => {
 /** Passes a verified link to the other tabs, which may still have the previous account's. */
 const shareLink = () => {
   const { link } = source;
-  if (!source.account || link === sharedLink) return;
+  if (!source.account || session.isInDoubt || link === sharedLink) return;
   sharedLink = link;
-  tabs.postMessage({ link, namespace: rules.namespace });
+  tabs.postMessage({ link, time: linkedAt, namespace: rules.namespace });
 };
 
 const upload = () => uploadPending(session.isInDoubt ? undefined : source.link);
@@ -114,14 +115,29 @@ const update = () => {
 /** @type {(link: string | null | undefined) => void} */
 const switchAccount = (link) => {
   if (link == null) {
-    if ([...started].some(hasConsent)) reload();
+    if ([...started.keys()].some(hasConsent)) reload();
     changeEntries(withoutConsents);
   }
   Object.assign(session, { isInDoubt: false, consents: [] });
   Object.assign(source, { account: undefined, isKnown: false, isSettled: false });
   source.link = link?.split("/").pop();
+  linkedAt = Date.now();
   connect();
   update();
+};
+
+/** @type {(shared: {link: string, time: number, namespace: string}) => void} */
+const adoptLink = ({ link, time, namespace }) => {
+  const isSameNamespace = rules.purposes.size && namespace === rules.namespace;
+  if (source.link === undefined || time <= linkedAt || !isSameNamespace) return;
+  sharedLink = link;
+  if (session.isInDoubt) switchAccount(link);
+  else {
+    // The decisions remain until the link is read, because it is usually the same account's.
+    Object.assign(source, { link, readAt: 0 });
+    connect();
+  }
+  linkedAt = time;
 };
 
 /** @type {(event: MessageEvent) => void} */
@@ -130,12 +146,8 @@ const onTabMessage = ({ data }) => {
   if (data.optOuts) storeOptOuts(data.optOuts);
   if (data.signedOut && source.link !== undefined) switchAccount(null);
   if (data.anonymous && source.link !== undefined) session.isInDoubt = true;
-  if (data.link && source.link !== undefined && data.namespace === rules.namespace) {
-    // The state remains until the new link is read, because it is usually the same account's.
-    source.link = sharedLink = data.link;
-    session.isInDoubt = false;
-    connect();
-  } else update();
+  if (data.link) Promise.allSettled(inFlight).then(() => adoptLink(data));
+  update();
 };
 
 /** Updates the cookie for a new page view. */
@@ -197,10 +209,9 @@ else {
   openCookie();
   listen();
   if (settings.link === undefined) tabs.postMessage({ anonymous: true });
+  switchAccount(settings.link);
   // A page from the history may have the link of an account that has signed out.
   const [navigation] = performance.getEntriesByType("navigation");
-  if (/** @type {PerformanceNavigationTiming} */ (navigation)?.type === "back_forward") {
-    sharedLink = settings.link?.split("/").pop();
-  }
-  switchAccount(settings.link);
+  if (/** @type {PerformanceNavigationTiming} */ (navigation)?.type === "back_forward")
+    linkedAt = 0;
 }

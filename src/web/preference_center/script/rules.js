@@ -1,5 +1,6 @@
 // Evaluates a visitor's choices against the purpose tree, by the same rules as a node.
 
+import { CONSENT_MS } from "./limits.js";
 import { settings } from "./settings.js";
 
 /**
@@ -17,8 +18,6 @@ import { settings } from "./settings.js";
  * @property {boolean} has_text
  * @property {string[]} denied_by
  */
-
-const CONSENT_MS = 365 * 86_400_000;
 
 /** The purpose tree. Until a node has responded, it has only the built-in GPC purposes. */
 export const rules = {

@@ -1,6 +1,13 @@
 // Reads the state that decisions depend on: the registry's defaults for an anonymous visitor, or
 // the account's decisions for a signed-in one.
 
+import {
+  DEFAULTS_REFRESH_MS,
+  DEFAULTS_TRUSTED_MS,
+  HIDDEN_POLL_MS,
+  RETRY_MS,
+  STREAM_TRUSTED_MS,
+} from "./limits.js";
 import { setRules } from "./rules.js";
 import { settings, warnOnce } from "./settings.js";
 
@@ -12,12 +19,6 @@ import { settings, warnOnce } from "./settings.js";
  * @property {[string, import("./rules.js").Entry][]} optOuts The cause of each denied purpose.
  * @property {boolean} hasSignal
  */
-
-const DEFAULTS_REFRESH_MS = 60_000;
-const DEFAULTS_TRUSTED_MS = 120_000;
-const STREAM_TRUSTED_MS = 15_000;
-const HIDDEN_POLL_MS = 30_000;
-const RETRY_MS = 15_000;
 
 export const source = {
   /** @type {string | undefined} The signed part of the site link, if the visitor is signed in. */

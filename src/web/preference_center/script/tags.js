@@ -1,14 +1,12 @@
 // Shows, hides and activates the elements that have a `data-refrain` attribute.
 
 import { allows } from "./decisions.js";
+import { LOAD_TIMEOUT_MS } from "./limits.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { source } from "./source.js";
 
-/** How long an external script may delay the scripts that follow it. */
-const LOAD_TIMEOUT_MS = 10_000;
-
-/** @type {Set<string>} The purposes for which a tag has run. */
-export const started = new Set();
+/** @type {Map<string, string | undefined>} The purposes whose tags have run, and with which link. */
+export const started = new Map();
 /** @type {WeakSet<Element>} */
 const activated = new WeakSet();
 let isRunning = false;
@@ -69,7 +67,7 @@ const activate = (element, purposes) => {
   // The parser may not have reached the end of a script yet.
   if (isScript && (isRunning || document.readyState === "loading")) return;
   activated.add(element);
-  for (const purpose of purposes) started.add(purpose);
+  for (const purpose of purposes) started.set(purpose, source.link);
   try {
     if (isScript) {
       isRunning = true;
@@ -100,7 +98,7 @@ export const updateTags = (isDenied) => {
         ? marked.type.toLowerCase() === "text/plain"
         : "refrainSrc" in marked.dataset;
     if (marked.matches(isTag ? "[srcset]" : "script, link, [src], [srcset]")) {
-      warnOnce('a marked tag always loads; use only type="text/plain" or data-refrain-src');
+      warnOnce('a marked element loads regardless; use only type="text/plain" or data-refrain-src');
     }
     if (!isTag) continue;
     if (!activated.has(marked)) {

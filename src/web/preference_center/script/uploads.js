@@ -1,6 +1,13 @@
 // Records the browser's opt-outs for the signed-in account.
 
 import { changeEntries, readEntries } from "./cookie.js";
+import {
+  MAX_QUEUED,
+  MAX_QUEUED_MS,
+  MAX_UPLOAD_PURPOSES,
+  UPLOAD_RETRY_MS,
+  UPLOAD_TIMEOUT_MS,
+} from "./limits.js";
 import { settings, warnOnce } from "./settings.js";
 import { isValidLink, source } from "./source.js";
 
@@ -11,11 +18,6 @@ import { isValidLink, source } from "./source.js";
  */
 
 const QUEUE_KEY = "refrain_uploads";
-const MAX_QUEUED = 32;
-const MAX_QUEUED_MS = 30 * 86_400_000;
-const MAX_UPLOAD_PURPOSES = 64;
-const UPLOAD_TIMEOUT_MS = 15_000;
-const UPLOAD_RETRY_MS = 5_000;
 
 /** @type {Upload[] | undefined} The queue, if the browser has no local storage. */
 let queueInMemory;
