@@ -240,7 +240,9 @@ impl Api {
             }
             Auth::Header(name) => (*name, self.key()?),
             Auth::Aws { region, source } => {
-                let credentials = source.credentials(self, region).await?;
+                let credentials = source
+                    .credentials(|file| self.secret(file), || self.key(), region)
+                    .await?;
                 return sigv4::sign(request, region, &credentials, now());
             }
         };

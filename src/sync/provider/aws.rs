@@ -1,6 +1,9 @@
 //! AWS credentials, which are obtained anew for each request so that they can be renewed.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use anyhow::{Context as _, Result, anyhow};
 use object_store::{
@@ -8,8 +11,6 @@ use object_store::{
     aws::{AmazonS3Builder, AwsCredential, AwsCredentialProvider},
 };
 use tokio::sync::OnceCell;
-
-use super::api::Api;
 
 #[derive(Clone)]
 pub enum Source {
@@ -24,18 +25,24 @@ pub enum Source {
 }
 
 impl Source {
-    pub async fn credentials(&self, api: &Api, region: &str) -> Result<Arc<AwsCredential>> {
+    /// Returns the current credentials. `secret` reads a file, and `key` the secret access key.
+    pub async fn credentials(
+        &self,
+        secret: impl Fn(&Path) -> Result<String>,
+        key: impl Fn() -> Result<String>,
+        region: &str,
+    ) -> Result<Arc<AwsCredential>> {
         match self {
             Self::Files {
                 key_id,
                 key_id_file,
                 session_token_file,
             } => {
-                let read = |file: &Option<PathBuf>| file.as_ref().map(|file| api.secret(file));
+                let read = |file: &Option<PathBuf>| file.as_deref().map(&secret);
                 let key_id = read(key_id_file).transpose()?.or(key_id.clone());
                 Ok(Arc::new(AwsCredential {
                     key_id: key_id.context("`access_key_id` is required")?,
-                    secret_key: api.key()?,
+                    secret_key: key()?,
                     token: read(session_token_file).transpose()?,
                 }))
             }
