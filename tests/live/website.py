@@ -1,6 +1,7 @@
 """A website with a stand-in tracker, for the tests of `refrain.js`. It listens on the socket passed as standard input.
 
-Set TEST_FIREFOX to the path of a Firefox executable to use it instead of Chromium.
+Set TEST_FIREFOX to the path of a Firefox executable to use it instead of Chromium. Firefox ESR 153 works with
+Playwright 1.57, but lacks a command that the latest version needs.
 """
 
 import collections
@@ -136,7 +137,8 @@ class Device:
 
     def __exit__(self, failure, *_):
         self.context.close()
-        assert failure or not self.errors, self.errors
+        # Firefox also reports each failed connection to the node.
+        assert failure or all(URL in error for error in self.errors), self.errors
 
     def new_tab(self):
         page = self.context.new_page()
@@ -224,11 +226,11 @@ class Device:
 
 
 @contextlib.contextmanager
-def launch(**firefox_preferences):
+def launch():
     if "TEST_FIREFOX" not in os.environ:
         with chromium() as browser:
             yield browser
         return
-    options = {"executable_path": os.environ["TEST_FIREFOX"], "firefox_user_prefs": firefox_preferences}
-    with sync_playwright() as playwright, playwright.firefox.launch(channel="moz-firefox", **options) as browser:
+    options = {"executable_path": os.environ["TEST_FIREFOX"], "channel": "moz-firefox"}
+    with sync_playwright() as playwright, playwright.firefox.launch(**options) as browser:
         yield browser

@@ -13,23 +13,6 @@ let isRunning = false;
 /** @type {TrustedTypePolicy | undefined} */
 let policy;
 
-/** @type {(script: HTMLScriptElement, url: string | undefined, text: string) => void} */
-const setSource = (script, url, text) => {
-  try {
-    if (url) script.src = policy?.createScriptURL(url) ?? url;
-    else script.text = policy?.createScript(text) ?? text;
-  } catch (error) {
-    // The page requires Trusted Types.
-    if (policy || !window.trustedTypes) throw error;
-    const unchanged = (/** @type {string} */ value) => value;
-    policy = window.trustedTypes.createPolicy("refrain", {
-      createScript: unchanged,
-      createScriptURL: unchanged,
-    });
-    setSource(script, url, text);
-  }
-};
-
 /**
  * Runs a marked script, and returns whether later scripts must wait for it to load.
  * @type {(marked: HTMLScriptElement) => boolean}
@@ -45,7 +28,11 @@ const runScript = (marked) => {
   const url = marked.src || refrainSrc || dataSrc;
   script.nonce = marked.nonce;
   if (type) script.type = type;
-  setSource(script, url, marked.text);
+  const unchanged = (/** @type {string} */ value) => value;
+  const rules = { createScript: unchanged, createScriptURL: unchanged };
+  policy ??= window.trustedTypes?.createPolicy("refrain", rules) ?? rules;
+  if (url) script.src = policy.createScriptURL(url);
+  else script.text = policy.createScript(marked.text);
   const blocks = !!url && !marked.hasAttribute("async");
   if (blocks) {
     new Promise((resolve) => {
