@@ -156,12 +156,13 @@ def new_consent_text_ends_anonymous_consent(browser):
         tag = device.tag("advertising.contextual")
         device.visit(tag)
         device.running()
-        device.choose({"advertising.contextual": True})
+        device.choose({"*": False, "advertising.contextual": True})
         device.wait("window.ran")
         definition = {"default_deny": True, "essential": False, "consent_text": "v2"}
         call("PUT", "/admin/v1/purposes/advertising.contextual", definition)
         device.visit(tag)
         assert device.running() == []
+        assert "-i-" not in device.cookies()["refrain_choices"], "backends would still honor the opt-in"
 
 
 with launch() as instance:

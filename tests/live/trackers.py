@@ -140,7 +140,7 @@ def test_banner_choices_need_a_user_action(browser):
         device.running()
         assert "sales" in device.choose({"analytics": False, "sales": False})
         device.expect_running([])
-        device.choose({"profiling": True})
+        device.click("refrain.choose(new Map([['profiling', true]]))")
         device.expect_running(["profiling"])
 
 
@@ -336,11 +336,33 @@ def test_old_tab_follows_the_account_that_signed_in_last(browser):
         device.wait("refrain.allows('profiling')")
         device.visit("", second, page=device.new_tab())
         device.wait("!refrain.allows('profiling') && refrain.allows('sale')")
-        # A tab that reads its older link late must not pass it on.
-        late = {"link": site_link(first).split("/")[-1], "time": 1, "namespace": "default"}
-        device.page.evaluate("message => new BroadcastChannel('refrain').postMessage(message)", late)
         device.click("refrain.optOut('sale')")
         assert [reason(account, "sale") for account in (first, second)] == ["default_allow", "opted_out"]
+
+
+def test_accounts_stay_apart_across_subdomains_and_history(browser):
+    first, second = new_account(), new_account()
+    prefer(first, {"profiling": "in"})
+    shared = 'data-domain="shop.localhost"'
+    with Device(browser) as device:
+        blog = device.new_tab()
+        device.visit("", first, shared, blog, host="blog.shop.localhost")
+        device.wait("refrain.allows('profiling')", blog)
+        cached = {"cache-control": "private, max-age=600"}
+        device.visit(device.tag("profiling"), first, shared, headers=cached, host="www.shop.localhost")
+        device.expect_running(["profiling"])
+        for attributes, purpose in (shared, "sale"), (f'{shared} data-link=""', "sharing"):
+            device.visit("", attributes=attributes, host="www.shop.localhost")
+            device.click(f"refrain.optOut('{purpose}')")
+            device.wait(f"!refrain.allows('profiling') && !refrain.allows('{purpose}')", blog)
+        device.visit("", second, shared, host="www.shop.localhost")
+        until(lambda: reason(second, "sharing") == "opted_out", "the upload")
+        device.page.evaluate("history.go(-3)")
+        device.wait("document.querySelector('[data-refrain=profiling]')")
+        device.expect_running([])
+        device.click("refrain.optOut('analytics', 'personalization')")
+        for purpose in "sale", "sharing", "analytics", "personalization":
+            assert [reason(account, purpose) for account in (first, second)] == ["default_allow", "opted_out"]
 
 
 def test_configuration_errors_are_reported_and_confirm_nothing(browser):
@@ -349,8 +371,8 @@ def test_configuration_errors_are_reported_and_confirm_nothing(browser):
     call("PUT", "/admin/v1/namespaces/outlet", {})
     link = site_link(new_account(), "outlet")
     with Device(browser, setup="window.warnings = []; console.warn = text => warnings.push(text);") as device:
-        device.visit(body, attributes=f'data-link="{link}"')
-        for text in "unknown or essential purpose: sales", "loads regardless", "another namespace":
+        device.visit(body, attributes=f'data-link="{link}" data-cookies="_fbp"')
+        for text in "JSON: _fbp", "unknown or essential purpose: sales", "loads regardless", "another namespace":
             device.wait(f"warnings.join().includes('{text}')")
         device.page.click("#typo")
         device.wait("document.cookie.includes('sales-') && typo.dataset.state === 'none'")

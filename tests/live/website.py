@@ -68,7 +68,7 @@ class Site(BaseHTTPRequestHandler):
         elif url.path in pages:
             headers, body = pages[url.path]
         self.send_response(200)
-        for name, value in {**headers, "cache-control": "no-store"}.items():
+        for name, value in {"cache-control": "no-store", **headers}.items():
             self.send_header(name, value)
         self.end_headers()
         with contextlib.suppress(ConnectionError):
@@ -153,7 +153,9 @@ class Device:
         url = self.url(purposes.split()[0])
         return f'<script type="text/plain" data-refrain="{purposes}" nonce="n" src="{url}"></script>'
 
-    def visit(self, body=None, account=None, attributes="", page=None, headers=None, script=None, lang="en"):
+    def visit(
+        self, body=None, account=None, attributes="", page=None, headers=None, script=None, lang="en", host="127.0.0.1"
+    ):
         """Opens a page, by default with a tracker for `sale` and one for `analytics`."""
         body = self.tag("sale sharing") + self.tag("analytics") if body is None else body
         link = f'data-link="{site_link(account)}"' if account else ""
@@ -165,7 +167,7 @@ class Device:
             <button data-refrain-opt-out></button><p data-refrain-status></p>{body}</main>
             <script nonce="n" type="text/plain" data-refrain="service">window.isDone = true</script>"""
         pages[path] = {"content-type": "text/html", **(headers or {})}, html.encode()
-        (page or self.page).goto(SITE + path)
+        (page or self.page).goto(SITE.replace("127.0.0.1", host) + path)
 
     def sign_out_on_server(self, page):
         """Removes the site link from a page, as its next load will show."""

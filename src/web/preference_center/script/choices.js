@@ -60,7 +60,7 @@ export const storeOptOuts = (optOuts) => {
  */
 export const recordOptOuts = async (purposes) => {
   if (!purposes.length) return;
-  const { link } = source;
+  const link = session.isInDoubt ? undefined : source.link;
   const time = nextTime();
   const origin = isValidLink(link ?? "") ? "a" : "b";
   const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));
@@ -78,7 +78,7 @@ export const recordOptOuts = async (purposes) => {
 const handOff = async (purposes) => {
   const { link } = source;
   const send = window.refrain?.onOptIn;
-  if (!send) throw new Error("Refrain: set refrain.onOptIn to record a signed-in visitor's opt-in");
+  if (!send) throw new Error("Refrain: set refrain.onOptIn to record an opt-in");
   session.handOffs++;
   try {
     // With its time, a slow opt-in cannot revoke an opt-out that is made on a later page.
@@ -143,14 +143,17 @@ const recordChoices = async (choices, overrideGpc) => {
   if (!named(true).length) return { ignored: [] };
   if (!isUserAction) throw new Error("Refrain: an opt-in must result from a click or a key press");
   if (call !== optOutCalls || link !== source.link) {
-    throw new Error("Refrain: the visitor has opted out, or signed in or out, since this opt-in");
+    throw new Error("Refrain: the opt-in is outdated");
   }
   return { ignored: await recordOptIns(named(true), overrideGpc, time) };
 };
 
 /** @type {RefrainApi["choose"]} */
 export const choose = async (choices, { overrideGpc = false } = {}) => {
-  const call = recordChoices(Object.entries(choices), overrideGpc);
+  const call = recordChoices(
+    choices instanceof Map ? [...choices] : Object.entries(choices),
+    overrideGpc,
+  );
   inFlight.add(call);
   try {
     return await call;

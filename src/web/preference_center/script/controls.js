@@ -49,7 +49,7 @@ const statusOf = (purposes) => {
 const stateOf = (attribute) => {
   const purposes = purposesOrSignal(attribute);
   if (purposes.every(isChoosable)) return statusOf(purposes);
-  warnOnce(`a control has an unknown or essential purpose: ${purposes}`);
+  warnOnce(`unknown or essential purpose: ${purposes}`);
   return "none";
 };
 
@@ -91,7 +91,7 @@ export const onFormMessage = async ({ origin, data, source: frame }) => {
   if (origin !== settings.base.origin || !Array.isArray(data?.refrainForm)) return;
   if (data.namespace !== rules.namespace) {
     // Without a reply, the form asks for an address.
-    if (source.isSettled) warnOnce("the form is for another namespace, so it stops no tags");
+    if (source.isSettled) warnOnce("the form is for another namespace");
     return;
   }
   if (data.optOut) await optOutOf(data.refrainForm).catch((error) => warnOnce(`${error}`));

@@ -25,7 +25,7 @@ export const allCookies = () => {
 };
 
 /** @type {(name: string) => string[]} */
-const cookieValues = (name) =>
+export const cookieValues = (name) =>
   allCookies()
     .split("; ")
     .filter((pair) => pair.startsWith(`${name}=`))
@@ -33,14 +33,20 @@ const cookieValues = (name) =>
 
 /**
  * Sets or deletes a cookie, and returns whether the browser now has that value.
- * @type {(name: string, value: string, domain?: string, path?: string) => boolean}
+ * @type {(name: string, value: string, domain?: string, path?: string, age?: number) => boolean}
  */
-const setCookie = (name, value, domain = settings.domain, path = "/") => {
+export const setCookie = (
+  name,
+  value,
+  domain = settings.domain,
+  path = "/",
+  age = MAX_AGE_SECONDS,
+) => {
   const secure = location.protocol === "https:" ? "; secure" : "";
   const scope = `path=${path}${domain ? `; domain=${domain}` : ""}; samesite=lax${secure}`;
   try {
     // biome-ignore lint/suspicious/noDocumentCookie: the Cookie Store API is asynchronous
-    document.cookie = `${name}=${value}; max-age=${value ? MAX_AGE_SECONDS : 0}; ${scope}`;
+    document.cookie = `${name}=${value}; max-age=${value ? age : 0}; ${scope}`;
   } catch {
     return false;
   }
@@ -96,7 +102,7 @@ export const readEntries = () => normalize(unstored ?? cookieValues(COOKIE).flat
 /** @type {(entries: Entry[]) => void} */
 const useMemory = (entries) => {
   unstored = entries;
-  warnOnce("cannot store a cookie, so anonymous visitors are denied by default");
+  warnOnce("cannot store a cookie");
 };
 
 /**
@@ -144,7 +150,7 @@ export const deleteCookies = (pattern) => {
     const matches = pattern.endsWith("*")
       ? name.startsWith(pattern.slice(0, -1))
       : name === pattern;
-    if (!name || !matches || name === COOKIE) continue;
+    if (!name || !matches || name.startsWith("refrain_")) continue;
     for (const domain of domains) {
       // Stop before the public suffix, for which Firefox logs an error.
       if (cookieValues(name).length) for (const path of paths) setCookie(name, "", domain, path);

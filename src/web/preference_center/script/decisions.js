@@ -1,7 +1,15 @@
 // Combines the cookie, the browser's signal and the node's state into decisions.
 
 import { changeEntries, normalize, readEntries, unstored } from "./cookie.js";
-import { allowsAnonymous, currentName, isOptOut, optOutsOf, rules, within } from "./rules.js";
+import {
+  allowsAnonymous,
+  currentName,
+  isObsolete,
+  isOptOut,
+  optOutsOf,
+  rules,
+  within,
+} from "./rules.js";
 import { warnOnce } from "./settings.js";
 import { isFresh, source } from "./source.js";
 
@@ -43,7 +51,7 @@ export const decide = (purpose, entries = currentEntries()) => {
   if (!source.isKnown) return;
   const rule = rules.purposes.get(name);
   if (rule?.allow === undefined && !source.account?.allowed.includes(name)) {
-    return void warnOnce(`the purpose "${purpose}" is unknown or not published, so it is denied`);
+    return void warnOnce(`unknown or unpublished purpose: ${purpose}`);
   }
   if (source.account) return source.account.allowed.includes(name);
   return rule && allowsAnonymous(entries, name, rule, !!rule.allow && !unstored);
@@ -65,6 +73,10 @@ export const allows = (purpose) => {
   session.used.add(purpose);
   return isGranted(purpose) && isFresh();
 };
+
+/** Backends cannot tell that an opt-in has ended, so it must leave the cookie. */
+export const removeEndedOptIns = () =>
+  changeEntries((entries) => entries.filter((entry) => !isObsolete(entries, entry)));
 
 /** Stores the browser's signal for each purpose that it does not cover yet. */
 export const storeSignal = () => {

@@ -4,9 +4,9 @@ declare const TEXTS: Record<string, string>;
 /** The API of `window.refrain`. */
 interface RefrainApi {
   allows(purpose: string): boolean;
-  optOut(purpose?: string | string[]): Promise<void>;
+  optOut(...purposes: (string | string[])[]): Promise<void>;
   choose(
-    choices: Record<string, boolean>,
+    choices: Record<string, boolean> | Map<string, boolean>,
     options?: { overrideGpc?: boolean },
   ): Promise<{ ignored: string[] }>;
   setLink(link: string | null): void;

@@ -4,6 +4,7 @@ export const HAND_OFF_TIMEOUT_MS = 30_000;
 export const ACTIVATION_MS = 6_000;
 export const MAX_COOKIE_LENGTH = 4_000;
 export const MAX_AGE_SECONDS = 400 * 86_400;
+export const LINK_AGE_SECONDS = 86_400;
 export const POLL_MS = 1_000;
 /** The time that the caller of `choose` has to react before the page reloads. */
 export const RELOAD_DELAY_MS = 100;

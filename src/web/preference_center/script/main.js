@@ -17,12 +17,14 @@ import {
   decide,
   hasConsent,
   isGranted,
+  removeEndedOptIns,
   session,
   storeAccount,
   storeSignal,
   withoutConsents,
 } from "./decisions.js";
 import { MAX_FUTURE_MS, POLL_MS, RELOAD_DELAY_MS, RELOAD_TIMEOUT_MS } from "./limits.js";
+import { followLatestLink, isLatestLink, useLink } from "./link.js";
 import { currentName, optOutsOf, rules } from "./rules.js";
 import { settings, warnOnce, words } from "./settings.js";
 import { connect, isFresh, source } from "./source.js";
@@ -36,10 +38,6 @@ const WATCHED = "script, [data-refrain], [data-refrain-status], [data-refrain-op
 let announced;
 let polled = "";
 let isReloading = false;
-/** @type {string | undefined} The link that the other tabs have. */
-let sharedLink;
-/** When the site provided the current link. */
-let linkedAt = 0;
 
 /** @type {(purpose: string) => boolean} */
 const isDenied = (purpose) => decide(purpose) === false;
@@ -50,7 +48,7 @@ const isDenied = (purpose) => decide(purpose) === false;
  * @type {(tag: [purpose: string, startedWithLink: string | undefined]) => unknown}
  */
 const mustStop = ([purpose, link]) =>
-  (session.isInDoubt && settings.link !== undefined && hasConsent(purpose)) ||
+  (session.isInDoubt && settings.link && hasConsent(purpose)) ||
   (link === undefined && source.link !== undefined
     ? optOutsOf(currentEntries(), currentName(purpose)).length
     : isDenied(purpose));
@@ -86,17 +84,11 @@ const announce = () => {
   document.dispatchEvent(new CustomEvent("refrain", { detail: { allowed } }));
 };
 
-/** Passes a verified link to the other tabs, which may still have the previous account's. */
-const shareLink = () => {
-  const { link } = source;
-  if (!source.account || session.isInDoubt || link === sharedLink) return;
-  sharedLink = link;
-  tabs.postMessage({ link, time: linkedAt, namespace: rules.namespace });
-};
-
-const upload = () => uploadPending(session.isInDoubt ? undefined : source.link);
+const upload = () => uploadPending(isLatestLink() ? source.link : undefined);
 
 const update = () => {
+  followLatestLink();
+  removeEndedOptIns();
   storeSignal();
   storeAccount();
   if (source.isSettled) for (const resume of waitingForRules.splice(0)) resume();
@@ -107,37 +99,18 @@ const update = () => {
   storeAccount();
   updateControls();
   announce();
-  shareLink();
   upload();
   if ([...started].some(mustStop)) reload();
 };
 
-/** @type {(link: string | null | undefined) => void} */
-const switchAccount = (link) => {
+/** @type {(link: string | null | undefined, isFromHistory?: boolean) => void} */
+const switchAccount = (link, isFromHistory) => {
   if (link == null) {
     if ([...started.keys()].some(hasConsent)) reload();
     changeEntries(withoutConsents);
   }
-  Object.assign(session, { isInDoubt: false, consents: [] });
-  Object.assign(source, { account: undefined, isKnown: false, isSettled: false });
-  source.link = link?.split("/").pop();
-  linkedAt = Date.now();
-  connect();
+  useLink(link?.split("/").pop(), isFromHistory);
   update();
-};
-
-/** @type {(shared: {link: string, time: number, namespace: string}) => void} */
-const adoptLink = ({ link, time, namespace }) => {
-  const isSameNamespace = rules.purposes.size && namespace === rules.namespace;
-  if (source.link === undefined || time <= linkedAt || !isSameNamespace) return;
-  sharedLink = link;
-  if (session.isInDoubt) switchAccount(link);
-  else {
-    // The decisions remain until the link is read, because it is usually the same account's.
-    Object.assign(source, { link, readAt: 0 });
-    connect();
-  }
-  linkedAt = time;
 };
 
 /** @type {(event: MessageEvent) => void} */
@@ -145,8 +118,6 @@ const onTabMessage = ({ data }) => {
   // The other tab's write may have been lost to a concurrent one, or cookies may be blocked.
   if (data.optOuts) storeOptOuts(data.optOuts);
   if (data.signedOut && source.link !== undefined) switchAccount(null);
-  if (data.anonymous && source.link !== undefined) session.isInDoubt = true;
-  if (data.link) Promise.allSettled(inFlight).then(() => adoptLink(data));
   update();
 };
 
@@ -200,7 +171,7 @@ else {
   window.refrain = {
     allows,
     choose,
-    optOut: (purpose = "*") => optOutOf([purpose].flat()),
+    optOut: (purpose = "*", ...more) => optOutOf([purpose, ...more].flat()),
     setLink: (link) => {
       if (link == null) tabs.postMessage({ signedOut: true });
       switchAccount(link);
@@ -208,10 +179,8 @@ else {
   };
   openCookie();
   listen();
-  if (settings.link === undefined) tabs.postMessage({ anonymous: true });
-  switchAccount(settings.link);
-  // A page from the history may have the link of an account that has signed out.
-  const [navigation] = performance.getEntriesByType("navigation");
-  if (/** @type {PerformanceNavigationTiming} */ (navigation)?.type === "back_forward")
-    linkedAt = 0;
+  const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (
+    performance.getEntriesByType("navigation")
+  );
+  switchAccount(settings.link, navigation?.type === "back_forward");
 }

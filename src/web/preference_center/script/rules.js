@@ -88,6 +88,15 @@ const directDenials = (entries, purpose) =>
   );
 
 /**
+ * Returns whether an entry is an opt-in that has ended, and no longer revokes an opt-out.
+ * @type {(entries: Entry[], entry: Entry) => boolean}
+ */
+export const isObsolete = (entries, entry) =>
+  !isOptOut(entry) &&
+  !isConsent(entry, entry.purpose) &&
+  directDenials(entries, entry.purpose).some(isOptOut);
+
+/**
  * Like `directDenials`, but also follows `also_denied_by`.
  * @type {(entries: Entry[], purpose: string) => Entry[]}
  */

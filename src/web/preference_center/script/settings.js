@@ -5,6 +5,24 @@ const { dataset, src, nonce } = /** @type {HTMLScriptElement} */ (document.curre
 /** @type {(text: string | undefined) => string[]} */
 export const words = (text) => text?.match(/[^\s,]+/g) ?? [];
 
+const warnings = new Set();
+
+/** @type {(message: string) => void} */
+export const warnOnce = (message) => {
+  if (!warnings.has(message)) console.warn(`Refrain: ${message}`);
+  warnings.add(message);
+};
+
+/** @type {(json: string | undefined) => Record<string, string>} */
+const parse = (json) => {
+  try {
+    return JSON.parse(json || "{}");
+  } catch {
+    if (json !== "off") warnOnce(`invalid JSON: ${json}`);
+    return {};
+  }
+};
+
 const advertising = "advertising.targeted sale sharing";
 
 export const settings = {
@@ -17,7 +35,7 @@ export const settings = {
   reload: dataset.reload !== "false",
   nonce,
   /** @type {Record<string, string>} The trackers' cookie names by purpose. */
-  cookies: JSON.parse(dataset.cookies || "{}"),
+  cookies: parse(dataset.cookies),
   consentMode: dataset.consentMode,
   /** @type {Record<string, string>} The purposes that each vendor's consent type requires. */
   consentTypes: {
@@ -27,14 +45,6 @@ export const settings = {
     analytics_storage: "analytics",
     personalization_storage: "personalization",
     meta: advertising,
-    ...(dataset.consentMode !== "off" && JSON.parse(dataset.consentMode || "{}")),
+    ...parse(dataset.consentMode),
   },
-};
-
-const warnings = new Set();
-
-/** @type {(message: string) => void} */
-export const warnOnce = (message) => {
-  if (!warnings.has(message)) console.warn(`Refrain: ${message}`);
-  warnings.add(message);
 };

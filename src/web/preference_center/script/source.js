@@ -75,7 +75,7 @@ const loadDefaults = async (started) => {
     if (started === generation) setRules(json);
     isKnown = true;
   } catch (error) {
-    warnOnce(`cannot load ${url}, so all purposes are denied: ${error}`);
+    warnOnce(`cannot load ${url}: ${error}`);
   }
   if (started !== generation) return;
   schedule(isKnown ? DEFAULTS_REFRESH_MS : RETRY_MS, connect);
@@ -106,7 +106,10 @@ const followAccount = (link) => {
     // Browsers allow only six HTTP/1.1 connections per host, so background tabs poll.
     if (document.hidden) schedule(HIDDEN_POLL_MS, connect);
     if (document.hidden || expired) events.close();
-    if (expired) clearTimeout(timer);
+    if (expired) {
+      clearTimeout(timer);
+      warnOnce("the site link has expired");
+    }
     if (!now && !allowed.length) return settle(false);
     if (rest.rules) setRules(rest.rules);
     // The node read its clock during the request. Assume the smallest skew that explains its time.
@@ -138,7 +141,7 @@ export const connect = () => {
   if (source.link === undefined) loadDefaults(generation);
   else if (isValidLink(source.link)) followAccount(source.link);
   else {
-    warnOnce("the site link is invalid, so all purposes are denied");
+    warnOnce("the site link is invalid");
     settle(false);
   }
 };

@@ -75,7 +75,7 @@ const postDated = async (link, optOuts) => {
     const response = await post(link, [...fields, ["now", `${Date.now()}`]]);
     const { ignored, detail } = await response.json();
     if (!ignored) throw new Error(detail);
-    if (ignored.length) warnOnce(`cannot opt out of unknown or essential purposes: ${ignored}`);
+    if (ignored.length) warnOnce(`unknown or essential purpose: ${ignored}`);
   }
 };
 
@@ -150,6 +150,6 @@ export const uploadPending = async (link) => {
   retryAt = -1;
   const failure = (await Promise.allSettled(work)).find((result) => result.status === "rejected");
   retryAt = failure ? Date.now() : 0;
-  if (failure) warnOnce(`cannot record an opt-out for the account yet: ${failure.reason}`);
+  if (failure) warnOnce(`cannot record an opt-out yet: ${failure.reason}`);
   source.onChange();
 };
