@@ -111,7 +111,8 @@ def test_control_stops_all_tabs_and_deletes_cookies(browser):
 
 def test_form_stops_tags_before_it_asks_for_an_address(browser):
     with Device(browser) as device:
-        device.visit(device.tag("sale") + FORM)
+        # The script and the form may come from different hosts.
+        device.visit(device.tag("sale") + FORM, script=URL.replace("127.0.0.1", "localhost") + "/u/refrain.js")
         device.expect_running(["sale"])
         form = device.page.frame_locator("iframe")
         expect(form.get_by_label("Email address")).to_be_hidden()
@@ -351,6 +352,7 @@ def test_accounts_stay_apart_across_subdomains_and_history(browser):
         cached = {"cache-control": "private, max-age=600"}
         device.visit(device.tag("profiling"), first, shared, headers=cached, host="www.shop.localhost")
         device.expect_running(["profiling"])
+        cached_url = device.page.url
         for attributes, purpose in (shared, "sale"), (f'{shared} data-link=""', "sharing"):
             device.visit("", attributes=attributes, host="www.shop.localhost")
             device.click(f"refrain.optOut('{purpose}')")
@@ -360,9 +362,33 @@ def test_accounts_stay_apart_across_subdomains_and_history(browser):
         device.page.evaluate("history.go(-3)")
         device.wait("document.querySelector('[data-refrain=profiling]')")
         device.expect_running([])
+        # Firefox does not tell a page that it came from the cache.
+        if browser.browser_type.name == "chromium":
+            device.visit("", second, shared, host="www.shop.localhost")
+            device.running()
+            device.page.goto(cached_url)
+            device.expect_running([])
         device.click("refrain.optOut('analytics', 'personalization')")
         for purpose in "sale", "sharing", "analytics", "personalization":
             assert [reason(account, purpose) for account in (first, second)] == ["default_allow", "opted_out"]
+
+
+def test_pages_without_a_link_neither_loop_nor_divert_an_opt_out(browser):
+    account = new_account()
+    prefer(account, {"profiling": "in"})
+    with Device(browser) as device:
+        device.visit("")
+        widget = f'<iframe title="Widget" src="{device.page.url}"></iframe>'
+        device.visit(device.tag("profiling") + widget, account)
+        device.wait("frames[0].isDone")
+        assert "refrain_link" in device.cookies()
+        device.expect_running(["profiling"])
+        device.visit("", account)
+        device.wait("refrain.allows('profiling')")
+        device.visit("", page=device.new_tab())
+        device.wait("!refrain.allows('profiling')")
+        device.click("refrain.optOut('sale')")
+        assert reason(account, "sale") == "opted_out"
 
 
 def test_configuration_errors_are_reported_and_confirm_nothing(browser):
@@ -477,7 +503,8 @@ def test_nothing_runs_without_script_or_valid_link(browser):
     with Device(browser) as device:
         device.visit(script="/missing.js")
         device.expect_requests([])
-        device.visit(attributes='data-link=""')
+        device.visit(device.tag("sale") + "<script>refrain.setLink(undefined)</script>", attributes='data-link=""')
+        device.expect_requests([])
         assert "invalid" in device.click("refrain.optOut('sale')")
         device.expect_requests([])
         device.visit(**COPY)

@@ -60,7 +60,7 @@ export const storeOptOuts = (optOuts) => {
  */
 export const recordOptOuts = async (purposes) => {
   if (!purposes.length) return;
-  const link = session.isInDoubt ? undefined : source.link;
+  const { link } = source;
   const time = nextTime();
   const origin = isValidLink(link ?? "") ? "a" : "b";
   const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));

@@ -88,12 +88,16 @@ export const onClick = async (event) => {
  * @type {(event: MessageEvent) => Promise<void>}
  */
 export const onFormMessage = async ({ origin, data, source: frame }) => {
-  if (origin !== settings.base.origin || !Array.isArray(data?.refrainForm)) return;
+  if (!Array.isArray(data?.refrainForm)) return;
+  const isForm = (/** @type {HTMLIFrameElement} */ { src, contentWindow }) =>
+    contentWindow === frame && src.includes("/u/form/");
+  if (origin !== settings.base.origin && ![...document.querySelectorAll("iframe")].some(isForm))
+    return;
   if (data.namespace !== rules.namespace) {
     // Without a reply, the form asks for an address.
     if (source.isSettled) warnOnce("the form is for another namespace");
     return;
   }
   if (data.optOut) await optOutOf(data.refrainForm).catch((error) => warnOnce(`${error}`));
-  frame?.postMessage({ refrainStatus: statusOf(data.refrainForm) }, { targetOrigin: origin });
+  frame?.postMessage({ refrainStatus: statusOf(data.refrainForm) }, { targetOrigin: "*" });
 };

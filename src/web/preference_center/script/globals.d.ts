@@ -9,7 +9,7 @@ interface RefrainApi {
     choices: Record<string, boolean> | Map<string, boolean>,
     options?: { overrideGpc?: boolean },
   ): Promise<{ ignored: string[] }>;
-  setLink(link: string | null): void;
+  setLink(link?: string | null): void;
   onOptIn?: (purposes: string[], expressedAt: string) => unknown;
 }
 
@@ -23,6 +23,10 @@ interface Window {
   dataLayer?: unknown[];
   fbq?: ((...command: string[]) => void) & { callMethod?: unknown; queue?: unknown[] };
   trustedTypes?: { createPolicy(name: string, rules: TrustedTypePolicy): TrustedTypePolicy };
+}
+
+interface PerformanceNavigationTiming {
+  readonly deliveryType?: string;
 }
 
 interface Navigator {

@@ -29,13 +29,15 @@ const forgetAccount = (isInDoubt) => {
 };
 
 /**
- * Starts to use a link from the site. A page from the history may have an earlier account's.
- * @type {(link: string | undefined, isFromHistory?: boolean) => void}
+ * Starts to use a link from the site. A cached page may have an earlier account's.
+ * @type {(link: string | undefined, isCached?: boolean) => void}
  */
-export const useLink = (link, isFromHistory) => {
-  forgetAccount(!!(isFromHistory && link && !unstored));
+export const useLink = (link, isCached) => {
+  forgetAccount(!!(isCached && link && !unstored));
   source.link = link;
-  if (!isFromHistory) writeLink(link && isValidLink(link) ? link : "");
+  const latest = link && isValidLink(link) ? link : "";
+  // A frame without a link does not mean that the visitor has signed out.
+  if (!isCached && (latest || window === top)) writeLink(latest);
   connect();
 };
 

@@ -103,13 +103,13 @@ const update = () => {
   if ([...started].some(mustStop)) reload();
 };
 
-/** @type {(link: string | null | undefined, isFromHistory?: boolean) => void} */
-const switchAccount = (link, isFromHistory) => {
+/** @type {(link: string | null | undefined, isCached?: boolean) => void} */
+const switchAccount = (link, isCached) => {
   if (link == null) {
     if ([...started.keys()].some(hasConsent)) reload();
     changeEntries(withoutConsents);
   }
-  useLink(link?.split("/").pop(), isFromHistory);
+  useLink(link?.split("/").pop(), isCached);
   update();
 };
 
@@ -172,8 +172,8 @@ else {
     allows,
     choose,
     optOut: (purpose = "*", ...more) => optOutOf([purpose, ...more].flat()),
-    setLink: (link) => {
-      if (link == null) tabs.postMessage({ signedOut: true });
+    setLink: (link = "") => {
+      if (link === null) tabs.postMessage({ signedOut: true });
       switchAccount(link);
     },
   };
@@ -182,5 +182,8 @@ else {
   const [navigation] = /** @type {PerformanceNavigationTiming[]} */ (
     performance.getEntriesByType("navigation")
   );
-  switchAccount(settings.link, navigation?.type === "back_forward");
+  switchAccount(
+    settings.link,
+    navigation?.type === "back_forward" || navigation?.deliveryType === "cache",
+  );
 }
