@@ -1,5 +1,5 @@
 //! The defaults for anonymous visitors. Every page view may request them, so they come from the
-//! local state, without a ReadIndex check.
+//! local state, without a `ReadIndex` check.
 
 use axum::{
     extract::{Path, rejection::PathRejection},

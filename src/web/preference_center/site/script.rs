@@ -35,7 +35,8 @@ fn texts(pages: &Pages, language: &str) -> Value {
 /// depend on the number of languages.
 pub fn translations(pages: &Pages) -> Value {
     let languages = pages.languages().into_iter();
-    Value::from_iter(languages.map(|language| (language, texts(pages, language))))
+    let by_language = languages.map(|language| (language, texts(pages, language)));
+    by_language.collect()
 }
 
 pub struct Script {
