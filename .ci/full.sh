@@ -1,7 +1,13 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+sections=(cluster connectors upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+
+# Selects the ignored tests, except measurements and tools.
+slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
+
+# The modules of the `processes` suite that run in the `cluster` section.
+cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
 baselines=(50119b6 d311e2d 8638c31e)
@@ -29,6 +35,25 @@ ignored() {
     shift
     cargo test --locked --test "$binary" -- --ignored --test-threads 1 --exact "$@" | tee "$scratch/tests.txt"
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
+}
+
+# Consensus and storage in real time.
+full_cluster() {
+    need python cc disk strace "power cuts"
+    step "slow tests" cargo test --locked --tests --workspace --exclude refrain-domain --exclude refrain-simulation -- \
+        "${slow[@]}" --test-threads 2
+    step "faults" cargo test --locked --test faults -- --test-threads 2
+    step "process tests" cargo test --locked --test processes -- "${cluster_tests[@]}" --test-threads 2
+}
+
+full_connectors() {
+    local tool
+    for tool in python postgres postfix; do require "$tool"; done
+    step "process tests" cargo test --locked --test processes -- sync:: --test-threads 2
+    # The providers' packages pin other versions than the live tests, so they get their own venv.
+    local venv=$target/python-providers
+    pip_install -r tests/providers/requirements.txt
+    step "providers" env REFRAIN_BIN="$target/debug/refrain" "$venv/bin/pytest" -q -rs -p no:cacheprovider tests/providers
 }
 
 # Mixed clusters with each baseline and with the latest release.

@@ -285,7 +285,7 @@ async fn failure_after_partial_import_reports_unknown_outcome() {
 }
 
 #[tokio::test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn import_of_100k_rows_finishes_within_one_minute() {
     let node = Node::start().await;
     let id = request_id();

@@ -20,7 +20,7 @@ impl Drop for Demo {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn demo_links_open_console_and_preference_center() {
     let mut command = Command::new(binary());
     let mut demo = Demo(command.arg("demo").stdout(Stdio::piped()).spawn().unwrap());
@@ -42,7 +42,7 @@ fn demo_links_open_console_and_preference_center() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn provider_demo_suppresses_the_linked_address() {
     let output = Command::new(binary())
         .args(["demo", "--providers"])

@@ -70,13 +70,13 @@ async fn acknowledged_opt_out_survives_killed_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn acknowledged_opt_out_survives_five_killed_leaders() {
     kill_leaders_under_load(5, false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn acknowledged_opt_out_survives_five_silent_leaders() {
     kill_leaders_under_load(5, true).await;
 }

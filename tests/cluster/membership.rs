@@ -53,7 +53,7 @@ fn assert_membership_events(cluster: &Cluster, through: usize, left: &[usize]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn cluster_grows_and_shrinks_without_data_loss() {
     let mut cluster = Cluster::start(3, &[]).await;
     let mut subjects = Vec::new();

@@ -152,7 +152,7 @@ async fn assert_stamp_verification_does_not_leak(node: &Node) {
 }
 
 #[tokio::test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn raw_identifiers_are_never_stored_or_logged() {
     let dir = tempfile::tempdir().unwrap();
     let key = token_key(dir.path());

@@ -27,7 +27,7 @@ async fn writes_survive_killing_all_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn lagging_follower_catches_up_from_snapshot() {
     // Use a low threshold so that a few hundred writes trigger several snapshots and purge the log.
     let mut cluster = Cluster::start(3, &["--snapshot-log-bytes", "65536"]).await;

@@ -49,7 +49,7 @@ fn open(dir: &Path) -> (LogStore, StateMachine) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn store_passes_openraft_conformance_suite() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -47,7 +47,7 @@ async fn writes_continue_when_leader_disk_is_nearly_full() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn nearly_full_disks_reject_writes_but_serve_reads() {
     let nodes = cluster(3).await;
     nodes[0].write(1).await.unwrap();

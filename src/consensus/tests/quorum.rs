@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn removal_without_quorum_fails_and_raises_alarm() {
     let mut nodes = cluster(3).await;
     nodes[0].write(1).await.unwrap();

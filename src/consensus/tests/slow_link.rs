@@ -188,7 +188,7 @@ async fn entries_after_a_snapshot_in_transit_are_not_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn lagging_follower_catches_up_over_slow_link() {
     // At this rate, sending one full replication message takes longer than the heartbeat interval.
     let leader = slow_leader(Arc::new(AtomicU32::new(2 << 20)), 40).await;

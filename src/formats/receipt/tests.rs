@@ -203,7 +203,7 @@ fn bit_flip_in_protobuf_receipt_is_detected() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn bit_flip_in_json_receipt_is_detected() {
     let (_, receipts) = events_with_receipts();
     let document = to_json(&receipts[receipts.len() - 2]).unwrap();

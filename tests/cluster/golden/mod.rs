@@ -82,7 +82,7 @@ async fn all_golden_data_directories_are_readable() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 async fn upgrade_never_allows_previously_denied_checks() {
     for fixture in std::fs::read_dir(archive::root()).unwrap() {
         let fixture = fixture.unwrap().path();

@@ -99,7 +99,7 @@ fn backfill_is_durable_after_last_bundle() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn upper_tile_is_written_after_last_covered_bundle() {
     let bundles = 257;
     let (leader_disk, leader) = new_journal(bundles * WIDTH);
@@ -247,7 +247,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    #[ignore = "slow: .ci/run"]
+    #[ignore = "slow: .ci/run full cluster"]
     fn backfill_survives_crash_at_any_point(steps in prop::collection::vec(step(), 1..20)) {
         let (_, leader) = new_journal(0);
         let disk = MemoryFiles::new();

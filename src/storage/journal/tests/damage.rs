@@ -161,7 +161,7 @@ fn damaged_upper_tile_fails_open() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn damage_beyond_frontier_is_repaired_by_replay() {
     let size = 3 * WIDTH + 100;
     let (pristine, frontier) = prepared(WIDTH + 3, size);

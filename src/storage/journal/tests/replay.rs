@@ -51,7 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    #[ignore = "slow: .ci/run"]
+    #[ignore = "slow: .ci/run full cluster"]
     fn crashes_lose_no_events(steps in prop::collection::vec(step(), 1..14)) {
         let disk = MemoryFiles::new();
         let mut journal = open(&disk, &JournalFrontier::default()).unwrap();

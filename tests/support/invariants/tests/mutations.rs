@@ -14,7 +14,7 @@ proptest! {
     #![proptest_config(cases(150))]
 
     #[test]
-    #[ignore = "slow: .ci/run"]
+    #[ignore = "slow: .ci/run full cluster"]
     fn each_mutation_is_caught(script in script(150), pick in any::<usize>()) {
         let history = run(&script);
         for mutation in &MUTATIONS {
