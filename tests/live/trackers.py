@@ -373,6 +373,27 @@ def test_accounts_stay_apart_across_subdomains_and_history(browser):
             assert [reason(account, purpose) for account in (first, second)] == ["default_allow", "opted_out"]
 
 
+def test_cached_pages_record_nothing_for_the_previous_account(browser):
+    first, second = new_account(), new_account()
+    cached = {"cache-control": "private, max-age=600"}
+    with Device(browser, setup="if (sessionStorage.isDown) window.EventSource = class { close() {} };") as device:
+        device.visit("", headers=cached)
+        home = device.page.url
+        device.visit("", first, headers=cached)
+        device.running()
+        device.page.goto(home)
+        assert "refrain_link" not in device.cookies()
+        device.visit("", second)
+        device.running()
+        device.page.evaluate("sessionStorage.isDown = true; history.go(-2)")
+        device.wait("window.refrain && !window.isDone")
+        device.click("refrain.optOut('sale')")
+        device.page.evaluate("delete sessionStorage.isDown")
+        device.visit("", second)
+        until(lambda: reason(second, "sale") == "opted_out", "the upload")
+        assert reason(first, "sale") == "default_allow"
+
+
 def test_pages_without_a_link_neither_loop_nor_divert_an_opt_out(browser):
     account = new_account()
     prefer(account, {"profiling": "in"})

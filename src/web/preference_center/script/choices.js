@@ -60,7 +60,7 @@ export const storeOptOuts = (optOuts) => {
  */
 export const recordOptOuts = async (purposes) => {
   if (!purposes.length) return;
-  const { link } = source;
+  const link = session.isReplaced ? undefined : source.link;
   const time = nextTime();
   const origin = isValidLink(link ?? "") ? "a" : "b";
   const optOuts = purposes.map((purpose) => ({ purpose, origin, time }));
@@ -78,7 +78,7 @@ export const recordOptOuts = async (purposes) => {
 const handOff = async (purposes) => {
   const { link } = source;
   const send = window.refrain?.onOptIn;
-  if (!send) throw new Error("Refrain: set refrain.onOptIn to record an opt-in");
+  if (!send) throw new Error("Refrain: an opt-in needs refrain.onOptIn");
   session.handOffs++;
   try {
     // With its time, a slow opt-in cannot revoke an opt-out that is made on a later page.
@@ -138,10 +138,10 @@ const recordChoices = async (choices, overrideGpc) => {
   const invalid = choices.filter(([name, value]) => value !== !!value || !isChoosable(name));
   if (invalid.length) {
     const names = invalid.map(([name]) => name);
-    throw new Error(`Refrain: expected true or false for known, non-essential purposes: ${names}`);
+    throw new Error(`Refrain: invalid value, or unknown or essential purpose: ${names}`);
   }
   if (!named(true).length) return { ignored: [] };
-  if (!isUserAction) throw new Error("Refrain: an opt-in must result from a click or a key press");
+  if (!isUserAction) throw new Error("Refrain: an opt-in needs a click or a key press");
   if (call !== optOutCalls || link !== source.link) {
     throw new Error("Refrain: the opt-in is outdated");
   }

@@ -18,6 +18,8 @@ import { isFresh, source } from "./source.js";
 export const session = {
   /** Whether another tab has shown that the visitor may have signed out. */
   isInDoubt: false,
+  /** Whether the visitor has signed in since then, with a link that this page has not adopted. */
+  isReplaced: false,
   /** The number of opt-ins that the site's backend is recording. */
   handOffs: 0,
   /** @type {Entry[]} The account's consents. */

@@ -54,4 +54,5 @@ export const followLatestLink = () => {
     Object.assign(source, { link, readAt: 0 });
     connect();
   }
+  session.isReplaced = session.isInDoubt && !!link;
 };

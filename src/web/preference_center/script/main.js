@@ -166,7 +166,7 @@ const listen = () => {
   }, POLL_MS);
 };
 
-if (window.refrain?.allows) warnOnce("the script is included twice");
+if (window.refrain?.allows) warnOnce("included twice");
 else {
   window.refrain = {
     allows,
@@ -184,6 +184,7 @@ else {
   );
   switchAccount(
     settings.link,
-    navigation?.type === "back_forward" || navigation?.deliveryType === "cache",
+    navigation?.type === "back_forward" ||
+      (!!settings.link && navigation?.deliveryType === "cache"),
   );
 }

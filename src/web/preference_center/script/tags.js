@@ -61,12 +61,12 @@ const activate = (element, purposes) => {
       isRunning = runScript(element);
     } else {
       const url = new URL(element.dataset.refrainSrc ?? "", document.baseURI);
-      if (!/^https?:$/.test(url.protocol)) throw new Error("its URL is not HTTP or HTTPS");
+      if (!/^https?:$/.test(url.protocol)) throw new Error("invalid URL");
       element.setAttribute("src", url.href);
     }
   } catch (error) {
     if (isScript) isRunning = false;
-    warnOnce(`cannot run a tag for "${purposes}": ${error}`);
+    warnOnce(`cannot load a tag for ${purposes}: ${error}`);
   }
 };
 

@@ -150,6 +150,6 @@ export const uploadPending = async (link) => {
   retryAt = -1;
   const failure = (await Promise.allSettled(work)).find((result) => result.status === "rejected");
   retryAt = failure ? Date.now() : 0;
-  if (failure) warnOnce(`cannot record an opt-out yet: ${failure.reason}`);
+  if (failure) warnOnce(`opt-out failed: ${failure.reason}`);
   source.onChange();
 };
