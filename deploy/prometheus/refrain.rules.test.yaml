@@ -103,6 +103,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="RefrainConnectorUnhealthy",connector="crm"}', value: 1}
 
+  - name: site audit fails or is overdue
+    interval: 1m
+    input_series:
+      - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x10'}
+      - {series: 'refrain_ready{job="refrain",instance="b"}', values: '0x10'}
+      - {series: 'refrain_site_audit_passed{job="refrain",instance="a",site="blog"}', values: '1x10'}
+      - {series: 'refrain_site_audit_passed{job="refrain",instance="b",site="blog"}', values: '0x10'}
+      - {series: 'refrain_site_audit_passed{job="refrain",instance="a",site="shop"}', values: '1x4 0x5'}
+      - {series: 'refrain_site_audit_overdue{job="refrain",instance="a",site="blog"}', values: '0x4 1x5'}
+      - {series: 'refrain_site_audit_overdue{job="refrain",instance="a",site="shop"}', values: '0x10'}
+      - {series: 'refrain_site_audit_overdue{job="refrain",instance="b",site="shop"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname, site) (ALERTS{alertname=~"RefrainSiteAudit.*",alertstate="firing"})
+        eval_time: 3m
+        exp_samples: []
+      - expr: count by (alertname, site) (ALERTS{alertname=~"RefrainSiteAudit.*",alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="RefrainSiteAuditFailed",site="shop"}', value: 1}
+          - {labels: '{alertname="RefrainSiteAuditOverdue",site="blog"}', value: 1}
+
   - name: skipped count appears or grows
     interval: 1m
     input_series:

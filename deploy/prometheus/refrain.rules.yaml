@@ -239,6 +239,25 @@ groups:
           summary: A text reply to {{ $labels.connector }} has waited three days for a review
           description: It may be an opt-out. Run `refrain sync review {{ $labels.connector }}`.
 
+      - alert: RefrainSiteAuditFailed
+        # A node that is cut off has outdated reports, so ignore the nodes that are not ready.
+        expr: >-
+          min by (site) (refrain_site_audit_passed{job="refrain"}
+          and on (instance) refrain_ready{job="refrain"} == 1) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: The audit of {{ $labels.site }} failed or was inconclusive
+          description: Trackers may ignore opt-outs. Open the audit's HTML report.
+
+      - alert: RefrainSiteAuditOverdue
+        expr: >-
+          min by (site) (refrain_site_audit_overdue{job="refrain"}
+          and on (instance) refrain_ready{job="refrain"} == 1) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: The audit of {{ $labels.site }} is overdue
+          description: Check the job that runs `refrain audit site`.
+
       - alert: RefrainViolations
         expr: >-
           max by (job, kind) (refrain_violations{job="refrain"})

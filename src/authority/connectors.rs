@@ -1,34 +1,55 @@
 //! Authorized access to the connectors' reports.
 
 use refrain_auth::{Caller, Permission, PermissionDenied, Requirement};
+use refrain_base::SITE_AUDIT_KIND;
 use refrain_consensus::ConnectorError;
 use refrain_proto::v1::{Connector, ConnectorStatus};
 
 use super::Authority;
 
 impl Authority {
-    pub fn report_connector(
+    pub async fn report_connector(
         &self,
         caller: &Caller,
         status: ConnectorStatus,
     ) -> Result<Result<(), ConnectorError>, PermissionDenied> {
         self.authorize(caller, &Requirement::anywhere(Permission::Watch).into())?;
         let (table, now) = self.consensus.connectors();
-        Ok(table.report(caller.principal().as_str(), status, now))
+        let is_audit = status.kind == SITE_AUDIT_KIND;
+        let recorded = table.report(caller.principal().as_str(), status, now);
+        if is_audit {
+            self.consensus.save_site_audits().await;
+        }
+        Ok(recorded)
     }
 
     pub fn connectors(&self, caller: &Caller) -> Result<Vec<Connector>, PermissionDenied> {
-        let owner = self.connector_owner(caller)?;
+        let auditor = Requirement::everywhere(Permission::Audit);
+        let is_auditor = self.authorize(caller, &auditor.into()).is_ok();
+        let owner = match self.connector_owner(caller) {
+            Err(_) if is_auditor => Some(caller.principal().as_str()),
+            owner => owner?,
+        };
         let (table, now) = self.consensus.connectors();
         let mut connectors = table.list(now);
-        connectors.retain(|connector| owner.is_none_or(|owner| connector.principal == owner));
+        connectors.retain(|connector| {
+            let is_audit =
+                (connector.status.as_ref()).is_some_and(|status| status.kind == SITE_AUDIT_KIND);
+            owner.is_none_or(|owner| connector.principal == owner) || (is_auditor && is_audit)
+        });
         Ok(connectors)
     }
 
-    pub fn remove_connector(&self, caller: &Caller, name: &str) -> Result<bool, PermissionDenied> {
+    pub async fn remove_connector(
+        &self,
+        caller: &Caller,
+        name: &str,
+    ) -> Result<bool, PermissionDenied> {
         let owner = self.connector_owner(caller)?;
         let (table, now) = self.consensus.connectors();
-        Ok(table.remove(name, owner, now))
+        let is_removed = table.remove(name, owner, now);
+        self.consensus.save_site_audits().await;
+        Ok(is_removed)
     }
 
     /// Returns the principal whose connectors the caller may access, or `None` for all connectors.

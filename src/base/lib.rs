@@ -10,3 +10,6 @@ pub mod purpose_tree;
 pub mod share;
 
 pub use ids::{NodeId, Revision};
+
+/// The connector kind under which `refrain audit site` reports its result.
+pub const SITE_AUDIT_KIND: &str = "site-audit";

@@ -16,8 +16,9 @@ pub const HELP: &str = "Exit status:
    0  success; for `check` and `stamp verify`, ALLOW
    1  other error; node not ready (`health`), verification failed (`verify`),
       guarantee violated (`probe`)
-   2  alarm active (`cluster status`), fix needed (`doctor`), download due (`drop status`)
-   3  DENY (`check`, `stamp verify`) or invalid stamp (`stamp verify`)
+   2  alarm active (`cluster status`), fix needed (`doctor`), download due (`drop status`),
+      inconclusive (`audit site`)
+   3  DENY (`check`, `stamp verify`), invalid stamp (`stamp verify`), failed (`audit site`)
   64  invalid flag, argument or setting
   65  invalid data: unknown purpose or namespace, invalid identifier, rejected rows
   69  no node is reachable or available; nothing was changed

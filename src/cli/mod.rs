@@ -2,10 +2,11 @@
 //!
 //! Commands are grouped by topic: `preferences` for a single person, `registry` for the cluster's
 //! rules, `monitor` for events and violations, `proof` for receipts and the journal, and `cluster`
-//! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `sync`, `bench` and
-//! `demo` each have their own module. Common flags, contexts, output and error handling are in
-//! `shared`.
+//! for nodes. `import`, `scrub`, `drop`, `backup`, `probe`, `relay`, `gate`, `sync`, `audit`,
+//! `bench` and `demo` each have their own module. Common flags, contexts, output and error handling
+//! are in `shared`.
 
+mod audit;
 mod backup;
 mod bench;
 mod cluster;
@@ -38,7 +39,7 @@ use self::{
     cluster::{ClusterCommand, cert, doctor, health, principal, serve},
     monitor::{anomalies, processing, report, statistics, violations, watch},
     preferences::{change, check, evidence, history, identifiers, link, stamp},
-    proof::{export, journal, verify},
+    proof::{journal, verify},
     registry::{changes, namespace, overrides, purpose, schema},
     shared::{
         ClientArgs, CommandResult, Format, Output, Paint, Session, context, exit, print_stderr,
@@ -67,6 +68,9 @@ enum Command {
     #[command(flatten)]
     Client(Box<ClientCommand>),
     Sync(sync::SyncArgs),
+    /// Audit a website, or export events for an audit
+    #[command(subcommand)]
+    Audit(Box<audit::AuditCommand>),
     Verify(verify::VerifyArgs),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
@@ -162,9 +166,6 @@ enum ClientCommand {
     /// Show the journal's checkpoint and verification keys
     #[command(subcommand)]
     Journal(journal::JournalCommand),
-    /// Export events for an audit
-    #[command(subcommand)]
-    Audit(export::AuditCommand),
 
     /// Manage the cluster and its members
     #[command(subcommand)]
@@ -259,6 +260,9 @@ impl Cli {
                 })
             }
             Command::Sync(args) => block_on(Box::pin(args.run(client, output, on_command_line))),
+            Command::Audit(command) => {
+                block_on(Box::pin(command.run(client, output, on_command_line)))
+            }
             Command::Verify(args) => {
                 if args.uses_network() {
                     client.resolve(on_command_line)?;
@@ -321,7 +325,6 @@ impl ClientCommand {
             Self::Statistics(args) => args.run(session).await,
             Self::Receipt(args) => args.run(session).await,
             Self::Journal(command) => command.run(session).await,
-            Self::Audit(command) => command.run(session).await,
             Self::Cluster(command) => command.run(session).await,
             Self::Health(args) => args.run(session).await,
             Self::Doctor(args) => args.run(session).await,

@@ -5,4 +5,5 @@ pub mod json;
 pub mod labels;
 pub mod receipt;
 pub mod signed_file;
+pub mod site_audit;
 pub mod statistics;

@@ -7,6 +7,7 @@ use refrain::{
         sync_service_client::SyncServiceClient,
     },
 };
+use refrain_formats::site_audit::{SiteAudit, Verdict};
 use test_support::{assert_contains, builders::with_token, http::send};
 
 use super::{
@@ -24,6 +25,7 @@ async fn start() -> Node {
         ("sync", &[Permission::Watch][..]),
         ("other", &[Permission::Watch][..]),
         ("mailer", &[Permission::Check][..]),
+        ("officer", &[Permission::Audit][..]),
     ];
     let principals = principals
         .map(|(name, permissions)| (name.to_owned(), vec![grant(permissions, None, None)]));
@@ -116,4 +118,55 @@ async fn metrics_include_skipped_items_and_review_wait() {
         r#"refrain_connector_review_wait_seconds{connector="shop-texts"} 90"#,
     ];
     assert_contains(&page.body, &expected);
+}
+
+async fn report_audit(node: &Node, name: &str, verdict: Verdict, age_ms: u64) {
+    let audit = SiteAudit {
+        name,
+        verdict,
+        summary: "1 <b>tracker</b> ran.",
+        finished_at: None,
+        age_ms,
+        max_age_ms: THREE_DAYS_MS,
+    };
+    let status = Some(audit.to_status());
+    let request = with_token("sync", ReportConnectorRequest { status });
+    let mut client = SyncServiceClient::new(node.channel.clone());
+    client.report_connector(request).await.expect("report");
+}
+
+#[tokio::test]
+async fn site_audits_appear_on_overview_and_in_metrics() {
+    let node = start().await;
+    report(&node, "", 0).await;
+    report_audit(&node, "good.example", Verdict::Pass, 0).await;
+    report_audit(&node, "late.example", Verdict::Pass, THREE_DAYS_MS + 1).await;
+    report_audit(&node, "bad.example", Verdict::Fail, 0).await;
+    report_audit(&node, "odd.example", Verdict::Inconclusive, 0).await;
+    let officer = Browser::signed_in(&node, "officer").await;
+    let page = officer.get("/console").await.body;
+    let expected = [
+        "good.example",
+        "<strong>late.example</strong> is overdue",
+        "<strong>bad.example</strong> failed",
+        "<strong>odd.example</strong> was inconclusive",
+        "1 &lt;b&gt;tracker&lt;/b&gt; ran.",
+    ];
+    assert_contains(&page, &expected);
+    assert_eq!(page.matches("View audits").count(), 3);
+    assert!(!page.contains("shop-texts") && !page.contains("No connectors yet"));
+    let other = Browser::signed_in(&node, "other").await;
+    assert!(!other.get("/console").await.body.contains("bad.example"));
+
+    let headers = [("authorization", "Bearer root")];
+    let metrics = send(&node, "GET", "/metrics", &headers, "").await.body;
+    let expected = [
+        r#"refrain_site_audit_passed{site="good.example"} 1"#,
+        r#"refrain_site_audit_passed{site="bad.example"} 0"#,
+        r#"refrain_site_audit_passed{site="odd.example"} 0"#,
+        r#"refrain_site_audit_overdue{site="good.example"} 0"#,
+        r#"refrain_site_audit_overdue{site="late.example"} 1"#,
+    ];
+    assert_contains(&metrics, &expected);
+    assert!(!metrics.contains(r#"connector="bad.example""#));
 }

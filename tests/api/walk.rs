@@ -74,7 +74,11 @@ const CALLS: [(&[Permission], &[&str]); 18] = [
     ),
     (
         &[Permission::Watch, Permission::Cluster],
-        &["SyncService/ListConnectors", "SyncService/RemoveConnector"],
+        &["SyncService/RemoveConnector"],
+    ),
+    (
+        &[Permission::Watch, Permission::Cluster, Permission::Audit],
+        &["SyncService/ListConnectors"],
     ),
     (
         &[Permission::Check, Permission::Import],

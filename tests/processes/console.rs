@@ -1,6 +1,7 @@
 //! Browser tests of the console and the preference center, driven by the scripts in `tests/live`.
 
 use std::{
+    ffi::OsString,
     io::{BufRead as _, BufReader},
     net::TcpListener,
     os::fd::OwnedFd,
@@ -13,15 +14,20 @@ use test_support::{Node, binary, eventually, expect, principal, skip, token_key}
 
 use crate::python::{live, python};
 
-/// Returns a Python interpreter with Playwright, if the browser named by `TEST_CHROMIUM` (default
-/// `chromium`) can be run.
-fn browser_python() -> Option<PathBuf> {
+/// Returns the browser named by `TEST_CHROMIUM` (default `chromium`), if it can be run.
+pub fn chromium() -> Option<OsString> {
     let named = std::env::var_os("TEST_CHROMIUM").unwrap_or_else(|| "chromium".into());
-    let found = Command::new(named).arg("--version").output();
+    let found = Command::new(&named).arg("--version").output();
     if !found.is_ok_and(|output| output.status.success()) {
         skip("browser", "`chromium` is not installed");
         return None;
     }
+    Some(named)
+}
+
+/// Returns a Python interpreter with Playwright, if there is a browser.
+fn browser_python() -> Option<PathBuf> {
+    chromium()?;
     python("import jwt, cryptography, playwright, axe_playwright_python")
 }
 
@@ -83,8 +89,8 @@ impl Drop for Demo {
     }
 }
 
-#[test]
-fn demo_has_something_to_show_on_every_page() {
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn demo_has_something_to_show_on_every_page() {
     let Some(python) = browser_python() else {
         return;
     };
@@ -108,8 +114,9 @@ fn demo_has_something_to_show_on_every_page() {
         dir.path(),
     );
     let shop = printed.iter().skip_while(|line| !line.contains("tracker"));
-    browser.env("SHOP", shop.map(|line| line.trim()).nth(1).expect(&log));
-    assert_passes(&mut browser, || log);
+    let shop = shop.map(|line| line.trim()).nth(1).expect(&log);
+    assert_passes(browser.env("SHOP", shop), || log.clone());
+    super::site_audit::audit_demo_shop(shop).await;
 }
 
 /// Writes the example `pages.toml` with the shop and mailer URLs pointing at `company`, and returns

@@ -32,6 +32,7 @@ mod python;
 mod reload;
 mod restarts;
 mod shop;
+mod site_audit;
 mod spool;
 mod sso;
 mod sync;

@@ -2,6 +2,7 @@
 
 use refrain_authority::NodeStats;
 use refrain_domain::{AnomalyKind, NodeId, ViolationKind};
+use refrain_formats::site_audit::{SiteAudit, Verdict};
 use refrain_proto::v1;
 use refrain_telemetry::metrics::MetricsPage;
 
@@ -14,7 +15,16 @@ impl Api {
         let mut page = MetricsPage::with_meters(&self.parts().meters);
         add_gauges(&mut page, &readings);
         add_labeled(&mut page, &readings);
-        add_connectors(&mut page, &readings.connectors);
+        let (audits, connectors): (Vec<_>, Vec<_>) =
+            (readings.connectors.into_iter()).partition(|report| {
+                report
+                    .status
+                    .as_ref()
+                    .and_then(SiteAudit::from_status)
+                    .is_some()
+            });
+        add_connectors(&mut page, &connectors);
+        add_site_audits(&mut page, &audits);
         page.text().map_err(|error| {
             tracing::error!(%error, "cannot encode the metrics page");
             Failure::Panicked
@@ -145,6 +155,26 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
             let name = without_prefix(kind.as_str_name(), "ANOMALY_KIND_");
             (name.to_lowercase(), count(found))
         }),
+    );
+}
+
+fn add_site_audits(page: &mut MetricsPage, reports: &[v1::Connector]) {
+    let values = |read: fn(SiteAudit<'_>) -> f64| {
+        let statuses = reports.iter().filter_map(|report| report.status.as_ref());
+        (statuses.filter_map(SiteAudit::from_status))
+            .map(move |audit| (audit.name.to_owned(), read(audit)))
+    };
+    page.gauges(
+        "site_audit_passed",
+        "Whether the site's latest audit passed, as opposed to failing or being inconclusive",
+        "site",
+        values(|audit| flag(audit.verdict == Verdict::Pass)),
+    );
+    page.gauges(
+        "site_audit_overdue",
+        "Whether the site's latest audit is older than its `--overdue-after` setting",
+        "site",
+        values(|audit| flag(audit.is_overdue())),
     );
 }
 

@@ -201,7 +201,6 @@ impl Api {
         Ok(response)
     }
 
-    #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]
     pub async fn report_connector(
         &self,
         call: Call,
@@ -223,7 +222,11 @@ impl Api {
             }
             truncate(&mut skipped.message, limits::MAX_SKIP_MESSAGE_BYTES);
         }
-        match self.authority().report_connector(&call.caller, status)? {
+        match self
+            .authority()
+            .report_connector(&call.caller, status)
+            .await?
+        {
             Ok(()) => Ok(v1::ReportConnectorResponse {}),
             Err(ConnectorError::NameTaken) => Err(Input::ConnectorNameTaken.into()),
             Err(ConnectorError::TableFull) => Err(Input::TooManyConnectors.into()),
@@ -240,13 +243,14 @@ impl Api {
         Ok(v1::ListConnectorsResponse { connectors })
     }
 
-    #[allow(clippy::unused_async, reason = "the gRPC adapter awaits every call")]
     pub async fn remove_connector(
         &self,
         call: Call,
         request: v1::RemoveConnectorRequest,
     ) -> Result<v1::RemoveConnectorResponse, Failure> {
-        let removed = (self.authority()).remove_connector(&call.caller, &request.name)?;
+        let removed = (self.authority())
+            .remove_connector(&call.caller, &request.name)
+            .await?;
         Ok(v1::RemoveConnectorResponse { removed })
     }
 }

@@ -93,7 +93,8 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         b"PreferenceService/EraseEvidence" => &[Erase],
         b"PreferenceService/ReadEvidence" => &[Evidence],
         b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],
-        b"SyncService/ListConnectors" | b"SyncService/RemoveConnector" => &[Watch, Cluster],
+        b"SyncService/ListConnectors" => &[Watch, Cluster, Audit],
+        b"SyncService/RemoveConnector" => &[Watch, Cluster],
         b"MonitorService/ReportProcessing" => &[Report],
         b"BackupService/GetState"
         | b"BackupService/GetEvents"

@@ -1,6 +1,4 @@
-//! Commands for proving that events were recorded: receipts, checkpoints, verification and audit
-//! exports.
+//! Commands for proving that events were recorded: receipts, checkpoints and verification.
 
-pub mod export;
 pub mod journal;
 pub mod verify;

@@ -55,7 +55,7 @@ pub struct ProposeArgs {
         long = "for",
         id = "for",
         value_name = "TIME",
-        value_parser = time::parse_override_duration
+        value_parser = time::parse_long_duration
     )]
     lasting: Option<Duration>,
 

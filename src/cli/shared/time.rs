@@ -15,9 +15,8 @@ pub fn parse_timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses the duration of an override, such as `30m`, `2h` or `1d`. Accepts up to 366 days,
-/// although the cluster enforces a lower limit.
-pub fn parse_override_duration(text: &str) -> Result<Duration, String> {
+/// Parses a duration of up to 366 days, such as `30m`, `2h` or `1d`.
+pub fn parse_long_duration(text: &str) -> Result<Duration, String> {
     match clock::duration_ms(text, &["m", "h", "d"]) {
         Some(time @ 1..=31_622_400_000) => Ok(Duration::from_millis(time)),
         _ => Err("expected a duration from 1m to 366d, such as 30m or 2h".to_owned()),
@@ -115,18 +114,9 @@ mod tests {
 
     #[test]
     fn override_duration_accepts_minutes_to_days() {
-        assert_eq!(
-            parse_override_duration("30m"),
-            Ok(Duration::from_secs(1_800))
-        );
-        assert_eq!(
-            parse_override_duration("2h"),
-            Ok(Duration::from_secs(7_200))
-        );
-        assert_eq!(
-            parse_override_duration("1d"),
-            Ok(Duration::from_secs(86_400))
-        );
+        assert_eq!(parse_long_duration("30m"), Ok(Duration::from_secs(1_800)));
+        assert_eq!(parse_long_duration("2h"), Ok(Duration::from_secs(7_200)));
+        assert_eq!(parse_long_duration("1d"), Ok(Duration::from_secs(86_400)));
         for bad in [
             "",
             "h",
@@ -138,7 +128,7 @@ mod tests {
             "367d",
             "18446744073709551615d",
         ] {
-            assert!(parse_override_duration(bad).is_err(), "{bad}");
+            assert!(parse_long_duration(bad).is_err(), "{bad}");
         }
     }
 

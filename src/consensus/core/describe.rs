@@ -87,6 +87,7 @@ impl Core {
         let loss_detector = self.loss_detector.clone();
         // Ignore the error, which occurs only if the node is shutting down.
         let _ = off_thread(move || loss_detector.save_if_due(&others)).await;
+        self.save_site_audits().await;
         let now = Instant::now();
         let clocks: Vec<(Millis, DescribeReply)> = results
             .into_iter()

@@ -8,6 +8,7 @@ pub mod drift;
 pub mod leader_contact;
 pub mod peer_table;
 pub mod read_queue;
+pub mod site_audits;
 pub mod usage;
 
 use std::io;
@@ -111,6 +112,8 @@ pub struct Core {
     pub(super) clocks: Clocks,
     pub(super) peer_table: PeerTable,
     pub(super) connectors: connectors::ConnectorTable,
+    /// The reports that this process last wrote to the `site_audits` file, or loaded from it.
+    pub(super) saved_site_audits: tokio::sync::Mutex<Vec<refrain_proto::peer::ConnectorReport>>,
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,

@@ -10,6 +10,7 @@ use refrain_proto::v1::{Connector, ConnectorStatus, ListConnectorsRequest};
 use super::{
     components::{NavItem, Notice, empty_state, number, table, time, with_code_spans},
     icons::Icon,
+    site_audits,
     visitor::Visitor,
 };
 
@@ -29,7 +30,7 @@ const LIST: CallPolicy = CallPolicy::of("SyncService/ListConnectors");
 pub const REVIEW_DAYS: u64 = 3;
 
 pub async fn show(visitor: Visitor) -> Response {
-    let content = list(&visitor).await.map(|connectors| {
+    let content = list(&visitor).await.map(|(_, connectors)| {
         html! {
             h1 { "Connectors" }
             p.soft {
@@ -47,13 +48,14 @@ pub async fn show(visitor: Visitor) -> Response {
     visitor.page(&NAV_ITEM, &Notice::None, content)
 }
 
-/// Returns the connectors that the visitor may see, the unhealthy ones first.
-pub async fn list(visitor: &Visitor) -> Result<Vec<Connector>, Failure> {
+/// Returns the site audits and the connectors that the visitor may see, the unhealthy ones first.
+pub async fn list(visitor: &Visitor) -> Result<(Vec<Connector>, Vec<Connector>), Failure> {
     let call = visitor.call(LIST)?;
     let response = visitor.web.list_connectors(call, ListConnectorsRequest {});
     let mut connectors = response.await?.connectors;
     connectors.sort_by_key(|connector| connector.healthy);
-    Ok(connectors)
+    let is_audit = |report: &Connector| site_audits::of(report).is_some();
+    Ok(connectors.into_iter().partition(is_audit))
 }
 
 pub fn is_review_overdue(status: &ConnectorStatus) -> bool {

@@ -21,7 +21,7 @@ use super::{
     },
     connectors,
     icons::Icon,
-    overrides, person, reports, services,
+    overrides, person, reports, services, site_audits,
     visitor::Visitor,
 };
 
@@ -51,6 +51,7 @@ const MAX_ANOMALIES: u32 = 100;
 struct Overview {
     status: Option<StatusResponse>,
     connectors: Option<Vec<Connector>>,
+    site_audits: Vec<Connector>,
     pending: usize,
     overrides: Vec<Override>,
     scores: Option<Vec<ServiceScore>>,
@@ -95,7 +96,10 @@ impl Overview {
         let mut page = Self::default();
         let failure = &mut page.failure;
         page.status = loaded(status, failure);
-        page.connectors = loaded(connectors, failure);
+        let (audits, connectors) = loaded(connectors, failure).unzip();
+        page.site_audits = audits.unwrap_or_default();
+        page.connectors =
+            connectors.filter(|_| visitor.has_permission(connectors::NAV_ITEM.permissions));
         let pending = loaded(pending, failure).unwrap_or_default();
         page.pending = pending.0.len() + pending.1.len();
         page.overrides = loaded(overrides, failure).unwrap_or_default();
@@ -148,6 +152,7 @@ impl Overview {
                     (reports::trend_or_empty_state(statistics, &Trend::new(statistics, false)))
                 }
             }
+            (site_audits::section(&self.site_audits))
             div.columns {
                 @if let Some(status) = &self.status { (cluster_health(status)) }
                 @if let Some(connectors) = &self.connectors { (connector_health(connectors)) }
@@ -215,6 +220,9 @@ impl Overview {
                 connectors::NAV_ITEM.path,
                 "View connectors",
             ));
+        }
+        for text in site_audits::problems(&self.site_audits) {
+            items.push(item(true, text, site_audits::PATH, "View audits"));
         }
         if self.pending > 0 {
             let text = html! { (pluralize(self.pending as u64, "proposal")) " awaiting approval." };

@@ -28,6 +28,7 @@ mod reports;
 mod services;
 pub mod session;
 mod sign_in;
+mod site_audits;
 mod sso;
 mod visitor;
 

@@ -3,6 +3,7 @@
 
 use std::process::{Command, Stdio};
 
+use refrain::client::Client;
 use refrain::proto::v1::{Event, watch_response::Item, watch_service_client::WatchServiceClient};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -120,6 +121,9 @@ pub struct Expected {
     asked: Vec<Exchange>,
     /// A write that was already applied. Sending it again must return the original result.
     sent_again: Exchange,
+    /// The name and error of each stored site audit.
+    #[serde(default)]
+    site_audits: Vec<(String, String)>,
 }
 
 impl Expected {
@@ -132,6 +136,7 @@ impl Expected {
             status,
             asked,
             sent_again,
+            site_audits: site_audits(node).await,
         }
     }
 
@@ -181,6 +186,9 @@ impl Expected {
         let last = self.status["revision"].as_u64().unwrap();
         if events_sha256(node, last).await != self.events_sha256 {
             differences.push("the hash of the events differs".to_owned());
+        }
+        if site_audits(node).await != self.site_audits {
+            differences.push("the site audits differ".to_owned());
         }
         for asked in self.asked.iter().chain([&self.sent_again]) {
             differences.extend(asked.diff(node).await);
@@ -240,6 +248,17 @@ fn strip_volatile_fields(actual: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(strip_volatile_fields),
         _ => {}
     }
+}
+
+pub fn client(node: &Node) -> Client {
+    let builder = Client::builder().endpoint(format!("http://{}", node.client));
+    builder.token(ADA).build().unwrap()
+}
+
+async fn site_audits(node: &Node) -> Vec<(String, String)> {
+    let reports = client(node).connectors().await.unwrap().connectors;
+    let statuses = reports.into_iter().filter_map(|report| report.status);
+    statuses.map(|status| (status.name, status.error)).collect()
 }
 
 /// Returns the cluster status and the status of its only member.

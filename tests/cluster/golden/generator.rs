@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::join_all;
 use refrain::node::auth::Permission;
+use refrain_formats::site_audit::{SiteAudit, Verdict};
 use serde_json::{Value, json};
 use test_support::{
     Node, TEST_TIMEOUT, binary, builders::request_id, eventually, expect, http::send, principal,
@@ -86,6 +87,16 @@ pub async fn generate(dir: &Path) -> Expected {
     generator.fill_log().await;
     generator.add_approvals_and_overrides().await;
     let link = generator.write_after_snapshot().await;
+    let audit = SiteAudit {
+        name: "shop.example",
+        verdict: Verdict::Fail,
+        summary: "1 tracker ran for visitors who had opted out.",
+        finished_at: None,
+        age_ms: 0,
+        max_age_ms: 86_400_000,
+    };
+    let client = super::expected::client(&node);
+    client.report_connector(audit.to_status()).await.unwrap();
     let exchanges = generator.record_queries(&link).await;
     let expected = Expected::capture(&node, exchanges, first).await;
     assert!(node.terminate().await.success());

@@ -104,7 +104,7 @@ async fn upgrade_never_allows_previously_denied_checks() {
 #[ignore = "writes tests/golden/data for a new version"]
 async fn generate_fixture_for_current_version() {
     let name = format!("{}-level-{FEATURE_LEVEL}", env!("CARGO_PKG_VERSION"));
-    let fixture = archive::root().join(name);
+    let fixture = archive::root().join(std::env::var("TEST_FIXTURE").unwrap_or(name));
     assert!(
         !fixture.exists(),
         "{} already exists; fixtures of released versions must not change, so delete it only if \

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
 };
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use prost_types::Timestamp;
 use refrain::proto::v1::{Event, ExportRequest, ExportResponse};
@@ -18,12 +18,7 @@ use crate::cli::shared::{
     revision, sanitize_line, time,
 };
 
-#[derive(Debug, Subcommand)]
-pub enum AuditCommand {
-    /// Export all events in order, including administrative events
-    Export(ExportArgs),
-}
-
+/// Export all events in order, including administrative events
 #[derive(Debug, Args)]
 pub struct ExportArgs {
     /// Write to this file, which must not already exist [default: standard output]
@@ -61,19 +56,18 @@ enum ExportFormat {
     Csv,
 }
 
-impl AuditCommand {
+impl ExportArgs {
     pub async fn run(self, session: &Session) -> CommandResult {
-        let Self::Export(args) = self;
         let request = ExportRequest {
-            namespace: args.events.of_namespace,
-            since: args.events.since,
-            until: args.until,
-            identifiers: args.subject.optional_identifiers()?,
-            service: args.of_service,
-            from_revision: args.from_revision,
+            namespace: self.events.of_namespace,
+            since: self.events.since,
+            until: self.until,
+            identifiers: self.subject.optional_identifiers()?,
+            service: self.of_service,
+            from_revision: self.from_revision,
         };
-        let to_file = args.to.is_some();
-        let mut export = AuditExport::create(args.to, args.format, args.from_revision)?;
+        let to_file = self.to.is_some();
+        let mut export = AuditExport::create(self.to, self.format, self.from_revision)?;
         let mut chunks = session.client.export(request);
         while let Some(chunk) = chunks.next().await {
             let written = match chunk {

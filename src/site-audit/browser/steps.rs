@@ -1,0 +1,173 @@
+//! Performs clicks and typing with real input events, so that a step fails wherever a visitor would.
+
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::{
+    connection::Command,
+    tab::Tab,
+    targets::{World, text},
+};
+use crate::{
+    limits::FRAME_TIMEOUT,
+    site::{Site, host},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// An element in one of the tab's frames.
+struct Element {
+    session: String,
+    object: Value,
+}
+
+impl Tab {
+    pub async fn wait_for(&mut self, selector: &str, timeout: Duration) -> anyhow::Result<()> {
+        let deadline = Instant::now() + timeout;
+        self.locate(selector, true, None, deadline).await.map(drop)
+    }
+
+    /// Replaces the contents of a field. With `site`, the frames of third parties are not searched.
+    pub async fn fill(
+        &mut self,
+        selector: &str,
+        value: &str,
+        site: Option<&Site>,
+        timeout: Duration,
+    ) -> anyhow::Result<()> {
+        let element = self
+            .locate(selector, false, site, Instant::now() + timeout)
+            .await?;
+        let function = format!(
+            "function() {{ return prepareField(this, {}) }}",
+            json!(value)
+        );
+        match text(&self.call_function(&element, &function).await?) {
+            "chosen" => Ok(()),
+            "focused" => {
+                let params = json!({ "text": value });
+                let command = Command::new(&element.session, "Input.insertText", params);
+                self.call(command, timeout).await.map(drop)
+            }
+            _ => bail!("`{selector}` does not accept the text"),
+        }
+    }
+
+    /// Clicks an element, and returns the tab's number of navigations before the click.
+    pub async fn click(&mut self, selector: &str, timeout: Duration) -> anyhow::Result<u32> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let element = self.locate(selector, false, None, deadline).await?;
+            if let Some((x, y)) = self.hover(&element).await? {
+                let navigations = self.targets.main.navigations;
+                for kind in ["mousePressed", "mouseReleased"] {
+                    let params =
+                        json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
+                    // The click may close the frame before it answers.
+                    self.call_on(&element, "Input.dispatchMouseEvent", params)
+                        .await?;
+                }
+                return Ok(navigations);
+            }
+            ensure!(
+                Instant::now() + POLL_INTERVAL < deadline,
+                "`{selector}` is disabled, or covered by another element"
+            );
+            self.pause(POLL_INTERVAL).await?;
+        }
+    }
+
+    /// Moves the pointer over an element. Returns its position if the element can be clicked there.
+    async fn hover(&mut self, element: &Element) -> anyhow::Result<Option<(f64, f64)>> {
+        let object = json!({ "objectId": element.object });
+        self.call_on(element, "DOM.scrollIntoViewIfNeeded", object.clone())
+            .await?;
+        let quads = self
+            .call_on(element, "DOM.getContentQuads", object.clone())
+            .await?;
+        let corners = &quads["quads"][0];
+        let middle = |axis: usize| {
+            Some(
+                corners[axis]
+                    .as_f64()?
+                    .midpoint(corners[axis + 4].as_f64()?),
+            )
+        };
+        let Some((x, y)) = middle(0).zip(middle(1)) else {
+            return Ok(None);
+        };
+        self.pause(POLL_INTERVAL).await?;
+        let params = json!({ "type": "mouseMoved", "x": x, "y": y });
+        self.call_on(element, "Input.dispatchMouseEvent", params)
+            .await?;
+        let function = "function() { return this.matches(':hover:not(:disabled)') }";
+        let is_hit = self.call_function(element, function).await? == true;
+        let is_still = self.call_on(element, "DOM.getContentQuads", object).await? == quads;
+        Ok((is_hit && is_still).then_some((x, y)))
+    }
+
+    /// Waits for a visible element in any frame.
+    async fn locate(
+        &mut self,
+        selector: &str,
+        is_partial: bool,
+        site: Option<&Site>,
+        deadline: Instant,
+    ) -> anyhow::Result<Element> {
+        let expression = format!("locate({}, {is_partial})", json!(selector));
+        loop {
+            for world in self.targets.worlds.clone() {
+                if site.is_some_and(|site| !self.is_own(&world, site)) {
+                    continue;
+                }
+                let response = self
+                    .evaluate(&world, &expression)
+                    .await?
+                    .unwrap_or_default();
+                let is_invalid = response["result"]["className"] == "DOMException";
+                ensure!(!is_invalid, "`{selector}` is not a valid CSS selector");
+                if response["result"]["subtype"] == "node" {
+                    let object = response["result"]["objectId"].clone();
+                    let session = world.session;
+                    return Ok(Element { session, object });
+                }
+                if Instant::now() >= deadline {
+                    break;
+                }
+            }
+            ensure!(Instant::now() < deadline, "`{selector}` did not appear");
+            self.pause(POLL_INTERVAL).await?;
+        }
+    }
+
+    /// Returns whether a frame is the page itself or belongs to the site.
+    fn is_own(&self, world: &World, site: &Site) -> bool {
+        let url = self.targets.urls.get(&world.frame);
+        world.frame == self.targets.main.frame || url.is_some_and(|url| site.contains(host(url)))
+    }
+
+    /// Returns the command's result, or null if the element's frame has closed.
+    async fn call_on(
+        &mut self,
+        element: &Element,
+        method: &'static str,
+        params: Value,
+    ) -> anyhow::Result<Value> {
+        let command = Command::new(&element.session, method, params);
+        Ok(self
+            .try_call(command, FRAME_TIMEOUT)
+            .await?
+            .unwrap_or_default())
+    }
+
+    async fn call_function(&mut self, element: &Element, function: &str) -> anyhow::Result<Value> {
+        let params = json!({ "objectId": element.object, "functionDeclaration": function });
+        let response = self
+            .call_on(element, "Runtime.callFunctionOn", params)
+            .await?;
+        Ok(response["result"]["value"].clone())
+    }
+}

@@ -1,0 +1,216 @@
+//! Commands for one browser. Events are handled while a command or pause is in progress.
+
+use std::{fmt, time::Duration};
+
+use anyhow::{Context as _, bail, ensure};
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Browser,
+    connection::{BROWSER, Command, Connection, Message},
+    process::Process,
+    targets::{Targets, World, auto_attach, text},
+    traffic::Traffic,
+};
+use crate::limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT};
+
+/// A command's failure, after which the browser is still usable.
+#[derive(Debug)]
+pub struct CommandError(String);
+
+impl fmt::Display for CommandError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for CommandError {}
+
+pub struct Tab {
+    connection: Connection,
+    process: Process,
+    pub targets: Targets,
+    pub traffic: Traffic,
+    /// The browser's name and version.
+    pub product: String,
+}
+
+impl Tab {
+    /// Starts a browser with a fresh profile and an empty tab.
+    pub async fn open(browser: &Browser, sends_gpc: bool) -> anyhow::Result<Self> {
+        let (process, connection) = Process::start(&browser.program, &browser.arguments)?;
+        let mut tab = Self {
+            connection,
+            process,
+            targets: Targets {
+                sends_gpc,
+                ..Targets::default()
+            },
+            traffic: Traffic::default(),
+            product: String::new(),
+        };
+        match tab.instrument().await {
+            Ok(()) => Ok(tab),
+            Err(error) => bail!("{error:#}. Its last output: {}", tab.process.last_output()),
+        }
+    }
+
+    async fn instrument(&mut self) -> anyhow::Result<()> {
+        let version = self.call_browser("Browser.getVersion", json!({})).await?;
+        self.product = text(&version["product"])
+            .replace("Headless", "")
+            .replace('/', " ");
+        self.targets.user_agent = text(&version["userAgent"]).replace("Headless", "");
+        let downloads = json!({ "behavior": "deny" });
+        self.call_browser("Browser.setDownloadBehavior", downloads)
+            .await?;
+        self.call_browser("Fetch.enable", json!({})).await?;
+        self.call(auto_attach(BROWSER), BROWSER_TIMEOUT).await?;
+        let has_page = |tab: &Self| !tab.targets.main.session.is_empty();
+        let is_open = self
+            .wait_until(Instant::now() + BROWSER_TIMEOUT, has_page)
+            .await?;
+        ensure!(is_open, "the browser opened no tab");
+        // Some sites start their trackers only in a focused tab.
+        let focus = json!({ "enabled": true });
+        self.call_page("Emulation.setFocusEmulationEnabled", focus)
+            .await
+            .map(drop)
+    }
+
+    /// Handles one event or returns one response. Returns `None` at the deadline.
+    async fn next(&mut self, deadline: Instant) -> anyhow::Result<Option<Message>> {
+        ensure!(
+            !self.targets.main.has_crashed,
+            "the page crashed the browser's tab"
+        );
+        // `timeout_at` alone would never expire while messages keep arriving.
+        if Instant::now() >= deadline {
+            return Ok(None);
+        }
+        let Ok(message) = timeout_at(deadline, self.connection.receive()).await else {
+            return Ok(None);
+        };
+        let message = message?;
+        // These commands fail if their target has closed, so their responses are not checked.
+        for command in self.targets.handle(&message) {
+            self.connection.send(command).await?;
+        }
+        self.traffic.handle(&message, &self.targets);
+        Ok(Some(message))
+    }
+
+    /// Returns whether the condition became true before the deadline.
+    pub async fn wait_until(
+        &mut self,
+        deadline: Instant,
+        condition: impl Fn(&Self) -> bool,
+    ) -> anyhow::Result<bool> {
+        while !condition(self) {
+            if self.next(deadline).await?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
+        self.wait_until(Instant::now() + time, |_| false)
+            .await
+            .map(drop)
+    }
+
+    pub async fn call(&mut self, command: Command, timeout: Duration) -> anyhow::Result<Value> {
+        let (method, deadline) = (command.method, Instant::now() + timeout);
+        let id = self.connection.send(command).await?;
+        while let Some(message) = self.next(deadline).await? {
+            match message.error {
+                _ if message.id != Some(id) => {}
+                Some(error) => bail!(CommandError(format!(
+                    "{method} failed with code {}",
+                    error["code"]
+                ))),
+                None => return Ok(message.result),
+            }
+        }
+        bail!(CommandError("the page stopped responding".to_owned()))
+    }
+
+    /// Like [`Self::call`], but returns `None` if only this command failed. Frames can close or be
+    /// busy at any time.
+    pub async fn try_call(
+        &mut self,
+        command: Command,
+        timeout: Duration,
+    ) -> anyhow::Result<Option<Value>> {
+        match self.call(command, timeout).await {
+            Err(error) if error.is::<CommandError>() => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    pub async fn call_browser(
+        &mut self,
+        method: &'static str,
+        params: Value,
+    ) -> anyhow::Result<Value> {
+        self.call(Command::new(BROWSER, method, params), BROWSER_TIMEOUT)
+            .await
+    }
+
+    pub async fn call_page(
+        &mut self,
+        method: &'static str,
+        params: Value,
+    ) -> anyhow::Result<Value> {
+        let command = Command::new(&self.targets.main.session, method, params);
+        self.call(command, BROWSER_TIMEOUT).await
+    }
+
+    /// Evaluates an expression in a frame's isolated world. Returns the whole response, or `None` if
+    /// the frame did not answer.
+    pub async fn evaluate(
+        &mut self,
+        world: &World,
+        expression: &str,
+    ) -> anyhow::Result<Option<Value>> {
+        let params =
+            json!({ "expression": expression, "contextId": world.id, "awaitPromise": true });
+        let command = Command::new(&world.session, "Runtime.evaluate", params);
+        self.try_call(command, FRAME_TIMEOUT).await
+    }
+
+    /// Evaluates an expression in every frame. Returns whether that succeeded in each frame that is
+    /// still open.
+    pub async fn evaluate_everywhere(&mut self, expression: &str) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + FRAME_TIMEOUT;
+        let mut pending = Vec::new();
+        for world in self.targets.worlds.clone() {
+            let params = json!({ "expression": expression, "contextId": world.id });
+            let command = Command::new(&world.session, "Runtime.evaluate", params);
+            pending.push((self.connection.send(command).await?, world));
+        }
+        let mut failed = Vec::new();
+        while !pending.is_empty()
+            && let Some(message) = self.next(deadline).await?
+        {
+            if let Some(index) = pending.iter().position(|(id, _)| message.id == Some(*id)) {
+                let call = pending.swap_remove(index);
+                if message.error.is_some() || message.result["exceptionDetails"].is_object() {
+                    failed.push(call);
+                }
+            }
+        }
+        let is_open = |(_, world): &(u64, World)| {
+            (self.targets.contexts).contains_key(&(world.session.clone(), world.id))
+        };
+        Ok(!pending.iter().chain(&failed).any(is_open))
+    }
+
+    /// Returns all cookies of the profile.
+    pub async fn cookies(&mut self) -> anyhow::Result<Vec<Value>> {
+        let mut response = self.call_browser("Storage.getCookies", json!({})).await?;
+        serde_json::from_value(response["cookies"].take()).context("the browser listed no cookies")
+    }
+}

@@ -1,0 +1,233 @@
+//! Collects the requests and cookie writes of a page from the browser's events.
+//!
+//! `Network` events name the script behind a request, but end when its page closes. `Fetch` events
+//! cover the whole browser, including the beacons of a closing page. Both are recorded.
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
+
+use serde_json::Value;
+use tokio::time::Instant;
+use url::Url;
+
+use super::{
+    connection::Message,
+    targets::{COOKIE_BINDING, Targets, text},
+};
+use crate::{
+    capture::{LoadFailure, Request, Source, initiator_url, is_network, parse_url},
+    limits::{MAX_PAGE_BYTES, MAX_REQUESTS},
+};
+
+/// The time after which a script that is still loading counts as failed.
+const STALLED: Duration = Duration::from_secs(3);
+
+struct Entry {
+    request: Request,
+    /// The navigation that the request's document belongs to, or 0 if it is unknown.
+    navigation: u32,
+    pending_since: Option<Instant>,
+    /// Whether the browser blocked the request before sending it, or it was the page itself.
+    is_ignored: bool,
+}
+
+#[derive(Default)]
+pub struct Traffic {
+    entries: Vec<Entry>,
+    /// The entries of each request ID. Every redirect adds one.
+    by_id: HashMap<String, Vec<usize>>,
+    /// The navigation that each document belongs to, by loader ID.
+    loaders: HashMap<String, u32>,
+    /// The navigation and source of the last write of each cookie, by name.
+    cookie_writes: HashMap<String, (u32, Source)>,
+    /// The scripts that threw an uncaught exception.
+    pub crashed_scripts: HashSet<Url>,
+    /// The status of the tab's last document.
+    pub page_status: u64,
+    bytes: u64,
+}
+
+impl Traffic {
+    pub fn is_full(&self) -> bool {
+        self.entries.len() >= MAX_REQUESTS || self.bytes > MAX_PAGE_BYTES
+    }
+
+    pub fn handle(&mut self, event: &Message, targets: &Targets) {
+        let params = &event.params;
+        let id = text(&params["requestId"]);
+        let navigation = targets.main.navigations;
+        let frame = |frame: &str| {
+            let url = targets.urls.get(frame).or(targets.urls.get(&event.session));
+            url.cloned()
+        };
+        let is_page =
+            |kind: &str| params[kind] == "Document" && params["frameId"] == *targets.main.frame;
+        if self.is_full() {
+            return;
+        }
+        match &*event.method {
+            "Fetch.requestPaused" => {
+                let id = params["networkId"].as_str().unwrap_or(id);
+                if let Some(entry) = self.entry(id, &params["request"]["url"]) {
+                    entry.is_ignored |= is_page("resourceType");
+                }
+            }
+            "Network.requestWillBeSent" => {
+                let loader = text(&params["loaderId"]);
+                let navigation = match loader {
+                    "" => 0,
+                    // A page's request precedes its navigation.
+                    _ => *(self.loaders.entry(loader.to_owned()))
+                        .or_insert(navigation + u32::from(is_page("type"))),
+                };
+                if let Some(entry) = self.entry(id, &params["request"]["url"]) {
+                    let is_frame = params["type"] == "Document";
+                    let frame = frame(text(&params["frameId"])).filter(|_| !is_frame);
+                    let document = || parse_url(text(&params["documentURL"])).filter(|_| !is_frame);
+                    let initiator = initiator_url(&params["initiator"]).or_else(document);
+                    entry.request.source = Source { initiator, frame };
+                    entry.request.is_code = is_frame || params["type"] == "Script";
+                    entry.navigation = navigation;
+                    entry.pending_since = Some(Instant::now());
+                    entry.is_ignored |= is_page("type");
+                }
+            }
+            "Network.webSocketCreated" | "Network.webTransportCreated" => {
+                let id = params["transportId"].as_str().unwrap_or(id);
+                if let Some(entry) = self.entry(id, &params["url"]) {
+                    let initiator = initiator_url(&params["initiator"]);
+                    entry.request.source = Source {
+                        initiator,
+                        frame: frame(""),
+                    };
+                }
+            }
+            "Network.responseReceived" => {
+                let status = params["response"]["status"].as_u64().unwrap_or_default();
+                if is_page("type") {
+                    self.page_status = status;
+                }
+                self.finish(id, (status >= 400).then_some(LoadFailure::Status(status)));
+            }
+            "Network.loadingFinished" => self.finish(id, None),
+            "Network.loadingFailed" => {
+                let reason = text(&params["blockedReason"]);
+                let is_policy = !reason.is_empty() || params["corsErrorStatus"].is_object();
+                let failure = LoadFailure::from_error(text(&params["errorText"]));
+                self.finish(id, failure.filter(|_| !is_policy));
+                if let Some(entry) = self.last(id) {
+                    entry.is_ignored |= matches!(reason, "csp" | "mixed-content");
+                }
+            }
+            "Network.dataReceived" => self.bytes += params["dataLength"].as_u64().unwrap_or(0),
+            "Network.responseReceivedExtraInfo" => {
+                let Some(entry) = self.last(id) else { return };
+                let source = Source {
+                    initiator: Some(entry.request.url.clone()),
+                    frame: entry.request.source.frame.clone(),
+                };
+                let navigation = entry.navigation;
+                let headers = params["headers"].as_object().into_iter().flatten();
+                let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+                for line in headers.flat_map(|(_, value)| text(value).lines()) {
+                    let name = line.split('=').next().unwrap_or_default().trim();
+                    self.record_write(name, navigation, source.clone());
+                }
+            }
+            "Runtime.bindingCalled" if params["name"] == COOKIE_BINDING => {
+                // The site can call the binding too, so an invalid payload is not an error.
+                let write: Value =
+                    serde_json::from_str(text(&params["payload"])).unwrap_or_default();
+                let context = params["executionContextId"].as_u64().unwrap_or_default();
+                let context = targets.contexts.get(&(event.session.clone(), context));
+                let source = Source {
+                    initiator: parse_url(text(&write["script"])),
+                    frame: context.and_then(|id| frame(id)),
+                };
+                self.record_write(text(&write["name"]), navigation, source);
+            }
+            "Runtime.exceptionThrown" if self.crashed_scripts.len() < MAX_REQUESTS => {
+                let script = parse_url(text(&params["exceptionDetails"]["url"]));
+                self.crashed_scripts.extend(script);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the entry for one hop of a request, and creates it if necessary.
+    fn entry(&mut self, id: &str, url: &Value) -> Option<&mut Entry> {
+        let url = parse_url(text(url)).filter(is_network)?;
+        let hops = self.by_id.entry(id.to_owned()).or_default();
+        if let Some(known) = hops
+            .iter()
+            .find(|hop| self.entries[**hop].request.url == url)
+        {
+            return self.entries.get_mut(*known);
+        }
+        hops.push(self.entries.len());
+        self.entries.push(Entry {
+            request: Request {
+                url,
+                source: Source::default(),
+                is_code: false,
+                failure: None,
+            },
+            navigation: 0,
+            pending_since: None,
+            is_ignored: false,
+        });
+        self.entries.last_mut()
+    }
+
+    fn last(&mut self, id: &str) -> Option<&mut Entry> {
+        self.entries.get_mut(*self.by_id.get(id)?.last()?)
+    }
+
+    fn finish(&mut self, id: &str, failure: Option<LoadFailure>) {
+        for hop in self.by_id.get(id).into_iter().flatten() {
+            self.entries[*hop].pending_since = None;
+        }
+        if let Some(entry) = self.last(id) {
+            entry.request.failure = entry.request.failure.take().or(failure);
+        }
+    }
+
+    fn record_write(&mut self, name: &str, navigation: u32, source: Source) {
+        if self.cookie_writes.len() < MAX_REQUESTS && name.len() <= 4096 {
+            self.cookie_writes
+                .insert(name.to_owned(), (navigation, source));
+        }
+    }
+
+    /// Returns the source of the last recorded write of a cookie.
+    pub fn cookie_source(&self, name: &str) -> Option<&Source> {
+        self.cookie_writes.get(name).map(|(_, source)| source)
+    }
+
+    /// Discards everything recorded so far, except for the pages opened after `navigation`.
+    pub fn keep_after(&mut self, navigation: u32) {
+        for entry in &mut self.entries {
+            entry.is_ignored |= entry.navigation <= navigation;
+        }
+        self.cookie_writes.retain(|_, (own, _)| *own > navigation);
+    }
+
+    /// Marks the scripts and frames that have been loading for a long time as failed.
+    pub fn fail_stalled(&mut self) {
+        for entry in &mut self.entries {
+            if entry
+                .pending_since
+                .is_some_and(|since| since.elapsed() > STALLED)
+            {
+                entry.request.failure = Some(LoadFailure::Unfinished);
+            }
+        }
+    }
+
+    pub fn into_requests(self) -> Vec<Request> {
+        let entries = self.entries.into_iter().filter(|entry| !entry.is_ignored);
+        entries.map(|entry| entry.request).collect()
+    }
+}

@@ -1,0 +1,336 @@
+//! Plays one scenario: performs its steps, then opens and watches each page.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use url::Url;
+
+use super::{
+    Audit,
+    connection::{BROWSER, Command},
+    tab::Tab,
+    targets::text,
+    traffic::Traffic,
+};
+use crate::{
+    capture::{Cookie, LoadFailure, Place, Run, Visit, is_network},
+    limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT, GRACE, MAX_SCREENSHOT_BYTES},
+    plan::{Action, Step},
+};
+
+/// The time for a page to react to a step, a timer or its own closing.
+const REACTION: Duration = Duration::from_millis(500);
+
+/// Maximum number of times that a page may reload or redirect itself while it is watched.
+const MAX_RELOADS: u32 = 3;
+
+pub struct Visitor<'a> {
+    pub audit: &'a Audit<'a>,
+    pub tab: Tab,
+    pub run: &'a mut Run,
+}
+
+impl Visitor<'_> {
+    pub async fn play(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+        let (plan, scenario) = (self.audit.plan, self.run.scenario);
+        if !steps.is_empty() {
+            self.perform(steps).await?;
+        }
+        self.tab.targets.main.confined_to = Some(plan.site.clone());
+        for (index, url) in plan.pages.iter().enumerate() {
+            let cookies = self.tab.cookies().await?;
+            let mut visit = Visit::new(Place::Listed(index));
+            let opened = self.open(url).await;
+            visit.problems.extend(opened.as_ref().err().map(sentence));
+            // A page that has not finished loading may still have started trackers.
+            let watched = match opened {
+                Ok(()) => self.watch(&mut visit).await,
+                Err(_) => self.photograph(&mut visit).await,
+            };
+            visit.problems.extend(watched.as_ref().err().map(sentence));
+            self.finish(visit, &cookies).await?;
+            (self.audit.progress)(scenario, &plan.page_label(index));
+        }
+        Ok(())
+    }
+
+    /// Performs the steps. After an opt-out, also watches the page on which they end.
+    async fn perform(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+        let mut acted_on = 0;
+        for step in steps {
+            if let Err(error) = self.step(&step.action, &mut acted_on).await {
+                let mut visit = Visit::new(Place::FailedStep);
+                let causes = self.broken_scripts(&mut visit).await;
+                self.run.visits.push(visit);
+                bail!(
+                    "{} failed: {error:#}{}",
+                    step.label,
+                    causes.unwrap_or_default()
+                );
+            }
+        }
+        self.tab.pause(GRACE).await?;
+        let mut visit = Visit::new(Place::AfterSteps);
+        // Requests of the old page may have been under way. A new page has no such excuse.
+        self.tab.traffic.keep_after(acted_on);
+        let cookies = self.tab.cookies().await?;
+        if self.run.scenario.control().is_none() {
+            self.leave().await?;
+            self.tab.traffic = Traffic::default();
+            return Ok(());
+        }
+        let watched = self.watch(&mut visit).await;
+        visit.problems.extend(watched.as_ref().err().map(sentence));
+        self.finish(visit, &cookies).await
+    }
+
+    /// Performs one step. `acted_on` becomes the navigation on which it clicked or typed.
+    async fn step(&mut self, action: &Action, acted_on: &mut u32) -> anyhow::Result<()> {
+        let timeout = self.audit.browser.timing.page_timeout;
+        match action {
+            Action::Open(url) => {
+                self.tab.traffic = Traffic::default();
+                self.open(url).await?;
+                // Lets the page's tags start, so that an opt-out has to stop them.
+                self.tab.pause(REACTION).await?;
+            }
+            Action::Click(selector) => *acted_on = self.tab.click(selector, timeout).await?,
+            Action::Type {
+                selector,
+                text,
+                is_secret,
+            } => {
+                let site = is_secret.then_some(&self.audit.plan.site);
+                self.tab.fill(selector, text, site, timeout).await?;
+                *acted_on = self.tab.targets.main.navigations;
+            }
+            Action::WaitFor(selector) => return self.tab.wait_for(selector, timeout).await,
+            Action::Pause(time) => return self.tab.pause(*time).await,
+        }
+        self.tab.pause(REACTION).await
+    }
+
+    /// Photographs the page on which a step failed, and lists its scripts that failed too.
+    async fn broken_scripts(&mut self, visit: &mut Visit) -> Option<String> {
+        let photographed = self.photograph(visit).await;
+        visit
+            .problems
+            .extend(photographed.as_ref().err().map(sentence));
+        let redactor = &self.audit.plan.redactor;
+        let mut traffic = std::mem::take(&mut self.tab.traffic);
+        traffic.fail_stalled();
+        let crashed = traffic.crashed_scripts.iter();
+        let crashed: BTreeSet<_> = crashed
+            .map(|url| format!("{} has an error", redactor.url(url)))
+            .collect();
+        let requests = traffic
+            .into_requests()
+            .into_iter()
+            .filter(|request| request.is_code);
+        let missing = requests.filter_map(|request| {
+            Some(format!(
+                "{} did not load ({})",
+                redactor.url(&request.url),
+                request.failure?
+            ))
+        });
+        let causes: Vec<_> = missing.chain(crashed).take(5).collect();
+        let page = redactor.url(visit.url.as_ref()?);
+        Some(match &*causes {
+            [] => format!(". The page was {page}"),
+            _ => format!(". On {page}, {}", causes.join(", and ")),
+        })
+    }
+
+    /// Opens a page, within the rate limit, and waits for it to load.
+    async fn open(&mut self, url: &Url) -> anyhow::Result<()> {
+        self.tab
+            .wait_until(self.audit.next_turn(), |_| false)
+            .await?;
+        // From an empty page, even a URL that differs only in its fragment loads a document.
+        if self
+            .tab
+            .targets
+            .main
+            .url
+            .as_ref()
+            .is_some_and(|url| url.has_host())
+        {
+            self.leave().await?;
+        }
+        let timeout = self.audit.browser.timing.page_timeout;
+        let main = &mut self.tab.targets.main;
+        let (before, deadline) = (main.navigations, Instant::now() + timeout);
+        main.blocked = None;
+        let command = Command::new(
+            &main.session,
+            "Page.navigate",
+            json!({ "url": url.as_str() }),
+        );
+        let response = self.tab.try_call(command, timeout).await?;
+        let response = response.context("the page did not respond in time")?;
+        if let Some(error) = response["errorText"].as_str() {
+            self.check_page()?;
+            let failure = LoadFailure::from_error(error);
+            let failure = failure.context("the address is a download or has no content")?;
+            bail!("the page did not load ({failure})");
+        }
+        self.wait_for_load(before, deadline).await
+    }
+
+    async fn wait_for_load(&mut self, after: u32, deadline: Instant) -> anyhow::Result<()> {
+        let is_done = |tab: &Tab| {
+            let main = &tab.targets.main;
+            (main.navigations > after && main.is_loaded)
+                || main.blocked.is_some()
+                || tab.traffic.is_full()
+        };
+        let is_loaded = self.tab.wait_until(deadline, is_done).await?;
+        self.check_page()?;
+        ensure!(is_loaded, "the page did not finish loading in time");
+        Ok(())
+    }
+
+    fn check_page(&self) -> anyhow::Result<()> {
+        if let Some(url) = &self.tab.targets.main.blocked {
+            bail!(
+                "the page leads to another site, {}, which the audit does not visit unless it is \
+                 listed in `first_party`",
+                self.audit.plan.redactor.url(url)
+            );
+        }
+        let status = self.tab.traffic.page_status;
+        ensure!(status < 400, "the page did not load (HTTP status {status})");
+        Ok(())
+    }
+
+    /// Uses the page as a visitor would, for long enough to start its trackers.
+    async fn watch(&mut self, visit: &mut Visit) -> anyhow::Result<()> {
+        let timing = self.audit.browser.timing;
+        for reloads in 0.. {
+            ensure!(reloads <= MAX_RELOADS, "the page keeps reloading");
+            self.wait_for_load(0, Instant::now() + timing.page_timeout)
+                .await?;
+            let (navigation, deadline) = (
+                self.tab.targets.main.navigations,
+                Instant::now() + timing.watch,
+            );
+            self.interact().await?;
+            let is_over =
+                |tab: &Tab| tab.targets.main.navigations != navigation || tab.traffic.is_full();
+            self.tab.wait_until(deadline, is_over).await?;
+            if self.tab.targets.main.navigations == navigation {
+                break;
+            }
+        }
+        self.check_page()?;
+        let is_page = self.tab.targets.main.url.as_ref().is_some_and(is_network);
+        ensure!(is_page, "the page leads to an address that did not load");
+        if self.tab.targets.sends_gpc {
+            let expression = json!({ "expression": "navigator.globalPrivacyControl" });
+            let signal = self.tab.call_page("Runtime.evaluate", expression).await?;
+            ensure!(
+                signal["result"]["value"] == true,
+                "the page did not receive the privacy signal"
+            );
+        }
+        self.photograph(visit).await?;
+        // The second round runs the timers that the first one starts.
+        for _ in 0..2 {
+            let has_run = self.tab.evaluate_everywhere("fastForward()").await?;
+            ensure!(has_run, "the page or one of its frames stopped responding");
+            self.tab.pause(REACTION).await?;
+        }
+        Ok(())
+    }
+
+    /// Moves the pointer and scrolls, because some sites wait for that before they load any tag.
+    async fn interact(&mut self) -> anyhow::Result<()> {
+        let session = self.tab.targets.main.session.clone();
+        for kind in ["mouseMoved", "mouseWheel"] {
+            let params = json!({ "type": kind, "x": 4, "y": 300, "deltaX": 0, "deltaY": 1 });
+            let command = Command::new(&session, "Input.dispatchMouseEvent", params);
+            self.tab.try_call(command, FRAME_TIMEOUT).await?;
+        }
+        if let Some(world) = self.tab.targets.worlds.first().cloned() {
+            self.tab.evaluate(&world, "scrollThrough()").await?;
+        }
+        Ok(())
+    }
+
+    /// Records the page's URL and takes a screenshot, unless some frame could not be masked.
+    async fn photograph(&mut self, visit: &mut Visit) -> anyhow::Result<()> {
+        visit.url = self.tab.targets.main.url.clone().filter(is_network);
+        if !self.audit.browser.takes_screenshots || visit.url.is_none() {
+            return Ok(());
+        }
+        let mask = format!("mask({})", json!(self.audit.plan.redactor.secrets()));
+        if self.tab.evaluate_everywhere(&mask).await? {
+            let params = json!({ "format": "jpeg", "quality": 35 });
+            let command = Command::new(
+                &self.tab.targets.main.session,
+                "Page.captureScreenshot",
+                params,
+            );
+            let image = self
+                .tab
+                .try_call(command, 2 * FRAME_TIMEOUT)
+                .await?
+                .unwrap_or_default();
+            let data = image["data"]
+                .as_str()
+                .filter(|data| data.len() <= MAX_SCREENSHOT_BYTES);
+            visit.screenshot = data.map(str::to_owned);
+        }
+        Ok(())
+    }
+
+    /// Closes the page, and waits for the beacons that it sends as it closes.
+    async fn leave(&mut self) -> anyhow::Result<()> {
+        for popup in std::mem::take(&mut self.tab.targets.popups) {
+            let command = Command::new(BROWSER, "Target.closeTarget", json!({ "targetId": popup }));
+            self.tab.try_call(command, BROWSER_TIMEOUT).await?;
+        }
+        self.tab
+            .call_page("Page.navigate", json!({ "url": "about:blank" }))
+            .await?;
+        self.tab.pause(REACTION).await
+    }
+
+    /// Closes the page and adds the visit to the run. `before` lists the cookies at its start.
+    async fn finish(&mut self, mut visit: Visit, before: &[Value]) -> anyhow::Result<()> {
+        self.tab.traffic.fail_stalled();
+        let after = match self.leave().await {
+            Ok(()) => self.tab.cookies().await,
+            Err(error) => Err(error),
+        };
+        let traffic = std::mem::take(&mut self.tab.traffic);
+        if traffic.is_full() {
+            let error = anyhow!("the page exceeded the limit of 5,000 requests or 256 MiB");
+            visit.problems.push(sentence(&error));
+        }
+        for cookie in after.iter().flatten() {
+            let source = traffic.cookie_source(text(&cookie["name"]));
+            visit.cookies.push(Cookie {
+                name: text(&cookie["name"]).to_owned(),
+                domain: text(&cookie["domain"]).trim_matches('.').to_owned(),
+                is_new: source.is_some() || !before.contains(cookie),
+                source: source.cloned().unwrap_or_default(),
+            });
+        }
+        visit.requests = traffic.into_requests();
+        self.run.visits.push(visit);
+        after.map(drop)
+    }
+}
+
+/// Formats an error as a sentence.
+pub fn sentence(error: &anyhow::Error) -> String {
+    let mut text = format!("{error:#}.");
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}

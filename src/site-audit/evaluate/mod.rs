@@ -1,0 +1,263 @@
+//! Compares the runs of an audit with the inventory and with each other.
+
+mod problems;
+mod sightings;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use refrain_formats::site_audit::Verdict;
+
+use self::sightings::Sighting;
+use crate::{
+    capture::{Place, Run, Visit},
+    inventory::Inventory,
+    plan::Plan,
+    purposes::{self, ESSENTIAL},
+    report::{Finding, FindingKind, Method, Report, Screenshot, Status, Subject, Tracker},
+};
+
+pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method) -> Report {
+    let sightings = sightings::collect(plan, inventory, runs);
+    let denied = |run: &Run| (run.scenario, plan.denied_purposes(run.scenario).to_vec());
+    let mut report = Report {
+        site: plan.host().to_owned(),
+        result: Verdict::Inconclusive,
+        summary: String::new(),
+        method,
+        pages: (0..plan.pages.len())
+            .map(|page| plan.page_label(page))
+            .collect(),
+        scenarios: runs.iter().map(denied).collect(),
+        findings: findings(plan, &sightings),
+        problems: problems::collect(plan, runs, &sightings),
+        notes: Vec::new(),
+        trackers: Vec::new(),
+        screenshots: screenshots(plan, runs),
+    };
+    report.trackers = trackers(&report, &sightings);
+    report.notes = notes(&report, plan, inventory, runs);
+    report.conclude();
+    report
+}
+
+fn page_label(plan: &Plan, visit: &Visit) -> String {
+    let url = visit.url.as_ref().map(|url| plan.redactor.url(url));
+    let url = url.unwrap_or_else(|| "unknown page".to_owned());
+    match visit.place {
+        Place::Listed(index) => plan.page_label(index),
+        Place::AfterSteps => format!("{url} (after the last step)"),
+        Place::FailedStep => format!("{url} (when the step failed)"),
+    }
+}
+
+fn findings(plan: &Plan, sightings: &[Sighting<'_>]) -> Vec<Finding> {
+    let mut findings: BTreeMap<_, Finding> = BTreeMap::new();
+    for sighting in sightings {
+        let is_unclassified =
+            sighting.purposes.is_empty() && matches!(sighting.subject, Subject::Host(_));
+        // A third party needs to be classified only once, whichever scenarios contact it.
+        let (kind, scenario) = match sighting.status {
+            Status::Violation => (FindingKind::OptOutIgnored, Some(sighting.scenario)),
+            _ if is_unclassified => (FindingKind::Unclassified, None),
+            _ => continue,
+        };
+        let key = (kind, scenario, &sighting.subject);
+        let finding = findings.entry(key).or_insert_with(|| Finding {
+            kind,
+            scenario: sighting.scenario,
+            subject: sighting.subject.clone(),
+            vendor: sighting.vendor,
+            purposes: sighting.purposes.clone(),
+            pages: Vec::new(),
+            initiator: None,
+            frame: None,
+            consent_mode: None,
+        });
+        if finding.scenario != sighting.scenario {
+            continue;
+        }
+        let page = page_label(plan, sighting.visit);
+        if !finding.pages.contains(&page) {
+            finding.pages.push(page);
+        }
+        finding.consent_mode = finding.consent_mode.or(sighting.consent_mode);
+        if let (None, Some(initiator)) = (&finding.initiator, &sighting.source.initiator) {
+            let document = sighting
+                .visit
+                .url
+                .as_ref()
+                .map(|url| &url[..url::Position::AfterPath]);
+            let is_page = document == Some(&initiator[..url::Position::AfterPath]);
+            finding.initiator = Some(if is_page {
+                "the page itself".to_owned()
+            } else {
+                plan.redactor.url(initiator)
+            });
+            finding.frame = sighting
+                .source
+                .frame
+                .as_ref()
+                .map(|url| plan.redactor.url(url));
+        }
+    }
+    findings.into_values().collect()
+}
+
+fn trackers(report: &Report, sightings: &[Sighting<'_>]) -> Vec<Tracker> {
+    let unseen = report.scenarios.keys().map(|scenario| {
+        let mut problems = report.problems.iter();
+        let is_incomplete = problems.any(|problem| problem.scenario == Some(*scenario));
+        (
+            *scenario,
+            if is_incomplete {
+                Status::Unknown
+            } else {
+                Status::Absent
+            },
+        )
+    });
+    let unseen: BTreeMap<_, _> = unseen.collect();
+    let mut trackers: BTreeMap<&Subject, Tracker> = BTreeMap::new();
+    for sighting in sightings {
+        let tracker = trackers
+            .entry(&sighting.subject)
+            .or_insert_with(|| Tracker {
+                subject: sighting.subject.clone(),
+                vendor: sighting.vendor,
+                purposes: sighting.listed_purposes.to_vec(),
+                scenarios: unseen.clone(),
+                consent_mode: BTreeMap::new(),
+                is_listable: !sighting.is_inferred,
+            });
+        if sighting.is_inferred {
+            tracker.purposes.clone_from(&sighting.purposes);
+        }
+        let status = tracker
+            .scenarios
+            .entry(sighting.scenario)
+            .or_insert(sighting.status);
+        *status = sighting.status.max(*status);
+        if let Some(consent) = sighting.consent_mode {
+            let seen = tracker.consent_mode.entry(sighting.scenario).or_default();
+            seen.extend((!seen.contains(&consent)).then_some(consent));
+        }
+    }
+    let mut trackers: Vec<Tracker> = trackers.into_values().collect();
+    trackers.sort_by_key(|tracker| {
+        let has_violation = tracker
+            .scenarios
+            .values()
+            .any(|status| *status == Status::Violation);
+        let is_minor = tracker.purposes.iter().all(|purpose| purpose == ESSENTIAL);
+        (!has_violation, is_minor)
+    });
+    trackers
+}
+
+fn screenshots(plan: &Plan, runs: &[Run]) -> Vec<Screenshot> {
+    let visits = runs
+        .iter()
+        .flat_map(|run| run.visits.iter().map(|visit| (run.scenario, visit)));
+    let screenshots = visits.filter_map(|(scenario, visit)| {
+        Some(Screenshot {
+            scenario,
+            page: page_label(plan, visit),
+            jpeg_base64: visit.screenshot.clone()?,
+        })
+    });
+    screenshots.collect()
+}
+
+/// Lists the observations that limit the meaning of a pass.
+fn notes(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut note = |text: &str, items: BTreeSet<String>| {
+        if !items.is_empty() {
+            let more = if items.len() > 10 { " and more" } else { "" };
+            let items: Vec<_> = items.into_iter().take(10).collect();
+            notes.push(format!("{text}: {}{more}.", items.join(", ")));
+        }
+    };
+    let after_opt_out = |wanted: Status| {
+        let trackers = report.trackers.iter().filter(|tracker| {
+            let mut statuses = tracker.scenarios.iter();
+            tracker.purposes.iter().any(|purpose| purpose != ESSENTIAL)
+                && statuses
+                    .any(|(scenario, status)| scenario.control().is_some() && *status == wanted)
+        });
+        trackers
+            .map(|tracker| tracker.subject.name().to_owned())
+            .collect()
+    };
+    note(
+        "These ran after an opt-out, for purposes that the audit does not require it to stop",
+        after_opt_out(Status::Active),
+    );
+    note(
+        "These cookies were not set again after the opt-out, but were not deleted either",
+        after_opt_out(Status::Remained),
+    );
+    let is_seen = |subject: &Subject| {
+        report
+            .trackers
+            .iter()
+            .any(|tracker| tracker.subject == *subject)
+    };
+    let covered: Vec<String> = plan.purposes().cloned().collect();
+    let unseen = inventory.entries.iter().filter(|entry| {
+        let is_covered = entry
+            .purposes
+            .iter()
+            .any(|purpose| purposes::is_denied(purpose, &covered));
+        !entry.is_built_in && is_covered && !is_seen(&entry.subject)
+    });
+    note(
+        "These trackers are in the inventory, but did not run in any test",
+        unseen
+            .map(|entry| entry.subject.name().to_owned())
+            .collect(),
+    );
+    let new = inventory
+        .entries
+        .iter()
+        .filter(|entry| inventory.has_file && entry.is_built_in && is_seen(&entry.subject));
+    note(
+        "These known trackers are missing from the inventory",
+        new.map(|entry| entry.subject.name().to_owned()).collect(),
+    );
+    let visits = || runs.iter().flat_map(|run| &run.visits);
+    let missing = visits()
+        .flat_map(|visit| &visit.requests)
+        .filter(|request| {
+            request.is_code
+                && request
+                    .failure
+                    .as_ref()
+                    .is_some_and(|failure| !failure.is_transient())
+        });
+    note(
+        "These scripts or frames do not exist, so they started no trackers",
+        missing
+            .map(|request| plan.redactor.url(&request.url))
+            .collect(),
+    );
+    let redirects = visits().filter_map(|visit| {
+        let (Place::Listed(index), Some(url)) = (visit.place, &visit.url) else {
+            return None;
+        };
+        let is_elsewhere =
+            plan.pages[index].path().trim_end_matches('/') != url.path().trim_end_matches('/');
+        is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
+    });
+    note("These pages redirected", redirects.collect());
+    if report
+        .scenarios
+        .keys()
+        .all(|scenario| *scenario <= crate::Scenario::Gpc)
+    {
+        notes.push("The site's own opt-out form or banner was not tested.".to_owned());
+    }
+    notes
+}

@@ -1,0 +1,83 @@
+//! The situations in which an audit visits a site.
+
+use std::str::FromStr;
+
+use serde::Serialize;
+
+/// A kind of visitor. Each gets a fresh browser profile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Scenario {
+    Control,
+    Gpc,
+    OptOut,
+    AccountControl,
+    AccountOptOut,
+    SecondDevice,
+}
+
+impl Scenario {
+    const ALL: [Self; 6] = [
+        Self::Control,
+        Self::Gpc,
+        Self::OptOut,
+        Self::AccountControl,
+        Self::AccountOptOut,
+        Self::SecondDevice,
+    ];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Control => "control",
+            Self::Gpc => "gpc",
+            Self::OptOut => "opt-out",
+            Self::AccountControl => "account-control",
+            Self::AccountOptOut => "account-opt-out",
+            Self::SecondDevice => "second-device",
+        }
+    }
+
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Control => "No opt-out",
+            Self::Gpc => "Privacy signal",
+            Self::OptOut => "Opted out",
+            Self::AccountControl => "Signed in, no opt-out",
+            Self::AccountOptOut => "Signed in, opted out",
+            Self::SecondDevice => "Second device",
+        }
+    }
+
+    /// Describes the visitor as a noun phrase.
+    pub(crate) fn visitor(self) -> &'static str {
+        match self {
+            Self::Control => "a visitor who has not opted out",
+            Self::Gpc => "a visitor whose browser sends the Global Privacy Control signal",
+            Self::OptOut => "a visitor who has opted out on the site",
+            Self::AccountControl => "a signed-in visitor who has not opted out",
+            Self::AccountOptOut => "a signed-in visitor who has opted out on the site",
+            Self::SecondDevice => "a signed-in visitor who has opted out on another device",
+        }
+    }
+
+    /// Returns the scenario to compare this one with, or `None` if this one is a control.
+    pub(crate) fn control(self) -> Option<Self> {
+        match self {
+            Self::Control | Self::AccountControl => None,
+            Self::Gpc | Self::OptOut => Some(Self::Control),
+            Self::AccountOptOut | Self::SecondDevice => Some(Self::AccountControl),
+        }
+    }
+}
+
+impl FromStr for Scenario {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|known| known.name() == name);
+        found.ok_or_else(|| {
+            let names = Self::ALL.map(Self::name).join(", ");
+            format!("unknown scenario; expected one of {names}")
+        })
+    }
+}
