@@ -6,6 +6,9 @@ lint_browser_script() (
     biome ci --error-on-warnings .
     tsc
     script/build --check
+    cd ../../site-audit/browser
+    biome ci --error-on-warnings .
+    tsc
 )
 
 test_typescript() (

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(cluster connectors upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+sections=(cluster connectors site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -54,6 +54,11 @@ full_connectors() {
     local venv=$target/python-providers
     pip_install -r tests/providers/requirements.txt
     step "providers" env REFRAIN_BIN="$target/debug/refrain" "$venv/bin/pytest" -q -rs -p no:cacheprovider tests/providers
+}
+
+full_site-audit() {
+    require browser
+    step "site audits" cargo test --locked --test processes -- site_audit:: --include-ignored --test-threads 2
 }
 
 # Mixed clusters with each baseline and with the latest release.

@@ -80,6 +80,10 @@ export function fastForward() {
   dispatchEvent(new Event("refrain-fast-forward"));
 }
 
+export function announceClosing() {
+  setTimeout(() => dispatchEvent(new PageTransitionEvent("pagehide")), 200);
+}
+
 /**
  * Hides form input, email addresses, long numbers and the given values before a screenshot.
  * @param {string[]} secrets

@@ -149,15 +149,11 @@ impl Targets {
                 json!({ "userAgent": self.user_agent }),
             ),
             command("Runtime.enable", json!({})),
+            // Without this, a request for an image has no stack that leads to its script.
+            command("Runtime.setAsyncCallStackDepth", json!({ "maxDepth": 2 })),
             auto_attach(session),
         ];
-        let mut calls = String::new();
-        if self.sends_gpc {
-            // `resume` adds the header to HTTP requests, but does not see WebSocket handshakes.
-            let headers = json!({ "headers": { "Sec-GPC": "1" } });
-            commands.push(command("Network.setExtraHTTPHeaders", headers));
-            calls += "enableGpc();";
-        }
+        let calls = if self.sends_gpc { "enableGpc();" } else { "" };
         let hooks = include_str!("hooks.js").replace("export ", "");
         if is_worker {
             let expression = format!("(() => {{ {hooks} {calls} }})()");

@@ -237,9 +237,10 @@ impl Visitor<'_> {
             );
         }
         self.photograph(visit).await?;
-        // The second round runs the timers that the first one starts.
-        for _ in 0..2 {
-            let has_run = self.tab.evaluate_everywhere("fastForward()").await?;
+        // The second round runs the timers that the first one starts. Announcing the page's end
+        // early attributes its last beacons, which have no stack once it really closes.
+        for expression in ["fastForward()", "fastForward(); announceClosing()"] {
+            let has_run = self.tab.evaluate_everywhere(expression).await?;
             ensure!(has_run, "the page or one of its frames stopped responding");
             self.tab.pause(REACTION).await?;
         }

@@ -252,11 +252,7 @@ fn notes(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> V
         is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
     });
     note("These pages redirected", redirects.collect());
-    if report
-        .scenarios
-        .keys()
-        .all(|scenario| *scenario <= crate::Scenario::Gpc)
-    {
+    if report.tests_only_gpc() {
         notes.push("The site's own opt-out form or banner was not tested.".to_owned());
     }
     notes

@@ -11,6 +11,7 @@ const POLICY: &str = "default-src 'none'; img-src data:; style-src 'unsafe-inlin
 impl Report {
     pub fn html(&self) -> String {
         let (class, headline) = match self.result {
+            Verdict::Pass if self.tests_only_gpc() => ("good", "The privacy signal is honored"),
             Verdict::Pass => ("good", "Opt-outs work"),
             Verdict::Fail if self.findings[0].kind == FindingKind::Unclassified => {
                 ("bad", "Third parties need a review")
@@ -47,12 +48,13 @@ impl Report {
                     p {
                         "Trackers are services that collect data about visitors, for example for \
                         advertising. This audit opened the site with and without an opt-out, and \
-                        compared the trackers that ran."
+                        compared the trackers that ran. The “privacy signal” is Global Privacy \
+                        Control, a browser setting with which visitors opt out on every site."
                     }
-                    (self.findings_of(FindingKind::OptOutIgnored))
-                    (self.findings_of(FindingKind::Unclassified))
                     (self.incomplete_tests())
                     (self.table())
+                    (self.findings_of(FindingKind::OptOutIgnored))
+                    (self.findings_of(FindingKind::Unclassified))
                     (self.scope())
                     (self.gallery())
                 } }
@@ -107,7 +109,6 @@ impl Report {
                 } }
                 tbody { @for tracker in &self.trackers { (row(tracker)) } }
             }
-            @for note in &self.notes { p.soft { (note) } }
         } } }
     }
 
@@ -135,6 +136,7 @@ impl Report {
                 differently on other pages and for visitors in other places. An asterisk (*) \
                 replaces text that could identify a person."
             }
+            @for note in &self.notes { p { (note) } }
             details {
                 summary { "Pages" }
                 ul { @for page in &self.pages { li { (page) } } }
@@ -179,6 +181,7 @@ fn row(tracker: &Tracker) -> Markup {
         match status {
             Status::Violation if is_cookie => ("bad", "Still set"),
             Status::Violation => ("bad", "Still running"),
+            Status::Active if control.is_some() && !tracker.purposes.is_empty() => ("", "Allowed"),
             Status::Active if is_cookie => ("", "Set"),
             Status::Active => ("", "Running"),
             Status::Restricted => ("warn", "Without cookies"),

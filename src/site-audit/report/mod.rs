@@ -43,6 +43,14 @@ pub struct Report {
     pub(crate) screenshots: Vec<Screenshot>,
 }
 
+impl Report {
+    pub(crate) fn tests_only_gpc(&self) -> bool {
+        self.scenarios
+            .keys()
+            .all(|scenario| *scenario <= Scenario::Gpc)
+    }
+}
+
 /// A host or cookie, or an inventory pattern for either.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]

@@ -88,7 +88,15 @@ impl Shop {
         let reply = |kind: &str, cookie: Option<&str>, body: &str| {
             let cookie = AppendHeaders(cookie.map(|cookie| ("set-cookie", cookie.to_owned())));
             let body = body.replace("{port}", &self.port.to_string());
-            ([("content-type", kind)], cookie, body).into_response()
+            (
+                [
+                    ("content-type", kind),
+                    ("content-security-policy", "media-src 'none'"),
+                ],
+                cookie,
+                body,
+            )
+                .into_response()
         };
         let script = |body: &str| reply("text/javascript", None, body);
         let redirect = |to: &str, cookie: &str| {
