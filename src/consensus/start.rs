@@ -196,7 +196,7 @@ impl Consensus {
             leases: watch::Sender::default(),
             usage: Usage::new(incarnation),
             violations: ViolationBuffer::new(incarnation),
-            saved_site_audits: connectors.export(parts.clock.now()).into(),
+            saved_site_audits: Arc::new(connectors.export(parts.clock.now()).into()),
             connectors,
             report_store: Arc::new(report_store),
             snapshot_bytes_received: AtomicU64::new(0),

@@ -14,6 +14,8 @@ pub struct Run {
     pub(crate) failure: Option<String>,
     /// The name and version of the browser.
     pub browser: String,
+    /// The date in a HAR file.
+    pub(crate) recorded_on: Option<String>,
 }
 
 impl Run {
@@ -23,6 +25,7 @@ impl Run {
             visits: Vec::new(),
             failure: None,
             browser: String::new(),
+            recorded_on: None,
         }
     }
 }
@@ -43,6 +46,8 @@ pub struct Visit {
     pub place: Place,
     /// The URL after redirects, if a page was loaded.
     pub url: Option<Url>,
+    /// The page's title without digits. It is only compared, and never reported.
+    pub title: String,
     pub requests: Vec<Request>,
     pub cookies: Vec<Cookie>,
     /// The redacted reasons that the visit is incomplete.
@@ -56,6 +61,7 @@ impl Visit {
         Self {
             place,
             url: None,
+            title: String::new(),
             requests: Vec::new(),
             cookies: Vec::new(),
             problems: Vec::new(),
@@ -68,9 +74,18 @@ impl Visit {
 pub struct Request {
     pub url: Url,
     pub source: Source,
-    /// Whether the response is a script or frame, which could start other requests.
-    pub is_code: bool,
+    pub role: Role,
     pub failure: Option<LoadFailure>,
+}
+
+/// The part that a response can play in starting other requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// A script or frame.
+    Code,
+    /// A response that a script reads.
+    Data,
+    Other,
 }
 
 /// The origin of a request or cookie.
@@ -135,6 +150,17 @@ pub struct Cookie {
 pub fn parse_url(text: &str) -> Option<Url> {
     let end = (0..=MAX_URL_BYTES).rfind(|end| text.is_char_boundary(*end))?;
     Url::parse(&text[..end]).ok()
+}
+
+/// Returns the name in a `Set-Cookie` value, and whether the value deletes the cookie.
+pub fn parse_set_cookie(line: &str) -> (&str, bool) {
+    let (name, rest) = line.split_once('=').unwrap_or_default();
+    let rest = rest.to_ascii_lowercase() + ";";
+    let signs = ["max-age=0;", "max-age=-", "1970 00:00"];
+    (
+        name.trim(),
+        rest.starts_with(';') || signs.iter().any(|sign| rest.contains(sign)),
+    )
 }
 
 /// Returns whether a request for the URL leaves the browser.

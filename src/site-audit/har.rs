@@ -14,13 +14,13 @@ use url::Url;
 
 use crate::{
     capture::{
-        Cookie, LoadFailure, Place, Request, Run, Source, Visit, initiator_url, is_network,
-        parse_url,
+        Cookie, LoadFailure, Place, Request, Role, Run, Source, Visit, initiator_url, is_network,
+        parse_set_cookie, parse_url,
     },
     limits::{MAX_HAR_BYTES, MAX_PAGES, MAX_REQUESTS},
     plan::Plan,
     scenario::Scenario,
-    site::host,
+    site::{host, registrable_domain},
 };
 
 #[derive(Deserialize)]
@@ -36,6 +36,10 @@ struct Log {
 #[derive(Deserialize)]
 struct Entry {
     pageref: Option<String>,
+    #[serde(default, rename = "startedDateTime")]
+    started_date_time: String,
+    #[serde(rename = "_frameref")]
+    frame: Option<String>,
     request: Message,
     response: Message,
     #[serde(default, rename = "_initiator")]
@@ -88,14 +92,10 @@ impl Message {
             .filter(|cookie| !cookie.value.is_empty());
         let mut names: BTreeSet<&str> = listed.map(|cookie| &*cookie.name).collect();
         for line in self.headers("set-cookie").flat_map(str::lines) {
-            let (name, rest) = line.split_once('=').unwrap_or_default();
-            let rest = rest.to_ascii_lowercase() + ";";
-            let deletions = ["max-age=0;", "max-age=-", "1970 00:00"];
-            if rest.starts_with(';') || deletions.iter().any(|sign| rest.contains(sign)) {
-                names.remove(name.trim());
-            } else {
-                names.insert(name.trim());
-            }
+            match parse_set_cookie(line) {
+                (name, true) => names.remove(name),
+                (name, false) => names.insert(name),
+            };
         }
         names
     }
@@ -110,6 +110,25 @@ impl Entry {
             .as_ref()
             .is_none_or(|kind| kind == "document");
         is_own && is_document && !matches!(self.response.status, 301..=303 | 307 | 308)
+    }
+
+    /// Returns whether the entry navigates away from the page in `group`. Some tools record all
+    /// navigations of a tab as one page.
+    fn replaces_page(&self, group: &[&Self], plan: &Plan) -> bool {
+        let is_html = self
+            .request
+            .headers("accept")
+            .any(|types| types.starts_with("text/html"));
+        let is_top = self
+            .request
+            .headers("sec-fetch-dest")
+            .all(|destination| destination == "document");
+        let is_own = parse_url(&self.request.url).is_some_and(|url| plan.site.contains(host(&url)));
+        (is_html || self.resource_type.as_deref() == Some("document"))
+            && is_top
+            && is_own
+            && self.frame == group[0].frame
+            && group.iter().any(|entry| entry.is_page(plan))
     }
 
     fn failure(&self) -> Option<LoadFailure> {
@@ -143,16 +162,14 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
         anyhow!("{name} is not a complete HAR file (line {line}, column {column})")
     })?;
 
-    // Requests without a page, such as those of a service worker, count for the preceding page.
-    let mut groups: Vec<(Option<&str>, Vec<&Entry>)> = Vec::new();
+    let mut groups: Vec<Vec<&Entry>> = Vec::new();
     for entry in &har.log.entries {
-        let page = entry.pageref.as_deref();
-        let group = groups
-            .iter_mut()
-            .rfind(|(other, _)| page.is_none() || *other == page);
-        match group {
-            Some((_, entries)) => entries.push(entry),
-            None => groups.push((page, vec![entry])),
+        // Requests without a page, such as those of a service worker, count for the preceding page.
+        let is_same_tab =
+            |group: &&mut Vec<&Entry>| entry.pageref.is_none() || group[0].pageref == entry.pageref;
+        match groups.iter_mut().rfind(is_same_tab) {
+            Some(group) if !entry.replaces_page(group, plan) => group.push(entry),
+            _ => groups.push(vec![entry]),
         }
         ensure!(
             groups.len() <= MAX_PAGES,
@@ -160,15 +177,22 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
         );
     }
     let mut run = Run::new(scenario);
+    let date = har
+        .log
+        .entries
+        .first()
+        .and_then(|entry| entry.started_date_time.get(..10));
+    let date = date.filter(|date| date.chars().all(|c| c.is_ascii_digit() || c == '-'));
+    run.recorded_on = date.map(str::to_owned);
     let mut jar = BTreeMap::new();
-    for (_, entries) in groups {
+    for entries in groups {
         let visit = read_visit(&entries, scenario, plan, &mut jar);
         run.visits.push(visit.with_context(|| name.to_string())?);
     }
     Ok(run)
 }
 
-/// The last value of each cookie, by host and name.
+/// The last value of each cookie, by registrable domain and name.
 type Jar = BTreeMap<String, BTreeMap<String, String>>;
 
 fn read_visit(
@@ -210,7 +234,7 @@ fn read_visit(
         if !is_network(&url) {
             continue;
         }
-        visit.cookies.extend(cookies(entry, &url, jar));
+        visit.cookies.extend(cookies(entry, &url, scenario, jar));
         let kind = entry.resource_type.as_deref();
         let is_script = kind.map_or_else(
             || url.path().rsplit('.').next() == Some("js"),
@@ -220,7 +244,12 @@ fn read_visit(
             .or_else(|| parse_url(entry.initiator.as_str()?))
             .or_else(|| parse_url(entry.request.headers("referer").next()?));
         visit.requests.push(Request {
-            is_code: is_script || (kind == Some("document") && visit.url.as_ref() != Some(&url)),
+            role: match kind {
+                Some("document") if visit.url.as_ref() != Some(&url) => Role::Code,
+                Some("xhr" | "fetch") => Role::Data,
+                _ if is_script => Role::Code,
+                _ => Role::Other,
+            },
             url,
             source: Source {
                 initiator,
@@ -243,8 +272,8 @@ fn page_index(plan: &mut Plan, url: Url) -> usize {
 }
 
 /// Returns the cookies of a request and its response. A HAR file shows a cookie that a script has
-/// set only as a difference between two requests to the same host.
-fn cookies(entry: &Entry, url: &Url, jar: &mut Jar) -> Vec<Cookie> {
+/// set only as a difference between two requests to the same domain.
+fn cookies(entry: &Entry, url: &Url, scenario: Scenario, jar: &mut Jar) -> Vec<Cookie> {
     let cookie = |name: &str, is_new, initiator| Cookie {
         name: name.to_owned(),
         domain: host(url).to_owned(),
@@ -254,12 +283,14 @@ fn cookies(entry: &Entry, url: &Url, jar: &mut Jar) -> Vec<Cookie> {
             frame: None,
         },
     };
-    let is_known_host = jar.contains_key(host(url));
-    let values = jar.entry(host(url).to_owned()).or_default();
+    let domain = registrable_domain(host(url));
+    // These two scenarios start without cookies.
+    let has_baseline = scenario <= Scenario::Gpc || jar.contains_key(domain);
+    let values = jar.entry(domain.to_owned()).or_default();
     let mut cookies = Vec::new();
     for (name, value) in entry.request.sent_cookies().collect::<BTreeMap<_, _>>() {
         let previous = values.insert(name.to_owned(), value.to_owned());
-        let is_new = is_known_host && previous.as_deref() != Some(value);
+        let is_new = has_baseline && previous.as_deref() != Some(value);
         cookies.push(cookie(name, is_new, None));
     }
     let names = entry.response.set_cookies().into_iter();

@@ -10,7 +10,7 @@ use crate::{
     plan::{Plan, read_toml},
     purposes::{self, ESSENTIAL},
     report::{Report, Subject},
-    site::{is_within, parse_host},
+    site::{is_within, parse_host, registrable_domain},
 };
 
 #[derive(Debug, Default, Deserialize)]
@@ -131,6 +131,16 @@ impl Inventory {
                 || !rest.starts_with(char::is_alphanumeric);
             (ends_word && is_within(host, domain)).then_some((prefix.len(), domain.len()))
         })
+    }
+
+    /// Returns whether a host belongs to Google, whose tags are the only ones with Consent Mode.
+    pub(crate) fn is_google(host: &str) -> bool {
+        let vendors = VENDORS
+            .iter()
+            .filter(|(name, ..)| name.starts_with("Google"));
+        let mut patterns = vendors.flat_map(|(_, _, hosts, _)| hosts.split_whitespace());
+        registrable_domain(host).starts_with("google.")
+            || patterns.any(|pattern| is_within(host, split_path(pattern).0))
     }
 
     /// Returns the classified entry that matches the most characters literally.

@@ -46,6 +46,8 @@ struct StepFile {
     text: Option<String>,
     env: Option<String>,
     wait: Option<String>,
+    #[serde(default)]
+    completes: bool,
 }
 
 #[derive(Clone)]
@@ -66,6 +68,8 @@ pub struct Step {
     pub action: Action,
     /// The step's position in the configuration file, for messages.
     pub label: String,
+    /// Whether the step completes its list's task, such as the opt-out. Each list has one.
+    pub completes: bool,
 }
 
 /// A validated description of an audit. It has no `Debug` output, because steps hold credentials.
@@ -76,6 +80,10 @@ pub struct Plan {
     pub(crate) allow_cookieless_pings: bool,
     /// The scenarios, each with the steps that precede its visits.
     pub(crate) scenarios: Vec<(Scenario, Vec<Step>)>,
+    /// The environment variables that hold secrets.
+    pub(crate) secret_variables: Vec<String>,
+    /// The number of pages that the user has listed. HAR files can add more.
+    listed: usize,
     gpc_purposes: Vec<String>,
     opt_out_purposes: Vec<String>,
 }
@@ -88,9 +96,13 @@ impl Plan {
         let start = start.context("the URL must start with https:// or http://")?;
         let mut domains = vec![registrable_domain(host(&start)).to_owned()];
         for domain in &file.first_party {
-            let parsed = parse_host(domain);
+            let is_suffix = |host: &String| {
+                psl::suffix(host.as_bytes())
+                    .is_some_and(|suffix| suffix.is_known() && suffix == host.as_str())
+            };
+            let parsed = parse_host(domain).filter(|host| !is_suffix(host));
             domains.push(parsed.with_context(|| {
-                format!("first_party: `{domain}` must be a host name, such as cdn.example")
+                format!("first_party: `{domain}` must be a domain of your own, such as cdn.example")
             })?);
         }
         let mut plan = Self {
@@ -99,6 +111,8 @@ impl Plan {
             redactor: Redactor::default(),
             allow_cookieless_pings: file.allow_cookieless_pings,
             scenarios: Vec::new(),
+            secret_variables: Vec::new(),
+            listed: 0,
             gpc_purposes: covered_purposes("gpc_purposes", file.gpc_purposes)?,
             opt_out_purposes: covered_purposes("opt_out_purposes", file.opt_out_purposes)?,
         };
@@ -118,6 +132,7 @@ impl Plan {
                 "an audit can have at most {MAX_PAGES} pages"
             );
         }
+        plan.listed = plan.pages.len();
         plan.add_scenarios(file.steps)?;
         Ok(plan)
     }
@@ -145,11 +160,23 @@ impl Plan {
         self.gpc_purposes.iter().chain(&self.opt_out_purposes)
     }
 
+    /// Returns the index of the step after which a scenario's trackers must stop.
+    pub(crate) fn completing_step(steps: &[Step]) -> Option<usize> {
+        steps.iter().rposition(|step| step.completes)
+    }
+
     /// Returns a redacted and unique name for a listed page.
     pub(crate) fn page_label(&self, index: usize) -> String {
-        let label = self.redactor.page(&self.pages[index]);
-        let mut earlier = self.pages[..index].iter();
-        if earlier.any(|page| self.redactor.page(page) == label) {
+        let redact = |index: usize| {
+            let redact = if index < self.listed {
+                Redactor::page
+            } else {
+                Redactor::url
+            };
+            redact(&self.redactor, &self.pages[index])
+        };
+        let label = redact(index);
+        if (0..index).any(|earlier| redact(earlier) == label) {
             return format!("{label} (page {})", index + 1);
         }
         label
@@ -166,7 +193,12 @@ impl Plan {
         let sign_in = self.steps("sign_in", file.sign_in)?;
         let account_opt_in = self.steps("account_opt_in", file.account_opt_in)?;
         let account_opt_out = self.steps("account_opt_out", file.account_opt_out)?;
-        self.scenarios = vec![(Scenario::Control, opt_in), (Scenario::Gpc, Vec::new())];
+        // Where trackers wait for consent, an opt-out proves nothing unless consent came first. GPC
+        // is the exception, because a site may let consent override the signal.
+        self.scenarios = vec![
+            (Scenario::Control, opt_in.clone()),
+            (Scenario::Gpc, Vec::new()),
+        ];
         if sign_in.is_empty() {
             ensure!(
                 account_opt_in.is_empty() && account_opt_out.is_empty(),
@@ -178,6 +210,7 @@ impl Plan {
                 .find(|steps| !steps.is_empty());
             let steps =
                 steps.context("steps.sign_in requires steps.opt_out or steps.account_opt_out")?;
+            let sign_in = [&*opt_in, &sign_in].concat();
             self.scenarios.extend([
                 (
                     Scenario::AccountControl,
@@ -188,7 +221,8 @@ impl Plan {
             ]);
         }
         if !opt_out.is_empty() {
-            self.scenarios.push((Scenario::OptOut, opt_out));
+            self.scenarios
+                .push((Scenario::OptOut, [opt_in, opt_out].concat()));
         }
         Ok(())
     }
@@ -201,8 +235,13 @@ impl Plan {
         let mut steps = Vec::new();
         for (step, number) in file.into_iter().zip(1..) {
             let label = format!("step {number} of {name}");
+            let completes = step.completes;
             let action = self.action(step).with_context(|| label.clone())?;
-            steps.push(Step { action, label });
+            steps.push(Step {
+                action,
+                label,
+                completes,
+            });
         }
         let first = steps
             .first()
@@ -210,7 +249,25 @@ impl Plan {
         if !matches!(first.action, Action::Open(_)) {
             let action = Action::Open(self.pages[0].clone());
             let label = format!("the start of {name}");
-            steps.insert(0, Step { action, label });
+            steps.insert(
+                0,
+                Step {
+                    action,
+                    label,
+                    completes: false,
+                },
+            );
+        }
+        let marked = steps.iter().filter(|step| step.completes).count();
+        ensure!(marked <= 1, "only one step of {name} can have `completes`");
+        if marked == 0 {
+            let input = steps
+                .iter()
+                .rposition(|step| matches!(step.action, Action::Click(_) | Action::Type { .. }));
+            let page = steps
+                .iter()
+                .rposition(|step| matches!(step.action, Action::Open(_)));
+            steps[input.or(page).unwrap_or(0)].completes = true;
         }
         Ok(steps)
     }
@@ -220,6 +277,7 @@ impl Plan {
         let text = match (step.text, step.env) {
             (Some(_), Some(_)) => bail!("set either `text` or `env`"),
             (None, Some(name)) => {
+                self.secret_variables.push(name.clone());
                 let value = std::env::var(&name).ok().filter(|value| !value.is_empty());
                 Some(value.with_context(|| format!("the environment variable {name} is not set"))?)
             }
@@ -280,6 +338,11 @@ pub fn read_toml<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
             .filter(|byte| *byte == b'\n')
             .count()
             + 1;
-        anyhow!("{name}, line {line}: {}", error.message())
+        match error.message().rsplit_once(", expected") {
+            Some((problem, expected)) if problem.starts_with("invalid") => {
+                anyhow!("{name}, line {line}: expected{expected}")
+            }
+            _ => anyhow!("{name}, line {line}: {}", error.message()),
+        }
     })
 }

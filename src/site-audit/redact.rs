@@ -28,6 +28,26 @@ impl Redactor {
         &self.secrets
     }
 
+    /// Returns whether a URL's query contains a typed email address.
+    pub fn is_disclosed_by(&self, url: &Url) -> bool {
+        let url = percent_decode_str(url.query().unwrap_or_default())
+            .decode_utf8_lossy()
+            .to_lowercase();
+        (self.secrets.iter()).any(|secret| secret.contains('@') && url.contains(secret))
+    }
+
+    /// Removes the secrets from text that the user wrote.
+    pub fn text(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        for secret in &self.secrets {
+            let lowercase = text.to_ascii_lowercase();
+            for (start, _) in lowercase.rmatch_indices(secret) {
+                text.replace_range(start..start + secret.len(), "*");
+            }
+        }
+        text
+    }
+
     /// Redacts a path segment or cookie name. The result is a pattern that matches the input.
     pub fn name(&self, name: &str) -> String {
         let is_separator = |c: char| matches!(c, '.' | '-' | '_');

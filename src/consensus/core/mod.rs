@@ -113,7 +113,8 @@ pub struct Core {
     pub(super) peer_table: PeerTable,
     pub(super) connectors: connectors::ConnectorTable,
     /// The reports that this process last wrote to the `site_audits` file, or loaded from it.
-    pub(super) saved_site_audits: tokio::sync::Mutex<Vec<refrain_proto::peer::ConnectorReport>>,
+    pub(super) saved_site_audits:
+        Arc<tokio::sync::Mutex<Vec<refrain_proto::peer::ConnectorReport>>>,
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,

@@ -41,10 +41,11 @@ impl Core {
     /// Writes the reports of site audits if they have changed. After a failure, the next poll of
     /// the members tries again.
     pub async fn save_site_audits(&self) {
-        let mut saved = self.saved_site_audits.lock().await;
+        let mut saved = self.saved_site_audits.clone().lock_owned().await;
         let mut reports = self.connectors.export(self.now());
+        // Tombstones are kept too, so that a member that was down does not undo a removal.
         reports.retain(|report| {
-            (report.status.as_ref()).is_some_and(|status| status.kind == SITE_AUDIT_KIND)
+            (report.status.as_ref()).is_none_or(|status| status.kind == SITE_AUDIT_KIND)
         });
         if *saved == reports {
             return;
@@ -53,8 +54,14 @@ impl Core {
             .iter()
             .flat_map(ConnectorReport::encode_length_delimited_to_vec);
         let (files, body) = (self.parts.files.clone(), body.collect::<Vec<_>>());
-        match off_thread(move || ENVELOPE.save(&*files, FILE, &body)).await {
-            Ok(Ok(())) => *saved = reports,
+        // The closure owns the lock, because the write continues if the caller is canceled.
+        let save = move || {
+            ENVELOPE
+                .save(&*files, FILE, &body)
+                .map(|()| *saved = reports)
+        };
+        match off_thread(save).await {
+            Ok(Ok(())) => {}
             Ok(Err(error)) | Err(error) => {
                 tracing::warn!(%error, "cannot save the results of site audits");
             }

@@ -19,7 +19,10 @@ export function traceCookies(report) {
     /** @param {string} value */
     set(value) {
       original?.set?.call(this, value);
-      const name = String(value).split("=")[0]?.trim();
+      const pair = String(value).split(";")[0]?.trim() ?? "";
+      // A deletion or a rejected write leaves no cookie with this value.
+      if (!original?.get?.call(this).split("; ").includes(pair)) return;
+      const name = pair.split("=")[0];
       const script = /(https?:\/\/\S+?):\d+:\d+/.exec(new Error().stack ?? "")?.[1];
       report(JSON.stringify({ name, script }));
     },

@@ -67,13 +67,24 @@ export function prepareField(element, text) {
 /** Scrolls through the page and back, which loads lazy frames and pixels. */
 export async function scrollThrough() {
   const pause = () => new Promise((resolve) => setTimeout(resolve, 60));
-  const stride = Math.max(innerHeight, document.documentElement.scrollHeight / 12);
-  for (let stop = 1; stop <= 12 && stop * stride < document.documentElement.scrollHeight; stop++) {
-    scrollTo({ top: stop * stride, behavior: "instant" });
+  const panes = [...document.querySelectorAll("*")].filter(
+    (element) =>
+      element.scrollHeight > element.clientHeight &&
+      (element === document.scrollingElement ||
+        /auto|scroll/.test(getComputedStyle(element).overflowY)),
+  );
+  for (let stop = 1; stop <= 12; stop++) {
+    let hasMoved = false;
+    for (const pane of panes) {
+      const top = stop * Math.max(pane.clientHeight, pane.scrollHeight / 12);
+      hasMoved ||= top < pane.scrollHeight;
+      pane.scrollTo({ top, behavior: "instant" });
+    }
+    if (!hasMoved) break;
     await pause();
   }
   for (const element of visible("[loading=lazy]")) element.setAttribute("loading", "eager");
-  scrollTo({ top: 0, behavior: "instant" });
+  for (const pane of panes) pane.scrollTo({ top: 0, behavior: "instant" });
 }
 
 export function fastForward() {

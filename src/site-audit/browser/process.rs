@@ -80,7 +80,12 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn start(program: &Path, arguments: &[String]) -> anyhow::Result<(Self, Connection)> {
+    /// Starts a browser that does not inherit the variables in `secrets`.
+    pub fn start(
+        program: &Path,
+        arguments: &[String],
+        secrets: &[String],
+    ) -> anyhow::Result<(Self, Connection)> {
         let directory = tempfile::Builder::new()
             .prefix("refrain-audit-")
             .permissions(fs::Permissions::from_mode(0o700))
@@ -96,6 +101,9 @@ impl Process {
         command
             .arg(format!("--user-data-dir={}", profile.display()))
             .arg("about:blank");
+        for name in secrets {
+            command.env_remove(name);
+        }
         let child = command
             .env("TMPDIR", directory.path())
             .env("BREAKPAD_DUMP_LOCATION", directory.path())

@@ -1,4 +1,4 @@
-//! Performs clicks and typing with real input events, so that a step fails wherever a visitor would.
+//! Performs clicks and typing with real input events, so that a step fails where a visitor would.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use super::{
     connection::Command,
     tab::Tab,
     targets::{World, text},
+    traffic::Moment,
 };
 use crate::{
     limits::FRAME_TIMEOUT,
@@ -56,13 +57,13 @@ impl Tab {
         }
     }
 
-    /// Clicks an element, and returns the tab's number of navigations before the click.
-    pub async fn click(&mut self, selector: &str, timeout: Duration) -> anyhow::Result<u32> {
+    /// Clicks an element, and returns the moment of the click.
+    pub async fn click(&mut self, selector: &str, timeout: Duration) -> anyhow::Result<Moment> {
         let deadline = Instant::now() + timeout;
         loop {
             let element = self.locate(selector, false, None, deadline).await?;
             if let Some((x, y)) = self.hover(&element).await? {
-                let navigations = self.targets.main.navigations;
+                let moment = self.now();
                 for kind in ["mousePressed", "mouseReleased"] {
                     let params =
                         json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
@@ -70,7 +71,7 @@ impl Tab {
                     self.call_on(&element, "Input.dispatchMouseEvent", params)
                         .await?;
                 }
-                return Ok(navigations);
+                return Ok(moment);
             }
             ensure!(
                 Instant::now() + POLL_INTERVAL < deadline,
@@ -144,7 +145,7 @@ impl Tab {
     }
 
     /// Returns whether a frame is the page itself or belongs to the site.
-    fn is_own(&self, world: &World, site: &Site) -> bool {
+    pub fn is_own(&self, world: &World, site: &Site) -> bool {
         let url = self.targets.urls.get(&world.frame);
         world.frame == self.targets.main.frame || url.is_some_and(|url| site.contains(host(url)))
     }

@@ -11,9 +11,12 @@ use super::{
     connection::{BROWSER, Command, Connection, Message},
     process::Process,
     targets::{Targets, World, auto_attach, text},
-    traffic::Traffic,
+    traffic::{Moment, Traffic},
 };
-use crate::limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT};
+use crate::{
+    limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT},
+    plan::Plan,
+};
 
 /// A command's failure, after which the browser is still usable.
 #[derive(Debug)]
@@ -38,8 +41,9 @@ pub struct Tab {
 
 impl Tab {
     /// Starts a browser with a fresh profile and an empty tab.
-    pub async fn open(browser: &Browser, sends_gpc: bool) -> anyhow::Result<Self> {
-        let (process, connection) = Process::start(&browser.program, &browser.arguments)?;
+    pub async fn open(browser: &Browser, plan: &Plan, sends_gpc: bool) -> anyhow::Result<Self> {
+        let (process, connection) =
+            Process::start(&browser.program, &browser.arguments, &plan.secret_variables)?;
         let mut tab = Self {
             connection,
             process,
@@ -115,6 +119,13 @@ impl Tab {
         Ok(true)
     }
 
+    pub fn now(&self) -> Moment {
+        Moment {
+            at: Instant::now(),
+            navigations: self.targets.main.navigations,
+        }
+    }
+
     pub async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
         self.wait_until(Instant::now() + time, |_| false)
             .await
@@ -168,8 +179,8 @@ impl Tab {
         self.call(command, BROWSER_TIMEOUT).await
     }
 
-    /// Evaluates an expression in a frame's isolated world. Returns the whole response, or `None` if
-    /// the frame did not answer.
+    /// Evaluates an expression in a frame's isolated world. Returns the whole response, or `None`
+    /// if the frame did not answer.
     pub async fn evaluate(
         &mut self,
         world: &World,
@@ -183,11 +194,14 @@ impl Tab {
 
     /// Evaluates an expression in every frame. Returns whether that succeeded in each frame that is
     /// still open.
-    pub async fn evaluate_everywhere(&mut self, expression: &str) -> anyhow::Result<bool> {
+    pub async fn evaluate_everywhere(
+        &mut self,
+        expression: impl Fn(&Self, &World) -> String,
+    ) -> anyhow::Result<bool> {
         let deadline = Instant::now() + FRAME_TIMEOUT;
         let mut pending = Vec::new();
         for world in self.targets.worlds.clone() {
-            let params = json!({ "expression": expression, "contextId": world.id });
+            let params = json!({ "expression": expression(self, &world), "contextId": world.id });
             let command = Command::new(&world.session, "Runtime.evaluate", params);
             pending.push((self.connection.send(command).await?, world));
         }

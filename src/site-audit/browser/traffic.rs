@@ -17,17 +17,26 @@ use super::{
     targets::{COOKIE_BINDING, Targets, text},
 };
 use crate::{
-    capture::{LoadFailure, Request, Source, initiator_url, is_network, parse_url},
+    capture::{
+        LoadFailure, Request, Role, Source, initiator_url, is_network, parse_set_cookie, parse_url,
+    },
     limits::{MAX_PAGE_BYTES, MAX_REQUESTS},
+    redact::Redactor,
 };
 
-/// The time after which a script that is still loading counts as failed.
-const STALLED: Duration = Duration::from_secs(3);
+/// The moment just before a step's action.
+#[derive(Clone, Copy)]
+pub struct Moment {
+    pub at: Instant,
+    /// The number of documents that the tab had shown.
+    pub navigations: u32,
+}
 
 struct Entry {
     request: Request,
     /// The navigation that the request's document belongs to, or 0 if it is unknown.
     navigation: u32,
+    started_at: Instant,
     pending_since: Option<Instant>,
     /// Whether the browser blocked the request before sending it, or it was the page itself.
     is_ignored: bool,
@@ -86,9 +95,15 @@ impl Traffic {
                     let is_frame = params["type"] == "Document";
                     let frame = frame(text(&params["frameId"])).filter(|_| !is_frame);
                     let document = || parse_url(text(&params["documentURL"])).filter(|_| !is_frame);
-                    let initiator = initiator_url(&params["initiator"]).or_else(document);
+                    let initiator = parse_url(text(&params["redirectResponse"]["url"]))
+                        .or_else(|| initiator_url(&params["initiator"]))
+                        .or_else(document);
                     entry.request.source = Source { initiator, frame };
-                    entry.request.is_code = is_frame || params["type"] == "Script";
+                    entry.request.role = match text(&params["type"]) {
+                        "Document" | "Script" => Role::Code,
+                        "XHR" | "Fetch" => Role::Data,
+                        _ => Role::Other,
+                    };
                     entry.navigation = navigation;
                     entry.pending_since = Some(Instant::now());
                     entry.is_ignored |= is_page("type");
@@ -109,7 +124,16 @@ impl Traffic {
                 if is_page("type") {
                     self.page_status = status;
                 }
-                self.finish(id, (status >= 400).then_some(LoadFailure::Status(status)));
+                self.set_status(id, status);
+                if params["type"] != "Script" {
+                    self.finish(id, None);
+                }
+            }
+            // A socket from before an opt-out counts if it keeps sending.
+            "Network.webSocketFrameSent" => {
+                if let Some(entry) = self.last(id) {
+                    entry.is_ignored = false;
+                }
             }
             "Network.loadingFinished" => self.finish(id, None),
             "Network.loadingFailed" => {
@@ -123,6 +147,8 @@ impl Traffic {
             }
             "Network.dataReceived" => self.bytes += params["dataLength"].as_u64().unwrap_or(0),
             "Network.responseReceivedExtraInfo" => {
+                // This is the only event with the status of a response that the browser withholds.
+                self.set_status(id, params["statusCode"].as_u64().unwrap_or_default());
                 let Some(entry) = self.last(id) else { return };
                 let source = Source {
                     initiator: Some(entry.request.url.clone()),
@@ -132,8 +158,9 @@ impl Traffic {
                 let headers = params["headers"].as_object().into_iter().flatten();
                 let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
                 for line in headers.flat_map(|(_, value)| text(value).lines()) {
-                    let name = line.split('=').next().unwrap_or_default().trim();
-                    self.record_write(name, navigation, source.clone());
+                    if let (name, false) = parse_set_cookie(line) {
+                        self.record_write(name, navigation, source.clone());
+                    }
                 }
             }
             "Runtime.bindingCalled" if params["name"] == COOKIE_BINDING => {
@@ -171,10 +198,11 @@ impl Traffic {
             request: Request {
                 url,
                 source: Source::default(),
-                is_code: false,
+                role: Role::Other,
                 failure: None,
             },
             navigation: 0,
+            started_at: Instant::now(),
             pending_since: None,
             is_ignored: false,
         });
@@ -183,6 +211,12 @@ impl Traffic {
 
     fn last(&mut self, id: &str) -> Option<&mut Entry> {
         self.entries.get_mut(*self.by_id.get(id)?.last()?)
+    }
+
+    fn set_status(&mut self, id: &str, status: u64) {
+        if let Some(entry) = self.last(id).filter(|_| !(300..400).contains(&status)) {
+            entry.request.failure = (status >= 400).then_some(LoadFailure::Status(status));
+        }
     }
 
     fn finish(&mut self, id: &str, failure: Option<LoadFailure>) {
@@ -206,20 +240,30 @@ impl Traffic {
         self.cookie_writes.get(name).map(|(_, source)| source)
     }
 
-    /// Discards everything recorded so far, except for the pages opened after `navigation`.
-    pub fn keep_after(&mut self, navigation: u32) {
+    /// Discards everything recorded so far, except for the pages opened after an action, and for
+    /// later requests that disclose a typed email address.
+    pub fn keep_after(&mut self, action: Moment, redactor: &Redactor) {
         for entry in &mut self.entries {
-            entry.is_ignored |= entry.navigation <= navigation;
+            let discloses =
+                entry.started_at >= action.at && redactor.is_disclosed_by(&entry.request.url);
+            entry.is_ignored |= entry.navigation <= action.navigations && !discloses;
         }
-        self.cookie_writes.retain(|_, (own, _)| *own > navigation);
+        self.cookie_writes
+            .retain(|_, (own, _)| *own > action.navigations);
     }
 
-    /// Marks the scripts and frames that have been loading for a long time as failed.
+    /// Returns whether a script or frame is loading.
+    pub fn is_loading(&self) -> bool {
+        (self.entries.iter())
+            .any(|entry| entry.request.role == Role::Code && entry.pending_since.is_some())
+    }
+
+    /// Marks the requests that have been pending for more than a second as failed.
     pub fn fail_stalled(&mut self) {
         for entry in &mut self.entries {
             if entry
                 .pending_since
-                .is_some_and(|since| since.elapsed() > STALLED)
+                .is_some_and(|since| since.elapsed() > Duration::from_secs(1))
             {
                 entry.request.failure = Some(LoadFailure::Unfinished);
             }

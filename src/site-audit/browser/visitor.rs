@@ -11,17 +11,20 @@ use super::{
     Audit,
     connection::{BROWSER, Command},
     tab::Tab,
-    targets::text,
-    traffic::Traffic,
+    targets::{World, text},
+    traffic::{Moment, Traffic},
 };
 use crate::{
-    capture::{Cookie, LoadFailure, Place, Run, Visit, is_network},
+    capture::{Cookie, LoadFailure, Place, Role, Run, Visit, is_network},
     limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT, GRACE, MAX_SCREENSHOT_BYTES},
-    plan::{Action, Step},
+    plan::{Action, Plan, Step},
 };
 
 /// The time for a page to react to a step, a timer or its own closing.
 const REACTION: Duration = Duration::from_millis(500);
+
+/// The extra time for which a page stays open while a script or frame is loading.
+const LOADING: Duration = Duration::from_secs(5);
 
 /// Maximum number of times that a page may reload or redirect itself while it is watched.
 const MAX_RELOADS: u32 = 3;
@@ -56,47 +59,67 @@ impl Visitor<'_> {
         Ok(())
     }
 
-    /// Performs the steps. After an opt-out, also watches the page on which they end.
+    /// Performs the steps. After an opt-out, also watches the pages that they lead to.
     async fn perform(&mut self, steps: &[Step]) -> anyhow::Result<()> {
-        let mut acted_on = 0;
-        for step in steps {
-            if let Err(error) = self.step(&step.action, &mut acted_on).await {
-                let mut visit = Visit::new(Place::FailedStep);
-                let causes = self.broken_scripts(&mut visit).await;
-                self.run.visits.push(visit);
-                bail!(
-                    "{} failed: {error:#}{}",
-                    step.label,
-                    causes.unwrap_or_default()
-                );
+        // The waits that directly follow the opt-out give the site time to confirm it.
+        let is_wait = |step: &&Step| matches!(step.action, Action::WaitFor(_) | Action::Pause(_));
+        let completed = Plan::completing_step(steps).map_or(0, |index| index + 1);
+        let confirmed = completed + steps[completed..].iter().take_while(is_wait).count();
+        let mut action = self.tab.now();
+        for step in &steps[..confirmed] {
+            if matches!(step.action, Action::Open(_)) {
+                self.tab.traffic = Traffic::default();
             }
+            action = self.step(step).await?.unwrap_or(action);
         }
         self.tab.pause(GRACE).await?;
-        let mut visit = Visit::new(Place::AfterSteps);
         // Requests of the old page may have been under way. A new page has no such excuse.
-        self.tab.traffic.keep_after(acted_on);
+        self.tab
+            .traffic
+            .keep_after(action, &self.audit.plan.redactor);
         let cookies = self.tab.cookies().await?;
+        for step in &steps[confirmed..] {
+            self.step(step).await?;
+        }
         if self.run.scenario.control().is_none() {
+            self.tab.pause(REACTION).await?;
             self.leave().await?;
             self.tab.traffic = Traffic::default();
             return Ok(());
         }
+        let mut visit = Visit::new(Place::AfterSteps);
         let watched = self.watch(&mut visit).await;
         visit.problems.extend(watched.as_ref().err().map(sentence));
         self.finish(visit, &cookies).await
     }
 
-    /// Performs one step. `acted_on` becomes the navigation on which it clicked or typed.
-    async fn step(&mut self, action: &Action, acted_on: &mut u32) -> anyhow::Result<()> {
+    /// Performs one step. Unless it only waits, returns the moment of its action.
+    async fn step(&mut self, step: &Step) -> anyhow::Result<Option<Moment>> {
+        let error = match self.act(&step.action).await {
+            Ok(moment) => return Ok(moment),
+            Err(error) => self.audit.plan.redactor.text(&format!("{error:#}")),
+        };
+        let mut visit = Visit::new(Place::FailedStep);
+        let causes = self.broken_scripts(&mut visit).await;
+        self.run.visits.push(visit);
+        bail!(
+            "{} failed: {error}{}",
+            step.label,
+            causes.unwrap_or_default()
+        )
+    }
+
+    async fn act(&mut self, action: &Action) -> anyhow::Result<Option<Moment>> {
         let timeout = self.audit.browser.timing.page_timeout;
-        match action {
+        let moment = match action {
             Action::Open(url) => {
-                self.tab.traffic = Traffic::default();
+                let moment = self.tab.now();
                 self.open(url).await?;
                 // Lets the page's tags start, so that an opt-out has to stop them.
                 self.tab.pause(REACTION).await?;
+                moment
             }
-            Action::Click(selector) => *acted_on = self.tab.click(selector, timeout).await?,
+            Action::Click(selector) => self.tab.click(selector, timeout).await?,
             Action::Type {
                 selector,
                 text,
@@ -104,12 +127,15 @@ impl Visitor<'_> {
             } => {
                 let site = is_secret.then_some(&self.audit.plan.site);
                 self.tab.fill(selector, text, site, timeout).await?;
-                *acted_on = self.tab.targets.main.navigations;
+                self.tab.now()
             }
-            Action::WaitFor(selector) => return self.tab.wait_for(selector, timeout).await,
-            Action::Pause(time) => return self.tab.pause(*time).await,
-        }
-        self.tab.pause(REACTION).await
+            Action::WaitFor(selector) => {
+                return self.tab.wait_for(selector, timeout).await.map(|()| None);
+            }
+            Action::Pause(time) => return self.tab.pause(*time).await.map(|()| None),
+        };
+        self.tab.pause(REACTION).await?;
+        Ok(Some(moment))
     }
 
     /// Photographs the page on which a step failed, and lists its scripts that failed too.
@@ -128,7 +154,7 @@ impl Visitor<'_> {
         let requests = traffic
             .into_requests()
             .into_iter()
-            .filter(|request| request.is_code);
+            .filter(|request| request.role == Role::Code);
         let missing = requests.filter_map(|request| {
             Some(format!(
                 "{} did not load ({})",
@@ -236,13 +262,25 @@ impl Visitor<'_> {
                 "the page did not receive the privacy signal"
             );
         }
+        let title = json!({ "expression": "document.title.replace(/\\d/g, '').slice(0, 200)" });
+        let title = self.tab.call_page("Runtime.evaluate", title).await?;
+        text(&title["result"]["value"]).clone_into(&mut visit.title);
         self.photograph(visit).await?;
         // The second round runs the timers that the first one starts. Announcing the page's end
         // early attributes its last beacons, which have no stack once it really closes.
         for expression in ["fastForward()", "fastForward(); announceClosing()"] {
-            let has_run = self.tab.evaluate_everywhere(expression).await?;
+            let has_run = self
+                .tab
+                .evaluate_everywhere(|_, _| expression.to_owned())
+                .await?;
             ensure!(has_run, "the page or one of its frames stopped responding");
             self.tab.pause(REACTION).await?;
+            if self.tab.traffic.is_loading() {
+                self.tab
+                    .wait_until(Instant::now() + LOADING, |tab| !tab.traffic.is_loading())
+                    .await?;
+                self.tab.pause(REACTION).await?;
+            }
         }
         Ok(())
     }
@@ -267,8 +305,14 @@ impl Visitor<'_> {
         if !self.audit.browser.takes_screenshots || visit.url.is_none() {
             return Ok(());
         }
-        let mask = format!("mask({})", json!(self.audit.plan.redactor.secrets()));
-        if self.tab.evaluate_everywhere(&mask).await? {
+        let plan = self.audit.plan;
+        let mask = |tab: &Tab, world: &World| {
+            let secrets = tab
+                .is_own(world, &plan.site)
+                .then(|| plan.redactor.secrets());
+            format!("mask({})", json!(secrets.unwrap_or_default()))
+        };
+        if self.tab.evaluate_everywhere(mask).await? {
             let params = json!({ "format": "jpeg", "quality": 35 });
             let command = Command::new(
                 &self.tab.targets.main.session,

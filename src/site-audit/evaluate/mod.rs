@@ -11,11 +11,12 @@ use refrain_formats::site_audit::Verdict;
 
 use self::sightings::Sighting;
 use crate::{
-    capture::{Place, Run, Visit},
+    capture::{Place, Role, Run, Visit},
     inventory::Inventory,
     plan::Plan,
     purposes::{self, ESSENTIAL},
     report::{Finding, FindingKind, Method, Report, Screenshot, Status, Subject, Tracker},
+    scenario::Scenario,
 };
 
 pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method) -> Report {
@@ -55,8 +56,9 @@ fn page_label(plan: &Plan, visit: &Visit) -> String {
 fn findings(plan: &Plan, sightings: &[Sighting<'_>]) -> Vec<Finding> {
     let mut findings: BTreeMap<_, Finding> = BTreeMap::new();
     for sighting in sightings {
-        let is_unclassified =
-            sighting.purposes.is_empty() && matches!(sighting.subject, Subject::Host(_));
+        let is_unclassified = sighting.listed_purposes.is_empty()
+            && !sighting.is_inferred
+            && matches!(sighting.subject, Subject::Host(_));
         // A third party needs to be classified only once, whichever scenarios contact it.
         let (kind, scenario) = match sighting.status {
             Status::Violation => (FindingKind::OptOutIgnored, Some(sighting.scenario)),
@@ -231,14 +233,14 @@ fn notes(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> V
     let missing = visits()
         .flat_map(|visit| &visit.requests)
         .filter(|request| {
-            request.is_code
+            request.role == Role::Code
                 && request
                     .failure
                     .as_ref()
                     .is_some_and(|failure| !failure.is_transient())
         });
     note(
-        "These scripts or frames do not exist, so they started no trackers",
+        "These scripts or frames did not load, with or without an opt-out",
         missing
             .map(|request| plan.redactor.url(&request.url))
             .collect(),
@@ -252,6 +254,34 @@ fn notes(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> V
         is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
     });
     note("These pages redirected", redirects.collect());
+    let dates = runs.iter().filter_map(|run| {
+        Some(format!(
+            "{} ({})",
+            run.recorded_on.as_ref()?,
+            run.scenario.name()
+        ))
+    });
+    note("The recordings were made on", dates.collect());
+    let scenarios = plan
+        .scenarios
+        .iter()
+        .filter(|(scenario, _)| scenario.control().is_some() && report.method.browser.is_some());
+    let starts =
+        scenarios.filter_map(|(_, steps)| Some(steps[Plan::completing_step(steps)?].label.clone()));
+    note(
+        "Trackers had two seconds to stop after these steps and their waits",
+        starts.collect(),
+    );
+    if plan
+        .scenarios
+        .iter()
+        .any(|(scenario, steps)| *scenario == Scenario::Control && !steps.is_empty())
+    {
+        notes.push("The privacy signal was tested without giving consent first.".to_owned());
+    }
+    if report.method.browser.is_none() && visits().all(|visit| visit.cookies.is_empty()) {
+        notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
+    }
     if report.tests_only_gpc() {
         notes.push("The site's own opt-out form or banner was not tested.".to_owned());
     }

@@ -1,8 +1,10 @@
 //! Finds the reasons that an audit without findings is not a pass.
 
+use url::Position;
+
 use super::{page_label, sightings::Sighting};
 use crate::{
-    capture::{Place, Run, Visit},
+    capture::{LoadFailure, Place, Request, Role, Run, Visit},
     plan::Plan,
     purposes,
     report::Problem,
@@ -38,7 +40,7 @@ pub fn collect(plan: &Plan, runs: &[Run], sightings: &[Sighting<'_>]) -> Vec<Pro
             .iter()
             .find(|other| Some(other.scenario) == run.scenario.control());
         for visit in &run.visits {
-            for message in visit_problems(plan, visit, control) {
+            for message in visit_problems(plan, visit, run, control) {
                 problems.add(scenario, Some(page_label(plan, visit)), message);
             }
         }
@@ -74,32 +76,53 @@ fn find(run: &Run, place: Place) -> Option<&Visit> {
     run.visits.iter().find(|visit| visit.place == place)
 }
 
-fn visit_problems(plan: &Plan, visit: &Visit, control: Option<&Run>) -> Vec<String> {
+/// Returns whether a run has received a response for the request's URL, whatever its query.
+fn has_loaded(run: &Run, request: &Request) -> bool {
+    let requests = run.visits.iter().flat_map(|visit| &visit.requests);
+    let mut loaded = requests.filter(|other| other.failure.is_none());
+    loaded.any(|other| other.url[..Position::AfterPath] == request.url[..Position::AfterPath])
+}
+
+fn visit_problems(plan: &Plan, visit: &Visit, run: &Run, control: Option<&Run>) -> Vec<String> {
     let mut messages = visit.problems.clone();
-    // A script that did not load cannot start its trackers, which would look like an opt-out.
-    let failed = visit
-        .requests
-        .iter()
-        .filter(|request| request.is_code)
-        .filter_map(|request| {
-            let failure = request
-                .failure
-                .as_ref()
-                .filter(|failure| failure.is_transient())?;
-            let url = plan.redactor.url(&request.url);
-            Some(format!(
-                "{url} did not load ({failure}), so its trackers were not tested."
-            ))
-        });
+    // A page that lacks a script or its data cannot start trackers, which looks like an opt-out.
+    let failed = visit.requests.iter().filter_map(|request| {
+        let failure = request.failure.as_ref()?;
+        let loads_in_control = || control.is_some_and(|control| has_loaded(control, request));
+        let matters = match request.role {
+            Role::Code => failure.is_transient() || loads_in_control(),
+            // A site may refuse a request on purpose after an opt-out.
+            Role::Data => {
+                failure.is_transient()
+                    && *failure != LoadFailure::Status(403)
+                    && loads_in_control()
+                    && !has_loaded(run, request)
+            }
+            Role::Other => false,
+        };
+        let url = plan.redactor.url(&request.url);
+        matters.then(|| {
+            format!(
+                "{url} did not load ({failure}), so trackers that depend on it were not tested."
+            )
+        })
+    });
     messages.extend(failed.take(10));
-    let expected = control.and_then(|control| find(control, visit.place)?.url.as_ref());
+    let expected = control.and_then(|control| find(control, visit.place));
+    let expected = expected.filter(|expected| messages.is_empty() && expected.problems.is_empty());
     if let (Place::Listed(_), Some(url), Some(expected)) = (visit.place, &visit.url, expected)
-        && plan.redactor.page(url) != plan.redactor.page(expected)
+        && let Some(expected_url) = &expected.url
     {
-        let [url, expected] = [url, expected].map(|url| plan.redactor.url(url));
-        messages.push(format!(
-            "The page led to {url}, but without an opt-out it led to {expected}."
-        ));
+        if plan.redactor.page(url) != plan.redactor.page(expected_url) {
+            let [url, expected] = [url, expected_url].map(|url| plan.redactor.url(url));
+            messages.push(format!(
+                "The page led to {url}, but without an opt-out it led to {expected}."
+            ));
+        } else if visit.title != expected.title {
+            let message =
+                "The page has another title than without an opt-out, so it may be an error page.";
+            messages.push(message.to_owned());
+        }
     }
     messages
 }

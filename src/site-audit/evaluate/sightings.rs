@@ -1,5 +1,7 @@
 //! Classifies each request and cookie.
 
+use std::collections::HashSet;
+
 use crate::{
     capture::{Cookie, Request, Run, Source, Visit},
     consent_mode::ConsentMode,
@@ -30,15 +32,24 @@ pub struct Sighting<'a> {
     pub consent_mode: Option<ConsentMode>,
 }
 
-struct Classifier<'a> {
+struct Classifier<'a, 'b> {
     plan: &'a Plan,
     inventory: &'a Inventory,
     scenario: Scenario,
     visit: &'a Visit,
+    /// The names of the cookies that visitors have without signing in.
+    anonymous_cookies: &'b HashSet<&'a str>,
 }
 
 /// Returns the sightings of all runs. Those after an opt-out come first.
 pub fn collect<'a>(plan: &'a Plan, inventory: &'a Inventory, runs: &'a [Run]) -> Vec<Sighting<'a>> {
+    let anonymous = runs
+        .iter()
+        .filter(|run| run.scenario < Scenario::AccountControl);
+    let cookies = anonymous
+        .flat_map(|run| &run.visits)
+        .flat_map(|visit| &visit.cookies);
+    let anonymous_cookies = &cookies.map(|cookie| &*cookie.name).collect();
     let mut sightings = Vec::new();
     for run in runs {
         for visit in &run.visits {
@@ -47,6 +58,7 @@ pub fn collect<'a>(plan: &'a Plan, inventory: &'a Inventory, runs: &'a [Run]) ->
                 inventory,
                 scenario: run.scenario,
                 visit,
+                anonymous_cookies,
             };
             sightings.extend(
                 visit
@@ -61,7 +73,7 @@ pub fn collect<'a>(plan: &'a Plan, inventory: &'a Inventory, runs: &'a [Run]) ->
     sightings
 }
 
-impl<'a> Classifier<'a> {
+impl<'a> Classifier<'a, '_> {
     /// Returns `None` for an ordinary request to the site itself.
     fn request(&self, request: &'a Request) -> Option<Sighting<'a>> {
         let host = host(&request.url);
@@ -83,8 +95,9 @@ impl<'a> Classifier<'a> {
             }
         }
         let denied: Vec<_> = self.denied(&purposes).collect();
-        let is_ping = consent_mode
-            .is_some_and(|consent| denied.iter().all(|purpose| consent.denies(purpose)));
+        let is_ping = (Inventory::is_google(host) || self.plan.site.contains(host))
+            && consent_mode
+                .is_some_and(|consent| denied.iter().all(|purpose| consent.denies(purpose)));
         let status = match &*denied {
             [] => Status::Active,
             _ if is_ping && self.plan.allow_cookieless_pings => Status::Restricted,
@@ -119,14 +132,20 @@ impl<'a> Classifier<'a> {
         let is_third_party = !self.plan.site.contains(&cookie.domain);
         let is_inferred = own.is_none() && (entry.is_some() || is_third_party);
         let redactor = &self.plan.redactor;
+        let mut name = redactor.name(&cookie.name);
+        // The name of a cookie from a sign-in may end in a user name.
+        let separators = name.match_indices(['_', '-', '.']).map(|(index, _)| index);
+        if let Some(end) = separators.into_iter().find(|index| *index > 1)
+            && !self.anonymous_cookies.contains(&*cookie.name)
+        {
+            name.replace_range(end + 1.., "*");
+        }
         let subject = match own {
             Some(entry) => entry.subject.clone(),
-            None if is_inferred => Subject::Cookie(format!(
-                "{} on {}",
-                redactor.name(&cookie.name),
-                redactor.host(&cookie.domain)
-            )),
-            None => Subject::Cookie(redactor.name(&cookie.name)),
+            None if is_inferred => {
+                Subject::Cookie(format!("{name} on {}", redactor.host(&cookie.domain)))
+            }
+            None => Subject::Cookie(name),
         };
         let status = match (self.denied(purposes).next(), cookie.is_new) {
             (None, _) => Status::Active,

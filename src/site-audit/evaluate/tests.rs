@@ -5,7 +5,7 @@ use std::{fmt::Write as _, fs};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Scenario, read_har};
+use crate::read_har;
 
 const PAGE: &str = "https://www.shop.example/";
 const AD: &str = "https://ad.doubleclick.net/pixel";
@@ -107,11 +107,45 @@ fn audit_without_a_valid_comparison_is_inconclusive() {
 
 #[test]
 fn failed_page_or_script_is_inconclusive() {
-    for (index, status) in [(0, 404), (0, 0), (1, 503), (1, 0)] {
-        let mut broken = gpc(&["https://www.shop.example/tags.js"]);
+    let script = "https://www.shop.example/tags.js";
+    for (index, status) in [(0, 404), (0, 0), (1, 503), (1, 0), (1, 404)] {
+        let mut broken = gpc(&[script]);
         broken.1[index]["response"]["status"] = status.into();
-        assert_inconclusive(&audit(&[control(&[AD]), broken]), "did not load");
+        assert_inconclusive(&audit(&[control(&[AD, script]), broken]), "did not load");
     }
+}
+
+#[test]
+fn data_that_loads_only_in_the_control_is_inconclusive() {
+    let data = "https://www.shop.example/api/config";
+    let mut broken = gpc(&[data]);
+    broken.1[1]["_resourceType"] = "fetch".into();
+    broken.1[1]["response"]["status"] = 429.into();
+    assert_eq!(
+        audit(&[control(&[AD]), broken.clone()]).result,
+        Verdict::Pass
+    );
+    assert_inconclusive(&audit(&[control(&[AD, data]), broken]), "status 429");
+}
+
+#[test]
+fn navigations_of_one_tab_are_separate_pages() {
+    let mut both = control(&["https://www.shop.example/cart", AD]);
+    both.1[1] = with(both.1[1].clone(), "request", "Accept", "text/html,*/*");
+    let report = audit(&[both, gpc(&[])]);
+    assert_inconclusive(&report, "does not include");
+    assert_eq!(report.problems[0].pages, ["www.shop.example/cart"]);
+}
+
+#[test]
+fn cookie_from_a_sign_in_loses_its_suffix() {
+    let page = with(entry(PAGE), "request", "cookie", "user_janedoe=1");
+    let report = audit(&[control(&[AD]), (Scenario::AccountControl, vec![page])]);
+    let text = json!(report).to_string();
+    assert!(
+        text.contains("user_*") && !text.contains("janedoe"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -181,6 +215,8 @@ fn consent_mode_decides_for_google_tags() {
             "https://tags.shop.example/g?gcs=G111",
             Verdict::Fail,
         ),
+        (lenient, "https://ib.adnxs.com/px?gcs=G100", Verdict::Fail),
+        (lenient, "https://unknown.example/g?gcs=G101", Verdict::Fail),
     ] {
         let report = try_audit(config, "", &[control(&[AD]), gpc(&[url])]).unwrap();
         assert_eq!(report.result, result, "{config} {url}");
@@ -239,7 +275,13 @@ fn invalid_settings_are_rejected() {
         ("pages = ['https://other.example/']", "", "another site"),
         ("pages = ['file:///etc/passwd']", "", "must be a path"),
         (&(many_pages + "]"), "", "at most 100 pages"),
+        ("first_party = ['co.uk']", "", "of your own"),
         ("gpc_purposes = []", "", "at least one"),
+        (
+            "steps.opt_out = [{ type = 'a', text = 4711 }]",
+            "",
+            "line 1: expected a string",
+        ),
         ("gpc_purposes = ['sale', 'sharring']", "", "`sharring`"),
         ("steps.opt_out = []", "", "is empty"),
         (

@@ -252,7 +252,7 @@ fn strip_volatile_fields(actual: &mut Value) {
 
 pub fn client(node: &Node) -> Client {
     let builder = Client::builder().endpoint(format!("http://{}", node.client));
-    builder.token(ADA).build().unwrap()
+    builder.bearer(ADA).build().unwrap()
 }
 
 async fn site_audits(node: &Node) -> Vec<(String, String)> {

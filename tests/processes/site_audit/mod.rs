@@ -271,7 +271,8 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
         return;
     };
     let names = [
-        "worker", "shared", "service", "socket", "closing", "lazy", "scroll", "blocked",
+        "worker", "shared", "service", "socket", "closing", "lazy", "scroll", "pane", "bounce",
+        "blocked",
     ];
     let hosts = names
         .map(|name| format!("\"{name}.ads.test\" = ['sale']\n"))
@@ -286,7 +287,9 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
         new WebSocket('ws://socket.ads.test:{port}/');
         onpagehide = (event) => event.isTrusted && navigator.sendBeacon('http://closing.ads.test:{port}/');
         onscroll = () => fetch('http://scroll.ads.test:{port}/');
-        </script><img loading=lazy style='margin-top: 9000px' src=http://lazy.ads.test:{port}/>"#;
+        new Image().src = 'http://video.test:{port}/bounce';
+        </script><div style='height: 50px; overflow: auto' onscroll="fetch('http://pane.ads.test:{port}/')">
+        <p style='height: 500px'></div><img loading=lazy style='margin-top: 9000px' src=http://lazy.ads.test:{port}/>"#;
     let shop = Shop::start(&[Fault::Markup(markup)]).await;
     let secure = format!(
         "--browser-arg=--unsafely-treat-insecure-origin-as-secure={}",
@@ -303,7 +306,13 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
             "{name}: {found}"
         );
     }
-    assert_contains(&found, &["worker.ads.test sale shop.test/worker.js"]);
+    assert_contains(
+        &found,
+        &[
+            "worker.ads.test sale shop.test/worker.js",
+            "bounce.ads.test sale video.test/bounce",
+        ],
+    );
     let requests = &shop.state.lock().unwrap().requests;
     for name in ["worker", "service"] {
         assert_eq!(
@@ -318,15 +327,23 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
 #[tokio::test]
 #[ignore = "slow: .ci/run full site-audit"]
 async fn page_that_does_not_load_is_inconclusive() {
-    let Some(auditor) = Auditor::new(&["pages = ['/missing', '/away', '/fine']"]) else {
+    let Some(auditor) =
+        Auditor::new(&["pages = ['/missing', '/away', '/busy', '/challenge', '/fine']"])
+    else {
         return;
     };
-    let shop = Shop::start(&[]).await;
+    let markup = "<script>if (location.pathname == '/busy') import('http://consent.test:{port}/busy.js')</script>";
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
     let report = auditor.run(&shop.url(), &QUICK, 2).await;
     let problems = report["problems"].to_string();
     assert_contains(
         &problems,
-        &["HTTP status 404", "another site, elsewhere.test/"],
+        &[
+            "another title",
+            "HTTP status 404",
+            "busy.js did not load (HTTP status 503)",
+            "another site, elsewhere.test/",
+        ],
     );
     assert!(!problems.contains("/fine"), "{problems}");
     assert!(
@@ -337,6 +354,27 @@ async fn page_that_does_not_load_is_inconclusive() {
             .requests
             .contains_key("elsewhere.test/")
     );
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
+async fn consent_precedes_the_opt_out_and_later_steps_are_recorded() {
+    let config = r##"[steps]
+        opt_in = [{ click = "#accept" }]
+        opt_out = [
+            { type = "#email", text = "ada@example.com" },
+            { click = "#reject", completes = true },
+            { click = "#cart" },
+        ]"##;
+    let Some(auditor) = Auditor::new(&[config]) else {
+        return;
+    };
+    let markup = r#"<button id=accept onclick="localStorage.on = 1">Accept</button><input id=email>
+        <button id=reject onclick="fetch('http://late.ads.test:{port}/?e=' + email.value)">No</button>
+        <button id=cart onclick="localStorage.on && fetch('http://frame.ads.test:{port}/')">Cart</button>"#;
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
+    let found = findings(&auditor.run(&shop.url(), &QUICK, 3).await).join("\n");
+    assert_contains(&found, &["opt-out late.ads.test", "opt-out frame.ads.test"]);
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use axum::{
     Router,
     extract::Request,
     http::StatusCode,
-    response::{AppendHeaders, IntoResponse as _, Response},
+    response::{AppendHeaders, Html, IntoResponse as _, Response},
 };
 use tokio::net::TcpListener;
 
@@ -108,7 +108,14 @@ impl Shop {
                 .into_response()
         };
         match (host, path) {
+            ("ads.test" | "consent.test", "/busy.js") => {
+                (StatusCode::SERVICE_UNAVAILABLE, Html("<html>Busy</html>")).into_response()
+            }
             ("shop.test", "/missing") => StatusCode::NOT_FOUND.into_response(),
+            ("shop.test", "/challenge") if has_gpc => {
+                reply("text/html", None, "<title>Just a moment</title>")
+            }
+            ("video.test", "/bounce") => redirect("http://bounce.ads.test:{port}/", "a=1"),
             ("shop.test", "/away") => redirect("http://elsewhere.test:{port}/", "a=1"),
             ("shop.test", "/session") if request.uri().query().unwrap().contains(PASSWORD) => {
                 redirect("/account", "session=s3cr3t")
