@@ -57,7 +57,7 @@ pub struct SiteArgs {
     #[arg(long, value_name = "DIR", default_value = "site-audits")]
     out: PathBuf,
 
-    /// Where the audit runs, such as "California", for the report
+    /// The audit's location, such as "California", for the report
     #[arg(long, value_name = "PLACE")]
     location: Option<String>,
 
@@ -298,9 +298,9 @@ impl SiteArgs {
                 scenario.title()
             );
             if spinner.is_hidden() {
-                output.note(line)
+                output.note(line);
             } else {
-                spinner.set_message(line)
+                spinner.set_message(line);
             }
         };
         let stop = shutdown_signal()?;
@@ -359,7 +359,7 @@ fn save(directory: &Path, report: &Report, json: &str) -> Result<[PathBuf; 2], F
         match write(&paths[0], &report.html()).and_then(|()| write(&paths[1], json)) {
             Ok(()) => return Ok(paths),
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists && number < 100 => {
-                number += 1
+                number += 1;
             }
             Err(error) => return Err(Failure::file("write to", directory)(error)),
         }

@@ -182,7 +182,7 @@ impl Visitor<'_> {
             .main
             .url
             .as_ref()
-            .is_some_and(|url| url.has_host())
+            .is_some_and(Url::has_host)
         {
             self.leave().await?;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use refrain_formats::{labels::pluralize, site_audit::Verdict};
 
 use super::{Finding, FindingKind, Report, Subject};
-use crate::purposes;
+use crate::{consent_mode::ConsentMode, purposes};
 
 impl Finding {
     /// Describes the finding in one sentence for a reader without technical knowledge.
@@ -40,7 +40,7 @@ impl Finding {
             ("Started by", initiator.to_owned()),
         ];
         details.extend(self.frame.clone().map(|frame| ("Inside", frame)));
-        let consent = self.consent_mode.map(|consent| consent.describe());
+        let consent = self.consent_mode.map(ConsentMode::describe);
         details
             .extend(consent.map(|consent| ("Consent", format!("reported to Google as {consent}"))));
         details
