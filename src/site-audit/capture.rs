@@ -49,6 +49,8 @@ pub struct Visit {
     /// The page's title without digits. It is only compared, and never reported.
     pub title: String,
     pub requests: Vec<Request>,
+    /// The requests of the grace period after an opt-out.
+    pub excused: Vec<Url>,
     pub cookies: Vec<Cookie>,
     /// The redacted reasons that the visit is incomplete.
     pub problems: Vec<String>,
@@ -63,6 +65,7 @@ impl Visit {
             url: None,
             title: String::new(),
             requests: Vec::new(),
+            excused: Vec::new(),
             cookies: Vec::new(),
             problems: Vec::new(),
             screenshot: None,

@@ -30,7 +30,16 @@ struct Har {
 
 #[derive(Deserialize)]
 struct Log {
+    #[serde(default)]
+    pages: Vec<Page>,
     entries: Vec<Entry>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Page {
+    id: String,
+    title: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -185,9 +194,28 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
     let date = date.filter(|date| date.chars().all(|c| c.is_ascii_digit() || c == '-'));
     run.recorded_on = date.map(str::to_owned);
     let mut jar = BTreeMap::new();
-    for entries in groups {
-        let visit = read_visit(&entries, scenario, plan, &mut jar);
-        run.visits.push(visit.with_context(|| name.to_string())?);
+    for entries in &groups {
+        let visit = read_visit(entries, scenario, plan, &mut jar);
+        let mut visit = visit.with_context(|| name.to_string())?;
+        // Some tools store the URL as the title, and some store one title for a whole tab.
+        let id = &entries[0].pageref;
+        let is_only = groups
+            .iter()
+            .filter(|group| group[0].pageref == *id)
+            .count()
+            == 1;
+        let page = har
+            .log
+            .pages
+            .iter()
+            .find(|page| is_only && Some(&page.id) == id.as_ref());
+        let title = page
+            .and_then(|page| page.title.as_ref())
+            .filter(|title| !title.contains("://"));
+        visit.title = title
+            .map(|title| title.replace(char::is_numeric, ""))
+            .unwrap_or_default();
+        run.visits.push(visit);
     }
     Ok(run)
 }
@@ -242,7 +270,10 @@ fn read_visit(
         );
         let initiator = initiator_url(&entry.initiator)
             .or_else(|| parse_url(entry.initiator.as_str()?))
-            .or_else(|| parse_url(entry.request.headers("referer").next()?));
+            // A referrer without a path may have been cut to its origin.
+            .or_else(|| {
+                parse_url(entry.request.headers("referer").next()?).filter(|url| url.path() != "/")
+            });
         visit.requests.push(Request {
             role: match kind {
                 Some("document") if visit.url.as_ref() != Some(&url) => Role::Code,

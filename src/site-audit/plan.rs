@@ -193,11 +193,10 @@ impl Plan {
         let sign_in = self.steps("sign_in", file.sign_in)?;
         let account_opt_in = self.steps("account_opt_in", file.account_opt_in)?;
         let account_opt_out = self.steps("account_opt_out", file.account_opt_out)?;
-        // Where trackers wait for consent, an opt-out proves nothing unless consent came first. GPC
-        // is the exception, because a site may let consent override the signal.
+        // Where trackers wait for consent, an opt-out proves nothing unless consent came first.
         self.scenarios = vec![
             (Scenario::Control, opt_in.clone()),
-            (Scenario::Gpc, Vec::new()),
+            (Scenario::Gpc, opt_in.clone()),
         ];
         if sign_in.is_empty() {
             ensure!(
@@ -227,7 +226,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Converts a list of steps. Unless it starts by opening a page, it starts on the first page.
+    /// Converts a list of steps, and makes it start on the first page if necessary.
     fn steps(&mut self, name: &str, file: Option<Vec<StepFile>>) -> anyhow::Result<Vec<Step>> {
         let Some(file) = file else {
             return Ok(Vec::new());
@@ -246,7 +245,9 @@ impl Plan {
         let first = steps
             .first()
             .with_context(|| format!("steps.{name} is empty"))?;
-        if !matches!(first.action, Action::Open(_)) {
+        // A visitor who opts out has usually been tracked on other pages before.
+        let is_started = matches!(&first.action, Action::Open(url) if *url == self.pages[0] || !name.ends_with("opt_out"));
+        if !is_started {
             let action = Action::Open(self.pages[0].clone());
             let label = format!("the start of {name}");
             steps.insert(

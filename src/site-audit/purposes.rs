@@ -7,8 +7,9 @@ pub const ANALYTICS: &[&str] = &["analytics"];
 /// The purpose of hosts and cookies that no opt-out needs to stop.
 pub const ESSENTIAL: &str = "essential";
 
-/// The built-in purposes, with their descriptions for readers of a report.
-pub const TITLES: [(&str, &str); 14] = [
+/// The built-in purposes that concern websites, with their descriptions for readers of a report.
+/// `marketing` is absent, because banners use that word for advertising and Refrain for messages.
+pub const TITLES: [(&str, &str); 10] = [
     (ESSENTIAL, "running the site"),
     ("analytics", "analytics"),
     ("personalization", "personalization"),
@@ -17,10 +18,6 @@ pub const TITLES: [(&str, &str); 14] = [
     ("advertising.contextual", "contextual advertising"),
     ("sale", "sale of data"),
     ("sharing", "sharing of data"),
-    ("marketing", "marketing"),
-    ("marketing.email", "email marketing"),
-    ("marketing.sms", "text marketing"),
-    ("marketing.phone", "phone marketing"),
     ("profiling", "profiling"),
     ("ai_training", "AI training"),
 ];

@@ -1,6 +1,7 @@
 //! Removes identifiers and credentials from the URLs and names in a report.
 
 use percent_encoding::percent_decode_str;
+use sha2::{Digest as _, Sha256};
 use url::Url;
 
 use crate::site::{host, registrable_domain};
@@ -28,12 +29,13 @@ impl Redactor {
         &self.secrets
     }
 
-    /// Returns whether a URL's query contains a typed email address.
-    pub fn is_disclosed_by(&self, url: &Url) -> bool {
-        let url = percent_decode_str(url.query().unwrap_or_default())
-            .decode_utf8_lossy()
-            .to_lowercase();
-        (self.secrets.iter()).any(|secret| secret.contains('@') && url.contains(secret))
+    /// Returns whether a URL or request body contains a typed email address or its SHA-256 hash.
+    pub fn is_disclosed_by(&self, text: &str) -> bool {
+        let mut addresses = self.secrets.iter().filter(|secret| secret.contains('@'));
+        addresses.any(|address| {
+            let text = percent_decode_str(text).decode_utf8_lossy().to_lowercase();
+            text.contains(address) || text.contains(&hex::encode(Sha256::digest(address)))
+        })
     }
 
     /// Removes the secrets from text that the user wrote.

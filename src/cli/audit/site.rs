@@ -140,7 +140,7 @@ impl SiteArgs {
         output: &Output,
         on_command_line: impl Fn(&str) -> bool,
     ) -> CommandResult {
-        let mut plan = Plan::new(&self.url, &self.page, self.config.as_deref()).map_err(usage)?;
+        let site = Plan::new(&self.url, &[], None).map_err(usage)?;
         if !self.report {
             let cluster_flags = ["endpoint", "context", "timeout", "token_file", "ca_file"];
             if let Some(flag) = cluster_flags.into_iter().find(|flag| on_command_line(flag)) {
@@ -149,9 +149,9 @@ impl SiteArgs {
                     "--{flag} is a setting for the cluster, and requires --report"
                 )));
             }
-            return Ok(self.audit(&mut plan, output).await?.2);
+            return Ok(self.audit(output).await?.2);
         }
-        let name = self.name.clone().unwrap_or_else(|| plan.host().to_owned());
+        let name = self.name.clone().unwrap_or_else(|| site.host().to_owned());
         if !ServiceName::parse(&name).is_ok_and(|name| !name.is_none()) {
             return Err(Failure::usage(
                 "--name must have 1 to 128 characters from a-z A-Z 0-9 . _ -",
@@ -159,7 +159,7 @@ impl SiteArgs {
         }
         flags.resolve(on_command_line)?;
         let client = flags.long_lived_builder()?.build()?;
-        let audited = self.audit(&mut plan, output).await;
+        let audited = self.audit(output).await;
         // An audit that could not run must replace an earlier pass.
         let (verdict, summary) = match &audited {
             Ok((verdict, summary, _)) => (*verdict, &**summary),
@@ -180,11 +180,8 @@ impl SiteArgs {
     }
 
     /// Runs the audit and writes its reports. Returns its result, summary and exit status.
-    async fn audit(
-        &self,
-        plan: &mut Plan,
-        output: &Output,
-    ) -> Result<(Verdict, String, u8), Failure> {
+    async fn audit(&self, output: &Output) -> Result<(Verdict, String, u8), Failure> {
+        let plan = &mut Plan::new(&self.url, &self.page, self.config.as_deref()).map_err(usage)?;
         let default_path = PathBuf::from(format!("{}.inventory.toml", plan.host()));
         let path = self
             .inventory

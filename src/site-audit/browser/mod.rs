@@ -110,7 +110,7 @@ impl Audit<'_> {
                     "the test was skipped, because it did not finish on the first device"
                 ))
             } else {
-                let tab = Tab::open(self.browser, self.plan, *scenario == Scenario::Gpc).await;
+                let tab = Tab::open(self.browser, self.plan).await;
                 let program = self.browser.program.display();
                 let tab = tab.with_context(|| format!("cannot start {program}"))?;
                 run.browser.clone_from(&tab.product);

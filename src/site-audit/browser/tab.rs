@@ -10,12 +10,13 @@ use super::{
     Browser,
     connection::{BROWSER, Command, Connection, Message},
     process::Process,
-    targets::{Targets, World, auto_attach, text},
+    targets::{Targets, World, auto_attach, hooks, text},
     traffic::{Moment, Traffic},
 };
 use crate::{
     limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT},
     plan::Plan,
+    redact::Redactor,
 };
 
 /// A command's failure, after which the browser is still usable.
@@ -33,6 +34,7 @@ impl std::error::Error for CommandError {}
 pub struct Tab {
     connection: Connection,
     process: Process,
+    redactor: Redactor,
     pub targets: Targets,
     pub traffic: Traffic,
     /// The browser's name and version.
@@ -41,16 +43,14 @@ pub struct Tab {
 
 impl Tab {
     /// Starts a browser with a fresh profile and an empty tab.
-    pub async fn open(browser: &Browser, plan: &Plan, sends_gpc: bool) -> anyhow::Result<Self> {
+    pub async fn open(browser: &Browser, plan: &Plan) -> anyhow::Result<Self> {
         let (process, connection) =
             Process::start(&browser.program, &browser.arguments, &plan.secret_variables)?;
         let mut tab = Self {
             connection,
             process,
-            targets: Targets {
-                sends_gpc,
-                ..Targets::default()
-            },
+            redactor: plan.redactor.clone(),
+            targets: Targets::default(),
             traffic: Traffic::default(),
             product: String::new(),
         };
@@ -83,6 +83,15 @@ impl Tab {
             .map(drop)
     }
 
+    /// Turns on Global Privacy Control for the pages that are opened from now on.
+    pub async fn enable_gpc(&mut self) -> anyhow::Result<()> {
+        self.targets.sends_gpc = true;
+        let script = json!({ "source": hooks("enableGpc();") });
+        self.call_page("Page.addScriptToEvaluateOnNewDocument", script)
+            .await
+            .map(drop)
+    }
+
     /// Handles one event or returns one response. Returns `None` at the deadline.
     async fn next(&mut self, deadline: Instant) -> anyhow::Result<Option<Message>> {
         ensure!(
@@ -101,7 +110,7 @@ impl Tab {
         for command in self.targets.handle(&message) {
             self.connection.send(command).await?;
         }
-        self.traffic.handle(&message, &self.targets);
+        self.traffic.handle(&message, &self.targets, &self.redactor);
         Ok(Some(message))
     }
 

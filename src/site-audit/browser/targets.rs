@@ -59,6 +59,12 @@ pub fn auto_attach(session: &str) -> Command {
     Command::new(session, "Target.setAutoAttach", params)
 }
 
+/// Returns a script that makes calls to the functions in `hooks.js`.
+pub fn hooks(calls: &str) -> String {
+    let functions = include_str!("hooks.js").replace("export ", "");
+    format!("(() => {{ {functions} {calls} }})()")
+}
+
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
@@ -154,17 +160,16 @@ impl Targets {
             auto_attach(session),
         ];
         let calls = if self.sends_gpc { "enableGpc();" } else { "" };
-        let hooks = include_str!("hooks.js").replace("export ", "");
         if is_worker {
-            let expression = format!("(() => {{ {hooks} {calls} }})()");
+            let expression = hooks(calls);
             commands.push(command(
                 "Runtime.evaluate",
                 json!({ "expression": expression }),
             ));
         } else {
-            let hooks = format!(
-                "(() => {{ {hooks} {calls} trackTimers(); traceCookies({COOKIE_BINDING}); }})()"
-            );
+            let hooks = hooks(&format!(
+                "{calls} trackTimers(); traceCookies({COOKIE_BINDING});"
+            ));
             let page = include_str!("page.js").replace("export ", "");
             let inject = |params| command("Page.addScriptToEvaluateOnNewDocument", params);
             commands.extend([

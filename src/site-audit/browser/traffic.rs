@@ -40,6 +40,10 @@ struct Entry {
     pending_since: Option<Instant>,
     /// Whether the browser blocked the request before sending it, or it was the page itself.
     is_ignored: bool,
+    /// Whether the request was sent while the site had time to stop its trackers.
+    is_excused: bool,
+    /// Whether the request contains a typed email address.
+    discloses: bool,
 }
 
 #[derive(Default)]
@@ -63,7 +67,7 @@ impl Traffic {
         self.entries.len() >= MAX_REQUESTS || self.bytes > MAX_PAGE_BYTES
     }
 
-    pub fn handle(&mut self, event: &Message, targets: &Targets) {
+    pub fn handle(&mut self, event: &Message, targets: &Targets, redactor: &Redactor) {
         let params = &event.params;
         let id = text(&params["requestId"]);
         let navigation = targets.main.navigations;
@@ -81,6 +85,8 @@ impl Traffic {
                 let id = params["networkId"].as_str().unwrap_or(id);
                 if let Some(entry) = self.entry(id, &params["request"]["url"]) {
                     entry.is_ignored |= is_page("resourceType");
+                    let parts = ["url", "postData"].map(|part| text(&params["request"][part]));
+                    entry.discloses |= parts.iter().any(|part| redactor.is_disclosed_by(part));
                 }
             }
             "Network.requestWillBeSent" => {
@@ -205,6 +211,8 @@ impl Traffic {
             started_at: Instant::now(),
             pending_since: None,
             is_ignored: false,
+            is_excused: false,
+            discloses: false,
         });
         self.entries.last_mut()
     }
@@ -242,11 +250,15 @@ impl Traffic {
 
     /// Discards everything recorded so far, except for the pages opened after an action, and for
     /// later requests that disclose a typed email address.
-    pub fn keep_after(&mut self, action: Moment, redactor: &Redactor) {
+    pub fn keep_after(&mut self, action: Moment) {
         for entry in &mut self.entries {
-            let discloses =
-                entry.started_at >= action.at && redactor.is_disclosed_by(&entry.request.url);
-            entry.is_ignored |= entry.navigation <= action.navigations && !discloses;
+            let is_later = entry.started_at >= action.at;
+            if !entry.is_ignored
+                && entry.navigation <= action.navigations
+                && !(is_later && entry.discloses)
+            {
+                (entry.is_ignored, entry.is_excused) = (true, is_later);
+            }
         }
         self.cookie_writes
             .retain(|_, (own, _)| *own > action.navigations);
@@ -268,6 +280,11 @@ impl Traffic {
                 entry.request.failure = Some(LoadFailure::Unfinished);
             }
         }
+    }
+
+    pub fn excused(&self) -> Vec<Url> {
+        let entries = self.entries.iter().filter(|entry| entry.is_excused);
+        entries.map(|entry| entry.request.url.clone()).collect()
     }
 
     pub fn into_requests(self) -> Vec<Request> {

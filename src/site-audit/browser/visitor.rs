@@ -18,6 +18,7 @@ use crate::{
     capture::{Cookie, LoadFailure, Place, Role, Run, Visit, is_network},
     limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT, GRACE, MAX_SCREENSHOT_BYTES},
     plan::{Action, Plan, Step},
+    scenario::Scenario,
 };
 
 /// The time for a page to react to a step, a timer or its own closing.
@@ -40,6 +41,10 @@ impl Visitor<'_> {
         let (plan, scenario) = (self.audit.plan, self.run.scenario);
         if !steps.is_empty() {
             self.perform(steps).await?;
+        }
+        // The signal follows any consent, which it must override.
+        if scenario == Scenario::Gpc {
+            self.tab.enable_gpc().await?;
         }
         self.tab.targets.main.confined_to = Some(plan.site.clone());
         for (index, url) in plan.pages.iter().enumerate() {
@@ -74,21 +79,26 @@ impl Visitor<'_> {
         }
         self.tab.pause(GRACE).await?;
         // Requests of the old page may have been under way. A new page has no such excuse.
-        self.tab
-            .traffic
-            .keep_after(action, &self.audit.plan.redactor);
+        self.tab.traffic.keep_after(action);
         let cookies = self.tab.cookies().await?;
         for step in &steps[confirmed..] {
             self.step(step).await?;
         }
-        if self.run.scenario.control().is_none() {
+        if self.run.scenario.control().is_none() || self.run.scenario == Scenario::Gpc {
             self.tab.pause(REACTION).await?;
             self.leave().await?;
             self.tab.traffic = Traffic::default();
             return Ok(());
         }
         let mut visit = Visit::new(Place::AfterSteps);
+        visit.excused = self.tab.traffic.excused();
         let watched = self.watch(&mut visit).await;
+        // An opt-out must outlast its tab. A sign-in need not, so the other scenarios keep theirs.
+        if self.run.scenario == Scenario::OptOut {
+            self.tab
+                .evaluate_everywhere(|_, _| "sessionStorage.clear()".to_owned())
+                .await?;
+        }
         visit.problems.extend(watched.as_ref().err().map(sentence));
         self.finish(visit, &cookies).await
     }

@@ -1,22 +1,22 @@
 //! Compares the runs of an audit with the inventory and with each other.
 
+mod notes;
 mod problems;
 mod sightings;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use refrain_formats::site_audit::Verdict;
 
 use self::sightings::Sighting;
 use crate::{
-    capture::{Place, Role, Run, Visit},
+    capture::{Place, Run, Visit},
     inventory::Inventory,
     plan::Plan,
-    purposes::{self, ESSENTIAL},
+    purposes::ESSENTIAL,
     report::{Finding, FindingKind, Method, Report, Screenshot, Status, Subject, Tracker},
-    scenario::Scenario,
 };
 
 pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method) -> Report {
@@ -38,7 +38,7 @@ pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method
         screenshots: screenshots(plan, runs),
     };
     report.trackers = trackers(&report, &sightings);
-    report.notes = notes(&report, plan, inventory, runs);
+    report.notes = notes::collect(&report, plan, inventory, runs);
     report.conclude();
     report
 }
@@ -170,120 +170,4 @@ fn screenshots(plan: &Plan, runs: &[Run]) -> Vec<Screenshot> {
         })
     });
     screenshots.collect()
-}
-
-/// Lists the observations that limit the meaning of a pass.
-fn notes(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> Vec<String> {
-    let mut notes = Vec::new();
-    let mut note = |text: &str, items: BTreeSet<String>| {
-        if !items.is_empty() {
-            let more = if items.len() > 10 { " and more" } else { "" };
-            let items: Vec<_> = items.into_iter().take(10).collect();
-            notes.push(format!("{text}: {}{more}.", items.join(", ")));
-        }
-    };
-    let after_opt_out = |wanted: Status| {
-        let trackers = report.trackers.iter().filter(|tracker| {
-            let mut statuses = tracker.scenarios.iter();
-            tracker.purposes.iter().any(|purpose| purpose != ESSENTIAL)
-                && statuses
-                    .any(|(scenario, status)| scenario.control().is_some() && *status == wanted)
-        });
-        trackers
-            .map(|tracker| tracker.subject.name().to_owned())
-            .collect()
-    };
-    note(
-        "These ran after an opt-out, for purposes that the audit does not require it to stop",
-        after_opt_out(Status::Active),
-    );
-    note(
-        "These cookies were not set again after the opt-out, but were not deleted either",
-        after_opt_out(Status::Remained),
-    );
-    let is_seen = |subject: &Subject| {
-        report
-            .trackers
-            .iter()
-            .any(|tracker| tracker.subject == *subject)
-    };
-    let covered: Vec<String> = plan.purposes().cloned().collect();
-    let unseen = inventory.entries.iter().filter(|entry| {
-        let is_covered = entry
-            .purposes
-            .iter()
-            .any(|purpose| purposes::is_denied(purpose, &covered));
-        !entry.is_built_in && is_covered && !is_seen(&entry.subject)
-    });
-    note(
-        "These trackers are in the inventory, but did not run in any test",
-        unseen
-            .map(|entry| entry.subject.name().to_owned())
-            .collect(),
-    );
-    let new = inventory
-        .entries
-        .iter()
-        .filter(|entry| inventory.has_file && entry.is_built_in && is_seen(&entry.subject));
-    note(
-        "These known trackers are missing from the inventory",
-        new.map(|entry| entry.subject.name().to_owned()).collect(),
-    );
-    let visits = || runs.iter().flat_map(|run| &run.visits);
-    let missing = visits()
-        .flat_map(|visit| &visit.requests)
-        .filter(|request| {
-            request.role == Role::Code
-                && request
-                    .failure
-                    .as_ref()
-                    .is_some_and(|failure| !failure.is_transient())
-        });
-    note(
-        "These scripts or frames did not load, with or without an opt-out",
-        missing
-            .map(|request| plan.redactor.url(&request.url))
-            .collect(),
-    );
-    let redirects = visits().filter_map(|visit| {
-        let (Place::Listed(index), Some(url)) = (visit.place, &visit.url) else {
-            return None;
-        };
-        let is_elsewhere =
-            plan.pages[index].path().trim_end_matches('/') != url.path().trim_end_matches('/');
-        is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
-    });
-    note("These pages redirected", redirects.collect());
-    let dates = runs.iter().filter_map(|run| {
-        Some(format!(
-            "{} ({})",
-            run.recorded_on.as_ref()?,
-            run.scenario.name()
-        ))
-    });
-    note("The recordings were made on", dates.collect());
-    let scenarios = plan
-        .scenarios
-        .iter()
-        .filter(|(scenario, _)| scenario.control().is_some() && report.method.browser.is_some());
-    let starts =
-        scenarios.filter_map(|(_, steps)| Some(steps[Plan::completing_step(steps)?].label.clone()));
-    note(
-        "Trackers had two seconds to stop after these steps and their waits",
-        starts.collect(),
-    );
-    if plan
-        .scenarios
-        .iter()
-        .any(|(scenario, steps)| *scenario == Scenario::Control && !steps.is_empty())
-    {
-        notes.push("The privacy signal was tested without giving consent first.".to_owned());
-    }
-    if report.method.browser.is_none() && visits().all(|visit| visit.cookies.is_empty()) {
-        notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
-    }
-    if report.tests_only_gpc() {
-        notes.push("The site's own opt-out form or banner was not tested.".to_owned());
-    }
-    notes
 }

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, fs};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::read_har;
+use crate::{Scenario, read_har};
 
 const PAGE: &str = "https://www.shop.example/";
 const AD: &str = "https://ad.doubleclick.net/pixel";
@@ -276,6 +276,11 @@ fn invalid_settings_are_rejected() {
         ("pages = ['file:///etc/passwd']", "", "must be a path"),
         (&(many_pages + "]"), "", "at most 100 pages"),
         ("first_party = ['co.uk']", "", "of your own"),
+        (
+            "",
+            "hosts = { 'a.example' = ['marketing'] }",
+            "unknown purpose",
+        ),
         ("gpc_purposes = []", "", "at least one"),
         (
             "steps.opt_out = [{ type = 'a', text = 4711 }]",

@@ -186,7 +186,9 @@ fn row(tracker: &Tracker) -> Markup {
             Status::Active => ("", "Running"),
             Status::Restricted => ("warn", "Without cookies"),
             Status::Remained => ("warn", "Left from before"),
-            Status::Absent if control == Some(&Status::Active) => ("good", "Stopped"),
+            Status::Absent if control == Some(&Status::Active) && !tracker.purposes.is_empty() => {
+                ("good", "Stopped")
+            }
             Status::Absent => ("", "Not seen"),
             Status::Unknown => ("warn", "Not tested"),
         }

@@ -370,10 +370,19 @@ async fn consent_precedes_the_opt_out_and_later_steps_are_recorded() {
         return;
     };
     let markup = r#"<button id=accept onclick="localStorage.on = 1">Accept</button><input id=email>
-        <button id=reject onclick="fetch('http://late.ads.test:{port}/?e=' + email.value)">No</button>
+        <button id=reject onclick="navigator.sendBeacon('http://late.ads.test:{port}/', email.value)">No</button>
+        <script>localStorage.on && !sessionStorage.off && fetch('http://ads.test:{port}/stored');
+        reject.addEventListener('click', () => (sessionStorage.off = document.cookie = 'opted_out=1'))</script>
         <button id=cart onclick="localStorage.on && fetch('http://frame.ads.test:{port}/')">Cart</button>"#;
     let shop = Shop::start(&[Fault::Markup(markup)]).await;
-    let found = findings(&auditor.run(&shop.url(), &QUICK, 3).await).join("\n");
+    let report = auditor.run(&shop.url(), &QUICK, 3).await;
+    let found = findings(&report).join("\n");
+    assert_contains(&found, &["gpc ads.test"]);
+    let mut all = report["findings"].as_array().unwrap().iter();
+    let stored =
+        all.find(|finding| finding["scenario"] == "opt-out" && finding["host"] == "ads.test");
+    assert_eq!(stored.unwrap()["pages"][1], "shop.test/");
+    assert_contains(&report["notes"].to_string(), &["two seconds"]);
     assert_contains(&found, &["opt-out late.ads.test", "opt-out frame.ads.test"]);
 }
 

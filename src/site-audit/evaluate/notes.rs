@@ -1,0 +1,151 @@
+//! Observations that limit the meaning of a result without changing it.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    capture::{LoadFailure, Place, Role, Run},
+    inventory::Inventory,
+    plan::Plan,
+    purposes::{self, ESSENTIAL},
+    report::{Report, Status, Subject},
+    scenario::Scenario,
+    site::host,
+};
+
+pub fn collect(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut note = |text: &str, items: BTreeSet<String>| {
+        if !items.is_empty() {
+            let more = if items.len() > 10 { " and more" } else { "" };
+            let items: Vec<_> = items.into_iter().take(10).collect();
+            notes.push(format!("{text}: {}{more}.", items.join(", ")));
+        }
+    };
+    let after_opt_out = |wanted: Status| {
+        let trackers = report.trackers.iter().filter(|tracker| {
+            let mut statuses = tracker.scenarios.iter();
+            tracker.purposes.iter().any(|purpose| purpose != ESSENTIAL)
+                && statuses
+                    .any(|(scenario, status)| scenario.control().is_some() && *status == wanted)
+        });
+        trackers
+            .map(|tracker| tracker.subject.name().to_owned())
+            .collect()
+    };
+    note(
+        "These ran after an opt-out, for purposes that the audit does not require it to stop",
+        after_opt_out(Status::Active),
+    );
+    note(
+        "These cookies were not set again after the opt-out, but were not deleted either",
+        after_opt_out(Status::Remained),
+    );
+    let is_seen = |subject: &Subject| {
+        report
+            .trackers
+            .iter()
+            .any(|tracker| tracker.subject == *subject)
+    };
+    let covered: Vec<String> = plan.purposes().cloned().collect();
+    let unseen = inventory.entries.iter().filter(|entry| {
+        let is_covered = entry
+            .purposes
+            .iter()
+            .any(|purpose| purposes::is_denied(purpose, &covered));
+        !entry.is_built_in && is_covered && !is_seen(&entry.subject)
+    });
+    note(
+        "These trackers are in the inventory, but did not run in any test",
+        unseen
+            .map(|entry| entry.subject.name().to_owned())
+            .collect(),
+    );
+    let new = inventory
+        .entries
+        .iter()
+        .filter(|entry| inventory.has_file && entry.is_built_in && is_seen(&entry.subject));
+    note(
+        "These known trackers are missing from the inventory",
+        new.map(|entry| entry.subject.name().to_owned()).collect(),
+    );
+    let visits = || runs.iter().flat_map(|run| &run.visits);
+    let missing = visits()
+        .flat_map(|visit| &visit.requests)
+        .filter(|request| {
+            request.role == Role::Code
+                && request
+                    .failure
+                    .as_ref()
+                    .is_some_and(|failure| !failure.is_transient())
+        });
+    note(
+        "These scripts or frames did not load, with or without an opt-out",
+        missing
+            .map(|request| plan.redactor.url(&request.url))
+            .collect(),
+    );
+    let excused = visits().flat_map(|visit| &visit.excused);
+    let excused = excused.filter_map(|url| inventory.host(host(url), url.path()));
+    let excused = excused.filter(|entry| {
+        entry
+            .purposes
+            .iter()
+            .any(|purpose| purposes::is_denied(purpose, &covered))
+    });
+    note(
+        "These trackers still ran in the two seconds that a site has to apply an opt-out",
+        excused
+            .map(|entry| entry.subject.name().to_owned())
+            .collect(),
+    );
+    let pending = visits().flat_map(|visit| &visit.requests);
+    let pending = pending.filter(|request| {
+        request.role == Role::Data && request.failure == Some(LoadFailure::Unfinished)
+    });
+    note(
+        "These requests had no response when their page closed, so trackers that wait for them were not tested",
+        pending
+            .map(|request| plan.redactor.url(&request.url))
+            .collect(),
+    );
+    let redirects = visits().filter_map(|visit| {
+        let (Place::Listed(index), Some(url)) = (visit.place, &visit.url) else {
+            return None;
+        };
+        let is_elsewhere =
+            plan.pages[index].path().trim_end_matches('/') != url.path().trim_end_matches('/');
+        is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
+    });
+    note("These pages redirected", redirects.collect());
+    let dates = runs.iter().filter_map(|run| {
+        Some(format!(
+            "{} ({})",
+            run.recorded_on.as_ref()?,
+            run.scenario.name()
+        ))
+    });
+    note("The recordings were made on", dates.collect());
+    let scenarios = plan.scenarios.iter().filter(|(scenario, _)| {
+        scenario.control().is_some()
+            && *scenario != Scenario::Gpc
+            && report.method.browser.is_some()
+    });
+    let starts =
+        scenarios.filter_map(|(_, steps)| Some(steps[Plan::completing_step(steps)?].label.clone()));
+    note(
+        "The opt-out or sign-in took place in these steps of the audit's configuration",
+        starts.collect(),
+    );
+    if report.method.browser.is_none() && plan.scenarios.iter().any(|(_, steps)| !steps.is_empty())
+    {
+        notes
+            .push("The configured steps do not apply to recordings, and were not used.".to_owned());
+    }
+    if report.method.browser.is_none() && visits().all(|visit| visit.cookies.is_empty()) {
+        notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
+    }
+    if report.tests_only_gpc() {
+        notes.push("The site's own opt-out form or banner was not tested.".to_owned());
+    }
+    notes
+}
