@@ -37,7 +37,7 @@ pub enum Place {
     Listed(usize),
     /// The page on which the scenario's steps ended.
     AfterSteps,
-    /// The page on which a step failed. Its traffic precedes any opt-out.
+    /// The page on which a step failed.
     FailedStep,
 }
 
@@ -46,8 +46,8 @@ pub struct Visit {
     pub place: Place,
     /// The URL after redirects, if a page was loaded.
     pub url: Option<Url>,
-    /// The page's title without digits. It is only compared, and never reported.
-    pub title: String,
+    /// The letters of the page's title, if known. They are only compared, and never reported.
+    pub title: Option<String>,
     pub requests: Vec<Request>,
     /// The requests of the grace period after an opt-out.
     pub excused: Vec<Url>,
@@ -59,11 +59,16 @@ pub struct Visit {
 }
 
 impl Visit {
+    /// Stores a title without the counters that carts and chats add to it.
+    pub fn set_title(&mut self, title: &str) {
+        self.title = Some(title.replace(|c: char| !c.is_alphabetic(), ""));
+    }
+
     pub fn new(place: Place) -> Self {
         Self {
             place,
             url: None,
-            title: String::new(),
+            title: None,
             requests: Vec::new(),
             excused: Vec::new(),
             cookies: Vec::new(),

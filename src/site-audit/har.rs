@@ -20,7 +20,7 @@ use crate::{
     limits::{MAX_HAR_BYTES, MAX_PAGES, MAX_REQUESTS},
     plan::Plan,
     scenario::Scenario,
-    site::{host, registrable_domain},
+    site::host,
 };
 
 #[derive(Deserialize)]
@@ -137,7 +137,7 @@ impl Entry {
             && is_top
             && is_own
             && self.frame == group[0].frame
-            && group.iter().any(|entry| entry.is_page(plan))
+            && group.iter().take(20).any(|entry| entry.is_page(plan))
     }
 
     fn failure(&self) -> Option<LoadFailure> {
@@ -177,7 +177,13 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
         let is_same_tab =
             |group: &&mut Vec<&Entry>| entry.pageref.is_none() || group[0].pageref == entry.pageref;
         match groups.iter_mut().rfind(is_same_tab) {
-            Some(group) if !entry.replaces_page(group, plan) => group.push(entry),
+            Some(group) if !entry.replaces_page(group, plan) => {
+                ensure!(
+                    group.len() < MAX_REQUESTS,
+                    "a page in {name} has more than {MAX_REQUESTS} requests"
+                );
+                group.push(entry);
+            }
             _ => groups.push(vec![entry]),
         }
         ensure!(
@@ -212,15 +218,15 @@ pub fn read_har(path: &Path, scenario: Scenario, plan: &mut Plan) -> anyhow::Res
         let title = page
             .and_then(|page| page.title.as_ref())
             .filter(|title| !title.contains("://"));
-        visit.title = title
-            .map(|title| title.replace(char::is_numeric, ""))
-            .unwrap_or_default();
+        if let Some(title) = title {
+            visit.set_title(title);
+        }
         run.visits.push(visit);
     }
     Ok(run)
 }
 
-/// The last value of each cookie, by registrable domain and name.
+/// The last value of each cookie, by host and name.
 type Jar = BTreeMap<String, BTreeMap<String, String>>;
 
 fn read_visit(
@@ -229,10 +235,6 @@ fn read_visit(
     plan: &mut Plan,
     jar: &mut Jar,
 ) -> anyhow::Result<Visit> {
-    ensure!(
-        entries.len() <= MAX_REQUESTS,
-        "a page has more than {MAX_REQUESTS} requests"
-    );
     let mut visit = Visit::new(Place::AfterSteps);
     if let Some(document) = entries.iter().find(|entry| entry.is_page(plan)) {
         visit.url = parse_url(&document.request.url);
@@ -249,10 +251,10 @@ fn read_visit(
             .request
             .headers("sec-gpc")
             .any(|value| value == "1");
-        if has_signal != (scenario == Scenario::Gpc) {
+        if has_signal != scenario.sends_gpc() {
             let with = if has_signal { "with" } else { "without" };
             visit.problems.push(format!(
-                "The page was recorded {with} the header Sec-GPC: 1. Only the gpc scenario must \
+                "The page was recorded {with} the header Sec-GPC: 1. Only the GPC scenarios must \
                  have it."
             ));
         }
@@ -303,7 +305,7 @@ fn page_index(plan: &mut Plan, url: Url) -> usize {
 }
 
 /// Returns the cookies of a request and its response. A HAR file shows a cookie that a script has
-/// set only as a difference between two requests to the same domain.
+/// set only as a difference between two requests to the same host.
 fn cookies(entry: &Entry, url: &Url, scenario: Scenario, jar: &mut Jar) -> Vec<Cookie> {
     let cookie = |name: &str, is_new, initiator| Cookie {
         name: name.to_owned(),
@@ -314,10 +316,9 @@ fn cookies(entry: &Entry, url: &Url, scenario: Scenario, jar: &mut Jar) -> Vec<C
             frame: None,
         },
     };
-    let domain = registrable_domain(host(url));
-    // These two scenarios start without cookies.
-    let has_baseline = scenario <= Scenario::Gpc || jar.contains_key(domain);
-    let values = jar.entry(domain.to_owned()).or_default();
+    // These two scenarios are recorded from the profile's first request.
+    let has_baseline = scenario <= Scenario::Gpc || jar.contains_key(host(url));
+    let values = jar.entry(host(url).to_owned()).or_default();
     let mut cookies = Vec::new();
     for (name, value) in entry.request.sent_cookies().collect::<BTreeMap<_, _>>() {
         let previous = values.insert(name.to_owned(), value.to_owned());

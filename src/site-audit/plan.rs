@@ -151,7 +151,7 @@ impl Plan {
     pub(crate) fn denied_purposes(&self, scenario: Scenario) -> &[String] {
         match scenario {
             Scenario::Control | Scenario::AccountControl => &[],
-            Scenario::Gpc => &self.gpc_purposes,
+            Scenario::Gpc | Scenario::GpcAfterConsent => &self.gpc_purposes,
             _ => &self.opt_out_purposes,
         }
     }
@@ -196,8 +196,12 @@ impl Plan {
         // Where trackers wait for consent, an opt-out proves nothing unless consent came first.
         self.scenarios = vec![
             (Scenario::Control, opt_in.clone()),
-            (Scenario::Gpc, opt_in.clone()),
+            (Scenario::Gpc, Vec::new()),
         ];
+        if !opt_in.is_empty() {
+            self.scenarios
+                .push((Scenario::GpcAfterConsent, opt_in.clone()));
+        }
         if sign_in.is_empty() {
             ensure!(
                 account_opt_in.is_empty() && account_opt_out.is_empty(),

@@ -42,9 +42,9 @@ impl Redactor {
     pub fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for secret in &self.secrets {
-            let lowercase = text.to_ascii_lowercase();
-            for (start, _) in lowercase.rmatch_indices(secret) {
-                text.replace_range(start..start + secret.len(), "*");
+            let lowercase = text.to_lowercase();
+            if lowercase.contains(secret) {
+                text = lowercase.replace(secret, "*");
             }
         }
         text

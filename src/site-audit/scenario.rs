@@ -10,6 +10,7 @@ use serde::Serialize;
 pub enum Scenario {
     Control,
     Gpc,
+    GpcAfterConsent,
     OptOut,
     AccountControl,
     AccountOptOut,
@@ -17,9 +18,10 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::Control,
         Self::Gpc,
+        Self::GpcAfterConsent,
         Self::OptOut,
         Self::AccountControl,
         Self::AccountOptOut,
@@ -30,6 +32,7 @@ impl Scenario {
         match self {
             Self::Control => "control",
             Self::Gpc => "gpc",
+            Self::GpcAfterConsent => "gpc-after-consent",
             Self::OptOut => "opt-out",
             Self::AccountControl => "account-control",
             Self::AccountOptOut => "account-opt-out",
@@ -41,6 +44,7 @@ impl Scenario {
         match self {
             Self::Control => "No opt-out",
             Self::Gpc => "Privacy signal",
+            Self::GpcAfterConsent => "Signal after consent",
             Self::OptOut => "Opted out",
             Self::AccountControl => "Signed in, no opt-out",
             Self::AccountOptOut => "Signed in, opted out",
@@ -53,6 +57,9 @@ impl Scenario {
         match self {
             Self::Control => "a visitor who has not opted out",
             Self::Gpc => "a visitor whose browser sends the Global Privacy Control signal",
+            Self::GpcAfterConsent => {
+                "a visitor who gave consent and then turned on Global Privacy Control"
+            }
             Self::OptOut => "a visitor who has opted out on the site",
             Self::AccountControl => "a signed-in visitor who has not opted out",
             Self::AccountOptOut => "a signed-in visitor who has opted out on the site",
@@ -60,11 +67,20 @@ impl Scenario {
         }
     }
 
+    pub(crate) fn sends_gpc(self) -> bool {
+        matches!(self, Self::Gpc | Self::GpcAfterConsent)
+    }
+
+    /// Returns whether the scenario's steps end with a visitor who has opted out.
+    pub(crate) fn steps_opt_out(self) -> bool {
+        self.control().is_some() && !self.sends_gpc()
+    }
+
     /// Returns the scenario to compare this one with, or `None` if this one is a control.
     pub(crate) fn control(self) -> Option<Self> {
         match self {
             Self::Control | Self::AccountControl => None,
-            Self::Gpc | Self::OptOut => Some(Self::Control),
+            Self::Gpc | Self::GpcAfterConsent | Self::OptOut => Some(Self::Control),
             Self::AccountOptOut | Self::SecondDevice => Some(Self::AccountControl),
         }
     }

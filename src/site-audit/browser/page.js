@@ -66,17 +66,17 @@ export function prepareField(element, text) {
 
 /** Scrolls through the page and back, which loads lazy frames and pixels. */
 export async function scrollThrough() {
-  const pause = () => new Promise((resolve) => setTimeout(resolve, 60));
+  const pause = () => new Promise((resolve) => setTimeout(resolve, 40));
   const panes = [...document.querySelectorAll("*")].filter(
     (element) =>
       element.scrollHeight > element.clientHeight &&
       (element === document.scrollingElement ||
         /auto|scroll/.test(getComputedStyle(element).overflowY)),
   );
-  for (let stop = 1; stop <= 12; stop++) {
+  for (let stop = 1; stop <= 50; stop++) {
     let hasMoved = false;
     for (const pane of panes) {
-      const top = stop * Math.max(pane.clientHeight, pane.scrollHeight / 12);
+      const top = stop * Math.max(pane.clientHeight, pane.scrollHeight / 50);
       hasMoved ||= top < pane.scrollHeight;
       pane.scrollTo({ top, behavior: "instant" });
     }
@@ -101,7 +101,10 @@ export function announceClosing() {
  */
 export function mask(secrets) {
   const literals = secrets.map((secret) => secret.replace(/[^\p{L}\p{N}]/gu, "."));
-  const generic = [String.raw`\S{1,64}@[\w-]+\.\S+`, String.raw`\S{0,64}\d{5}\S*`];
+  const generic = [
+    String.raw`\S{1,64}@[\w-]+\.\S+`,
+    String.raw`\S{0,64}\d{5}\S*|\d[\d ().-]{8,30}\d`,
+  ];
   const pattern = new RegExp([...generic, ...literals].join("|"), "giu");
   for (const root of roots(document)) {
     const fields = "input:not([type=submit], [type=button]), textarea, select";

@@ -145,7 +145,7 @@ impl Tab {
     }
 
     /// Returns whether a frame is the page itself or belongs to the site.
-    pub fn is_own(&self, world: &World, site: &Site) -> bool {
+    fn is_own(&self, world: &World, site: &Site) -> bool {
         let url = self.targets.urls.get(&world.frame);
         world.frame == self.targets.main.frame || url.is_some_and(|url| site.contains(host(url)))
     }

@@ -71,6 +71,21 @@ impl Tab {
             .await?;
         self.call_browser("Fetch.enable", json!({})).await?;
         self.call(auto_attach(BROWSER), BROWSER_TIMEOUT).await?;
+        self.wait_for_tab().await
+    }
+
+    /// Continues in a new tab, which has no session storage.
+    pub async fn replace(&mut self) -> anyhow::Result<()> {
+        let old = std::mem::take(&mut self.targets.main).frame;
+        self.call_browser("Target.createTarget", json!({ "url": "about:blank" }))
+            .await?;
+        self.wait_for_tab().await?;
+        self.call_browser("Target.closeTarget", json!({ "targetId": old }))
+            .await
+            .map(drop)
+    }
+
+    async fn wait_for_tab(&mut self) -> anyhow::Result<()> {
         let has_page = |tab: &Self| !tab.targets.main.session.is_empty();
         let is_open = self
             .wait_until(Instant::now() + BROWSER_TIMEOUT, has_page)
@@ -203,14 +218,11 @@ impl Tab {
 
     /// Evaluates an expression in every frame. Returns whether that succeeded in each frame that is
     /// still open.
-    pub async fn evaluate_everywhere(
-        &mut self,
-        expression: impl Fn(&Self, &World) -> String,
-    ) -> anyhow::Result<bool> {
+    pub async fn evaluate_everywhere(&mut self, expression: &str) -> anyhow::Result<bool> {
         let deadline = Instant::now() + FRAME_TIMEOUT;
         let mut pending = Vec::new();
         for world in self.targets.worlds.clone() {
-            let params = json!({ "expression": expression(self, &world), "contextId": world.id });
+            let params = json!({ "expression": expression, "contextId": world.id });
             let command = Command::new(&world.session, "Runtime.evaluate", params);
             pending.push((self.connection.send(command).await?, world));
         }

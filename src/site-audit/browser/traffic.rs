@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 use tokio::time::Instant;
-use url::Url;
+use url::{Position, Url};
 
 use super::{
     connection::Message,
@@ -249,13 +249,18 @@ impl Traffic {
     }
 
     /// Discards everything recorded so far, except for the pages opened after an action, and for
-    /// later requests that disclose a typed email address.
-    pub fn keep_after(&mut self, action: Moment) {
+    /// later requests that disclose a typed email address or, optionally, have a new URL.
+    pub fn keep_after(&mut self, action: Moment, keeps_new_urls: bool) {
+        let endpoint = |entry: &Entry| entry.request.url[..Position::AfterPath].to_owned();
+        let earlier = self
+            .entries
+            .iter()
+            .filter(|entry| entry.started_at < action.at);
+        let known: HashSet<String> = earlier.map(endpoint).collect();
         for entry in &mut self.entries {
             let is_later = entry.started_at >= action.at;
-            if !entry.is_ignored
-                && entry.navigation <= action.navigations
-                && !(is_later && entry.discloses)
+            let counts = entry.discloses || (keeps_new_urls && !known.contains(&endpoint(entry)));
+            if !entry.is_ignored && entry.navigation <= action.navigations && !(is_later && counts)
             {
                 (entry.is_ignored, entry.is_excused) = (true, is_later);
             }
@@ -287,8 +292,8 @@ impl Traffic {
         entries.map(|entry| entry.request.url.clone()).collect()
     }
 
-    pub fn into_requests(self) -> Vec<Request> {
-        let entries = self.entries.into_iter().filter(|entry| !entry.is_ignored);
-        entries.map(|entry| entry.request).collect()
+    pub fn requests(&self) -> Vec<Request> {
+        let entries = self.entries.iter().filter(|entry| !entry.is_ignored);
+        entries.map(|entry| entry.request.clone()).collect()
     }
 }

@@ -11,7 +11,7 @@ use super::{
     Audit,
     connection::{BROWSER, Command},
     tab::Tab,
-    targets::{World, text},
+    targets::text,
     traffic::{Moment, Traffic},
 };
 use crate::{
@@ -43,7 +43,7 @@ impl Visitor<'_> {
             self.perform(steps).await?;
         }
         // The signal follows any consent, which it must override.
-        if scenario == Scenario::Gpc {
+        if scenario.sends_gpc() {
             self.tab.enable_gpc().await?;
         }
         self.tab.targets.main.confined_to = Some(plan.site.clone());
@@ -79,28 +79,36 @@ impl Visitor<'_> {
         }
         self.tab.pause(GRACE).await?;
         // Requests of the old page may have been under way. A new page has no such excuse.
-        self.tab.traffic.keep_after(action);
+        // A sign-in without a new page must not send anything new for an account that opted out.
+        let is_same_page = action.navigations == self.tab.targets.main.navigations;
+        let keeps_new_urls = is_same_page && self.run.scenario == Scenario::SecondDevice;
+        self.tab.traffic.keep_after(action, keeps_new_urls);
         let cookies = self.tab.cookies().await?;
+        let is_opted_out = self.run.scenario.steps_opt_out();
+        let mut visit = Visit::new(Place::AfterSteps);
+        visit.excused = self.tab.traffic.excused();
         for step in &steps[confirmed..] {
-            self.step(step).await?;
+            if let Err(error) = self.step(step).await {
+                if is_opted_out {
+                    self.finish(visit, &cookies).await?;
+                }
+                return Err(error);
+            }
         }
-        if self.run.scenario.control().is_none() || self.run.scenario == Scenario::Gpc {
+        if !is_opted_out {
             self.tab.pause(REACTION).await?;
             self.leave().await?;
             self.tab.traffic = Traffic::default();
             return Ok(());
         }
-        let mut visit = Visit::new(Place::AfterSteps);
-        visit.excused = self.tab.traffic.excused();
         let watched = self.watch(&mut visit).await;
+        visit.problems.extend(watched.as_ref().err().map(sentence));
+        self.finish(visit, &cookies).await?;
         // An opt-out must outlast its tab. A sign-in need not, so the other scenarios keep theirs.
         if self.run.scenario == Scenario::OptOut {
-            self.tab
-                .evaluate_everywhere(|_, _| "sessionStorage.clear()".to_owned())
-                .await?;
+            self.tab.replace().await?;
         }
-        visit.problems.extend(watched.as_ref().err().map(sentence));
-        self.finish(visit, &cookies).await
+        Ok(())
     }
 
     /// Performs one step. Unless it only waits, returns the moment of its action.
@@ -155,14 +163,14 @@ impl Visitor<'_> {
             .problems
             .extend(photographed.as_ref().err().map(sentence));
         let redactor = &self.audit.plan.redactor;
-        let mut traffic = std::mem::take(&mut self.tab.traffic);
+        let traffic = &mut self.tab.traffic;
         traffic.fail_stalled();
         let crashed = traffic.crashed_scripts.iter();
         let crashed: BTreeSet<_> = crashed
             .map(|url| format!("{} has an error", redactor.url(url)))
             .collect();
         let requests = traffic
-            .into_requests()
+            .requests()
             .into_iter()
             .filter(|request| request.role == Role::Code);
         let missing = requests.filter_map(|request| {
@@ -272,17 +280,14 @@ impl Visitor<'_> {
                 "the page did not receive the privacy signal"
             );
         }
-        let title = json!({ "expression": "document.title.replace(/\\d/g, '').slice(0, 200)" });
+        let title = json!({ "expression": "document.body?.innerText?.trim() ? document.title.slice(0, 200) : 'blank page'" });
         let title = self.tab.call_page("Runtime.evaluate", title).await?;
-        text(&title["result"]["value"]).clone_into(&mut visit.title);
+        visit.set_title(text(&title["result"]["value"]));
         self.photograph(visit).await?;
         // The second round runs the timers that the first one starts. Announcing the page's end
         // early attributes its last beacons, which have no stack once it really closes.
         for expression in ["fastForward()", "fastForward(); announceClosing()"] {
-            let has_run = self
-                .tab
-                .evaluate_everywhere(|_, _| expression.to_owned())
-                .await?;
+            let has_run = self.tab.evaluate_everywhere(expression).await?;
             ensure!(has_run, "the page or one of its frames stopped responding");
             self.tab.pause(REACTION).await?;
             if self.tab.traffic.is_loading() {
@@ -315,14 +320,9 @@ impl Visitor<'_> {
         if !self.audit.browser.takes_screenshots || visit.url.is_none() {
             return Ok(());
         }
-        let plan = self.audit.plan;
-        let mask = |tab: &Tab, world: &World| {
-            let secrets = tab
-                .is_own(world, &plan.site)
-                .then(|| plan.redactor.secrets());
-            format!("mask({})", json!(secrets.unwrap_or_default()))
-        };
-        if self.tab.evaluate_everywhere(mask).await? {
+        // The site's scripts cannot read the secrets in the isolated world.
+        let mask = format!("mask({})", json!(self.audit.plan.redactor.secrets()));
+        if self.tab.evaluate_everywhere(&mask).await? {
             let params = json!({ "format": "jpeg", "quality": 35 });
             let command = Command::new(
                 &self.tab.targets.main.session,
@@ -375,7 +375,7 @@ impl Visitor<'_> {
                 source: source.cloned().unwrap_or_default(),
             });
         }
-        visit.requests = traffic.into_requests();
+        visit.requests = traffic.requests();
         self.run.visits.push(visit);
         after.map(drop)
     }

@@ -32,13 +32,13 @@ pub fn evaluate(plan: &Plan, inventory: &Inventory, runs: &[Run], method: Method
             .collect(),
         scenarios: runs.iter().map(denied).collect(),
         findings: findings(plan, &sightings),
-        problems: problems::collect(plan, runs, &sightings),
+        problems: problems::collect(plan, inventory, runs, &sightings),
         notes: Vec::new(),
         trackers: Vec::new(),
         screenshots: screenshots(plan, runs),
     };
     report.trackers = trackers(&report, &sightings);
-    report.notes = notes::collect(&report, plan, inventory, runs);
+    report.notes = notes::collect(&report, plan, inventory, runs, &sightings);
     report.conclude();
     report
 }

@@ -2,17 +2,23 @@
 
 use std::collections::BTreeSet;
 
+use super::sightings::Sighting;
 use crate::{
     capture::{LoadFailure, Place, Role, Run},
     inventory::Inventory,
     plan::Plan,
     purposes::{self, ESSENTIAL},
     report::{Report, Status, Subject},
-    scenario::Scenario,
     site::host,
 };
 
-pub fn collect(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]) -> Vec<String> {
+pub fn collect(
+    report: &Report,
+    plan: &Plan,
+    inventory: &Inventory,
+    runs: &[Run],
+    sightings: &[Sighting<'_>],
+) -> Vec<String> {
     let mut notes = Vec::new();
     let mut note = |text: &str, items: BTreeSet<String>| {
         if !items.is_empty() {
@@ -79,7 +85,7 @@ pub fn collect(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]
                     .is_some_and(|failure| !failure.is_transient())
         });
     note(
-        "These scripts or frames did not load, with or without an opt-out",
+        "These scripts or frames did not load",
         missing
             .map(|request| plan.redactor.url(&request.url))
             .collect(),
@@ -108,6 +114,26 @@ pub fn collect(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]
             .map(|request| plan.redactor.url(&request.url))
             .collect(),
     );
+    let is_tracker = |sighting: &&Sighting<'_>| {
+        sighting.is_current
+            && sighting
+                .purposes
+                .iter()
+                .any(|purpose| purposes::is_denied(purpose, &covered))
+    };
+    let is_tracked = |page: &usize| {
+        sightings
+            .iter()
+            .filter(is_tracker)
+            .any(|sighting| sighting.visit.place == Place::Listed(*page))
+    };
+    note(
+        "These pages had no tracker to stop, so they show nothing about opt-outs",
+        (0..plan.pages.len())
+            .filter(|page| !is_tracked(page))
+            .map(|page| plan.page_label(page))
+            .collect(),
+    );
     let redirects = visits().filter_map(|visit| {
         let (Place::Listed(index), Some(url)) = (visit.place, &visit.url) else {
             return None;
@@ -125,11 +151,10 @@ pub fn collect(report: &Report, plan: &Plan, inventory: &Inventory, runs: &[Run]
         ))
     });
     note("The recordings were made on", dates.collect());
-    let scenarios = plan.scenarios.iter().filter(|(scenario, _)| {
-        scenario.control().is_some()
-            && *scenario != Scenario::Gpc
-            && report.method.browser.is_some()
-    });
+    let scenarios = plan
+        .scenarios
+        .iter()
+        .filter(|(scenario, _)| scenario.steps_opt_out() && report.method.browser.is_some());
     let starts =
         scenarios.filter_map(|(_, steps)| Some(steps[Plan::completing_step(steps)?].label.clone()));
     note(

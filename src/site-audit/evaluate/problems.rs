@@ -1,14 +1,18 @@
 //! Finds the reasons that an audit without findings is not a pass.
 
-use url::Position;
+use std::collections::HashSet;
+
+use url::{Position, Url};
 
 use super::{page_label, sightings::Sighting};
 use crate::{
     capture::{LoadFailure, Place, Request, Role, Run, Visit},
+    inventory::Inventory,
     plan::Plan,
     purposes,
     report::Problem,
     scenario::Scenario,
+    site::host,
 };
 
 #[derive(Default)]
@@ -32,15 +36,24 @@ impl Problems {
     }
 }
 
-pub fn collect(plan: &Plan, runs: &[Run], sightings: &[Sighting<'_>]) -> Vec<Problem> {
+pub fn collect(
+    plan: &Plan,
+    inventory: &Inventory,
+    runs: &[Run],
+    sightings: &[Sighting<'_>],
+) -> Vec<Problem> {
     let mut problems = Problems::default();
     for run in runs {
         let scenario = Some(run.scenario);
         let control = runs
             .iter()
             .find(|other| Some(other.scenario) == run.scenario.control());
+        let outcomes = [
+            Outcomes::of(run),
+            control.map(Outcomes::of).unwrap_or_default(),
+        ];
         for visit in &run.visits {
-            for message in visit_problems(plan, visit, run, control) {
+            for message in visit_problems(plan, inventory, visit, control, &outcomes) {
                 problems.add(scenario, Some(page_label(plan, visit)), message);
             }
         }
@@ -76,27 +89,63 @@ fn find(run: &Run, place: Place) -> Option<&Visit> {
     run.visits.iter().find(|visit| visit.place == place)
 }
 
-/// Returns whether a run has received a response for the request's URL, whatever its query.
-fn has_loaded(run: &Run, request: &Request) -> bool {
-    let requests = run.visits.iter().flat_map(|visit| &visit.requests);
-    let mut loaded = requests.filter(|other| other.failure.is_none());
-    loaded.any(|other| other.url[..Position::AfterPath] == request.url[..Position::AfterPath])
+/// The outcomes of a run's requests.
+#[derive(Default)]
+struct Outcomes<'a> {
+    /// The URLs, without their queries, of the requests that did not fail.
+    loaded: HashSet<&'a str>,
+    failed: HashSet<&'a Url>,
 }
 
-fn visit_problems(plan: &Plan, visit: &Visit, run: &Run, control: Option<&Run>) -> Vec<String> {
+impl<'a> Outcomes<'a> {
+    fn of(run: &'a Run) -> Self {
+        let mut outcomes = Self::default();
+        for request in run.visits.iter().flat_map(|visit| &visit.requests) {
+            match request.failure {
+                Some(_) => outcomes.failed.insert(&request.url),
+                None => outcomes.loaded.insert(&request.url[..Position::AfterPath]),
+            };
+        }
+        outcomes
+    }
+
+    fn has_loaded(&self, request: &Request) -> bool {
+        self.loaded.contains(&request.url[..Position::AfterPath])
+    }
+}
+
+fn visit_problems(
+    plan: &Plan,
+    inventory: &Inventory,
+    visit: &Visit,
+    control: Option<&Run>,
+    [own, of_control]: &[Outcomes<'_>; 2],
+) -> Vec<String> {
     let mut messages = visit.problems.clone();
     // A page that lacks a script or its data cannot start trackers, which looks like an opt-out.
     let failed = visit.requests.iter().filter_map(|request| {
         let failure = request.failure.as_ref()?;
-        let loads_in_control = || control.is_some_and(|control| has_loaded(control, request));
+        // A request to a tracker counts whether or not it succeeds, and so would all that follow.
+        let listed = inventory.host(host(&request.url), request.url.path());
+        let mut listed = listed.into_iter().flat_map(|entry| &entry.purposes);
+        let must_stop = |purpose: &String| {
+            [Scenario::Gpc, Scenario::OptOut]
+                .iter()
+                .all(|scenario| purposes::is_denied(purpose, plan.denied_purposes(*scenario)))
+        };
+        if listed.any(must_stop) {
+            return None;
+        }
+        let loads_in_control =
+            of_control.has_loaded(request) && !of_control.failed.contains(&request.url);
         let matters = match request.role {
-            Role::Code => failure.is_transient() || loads_in_control(),
+            Role::Code => failure.is_transient() || loads_in_control,
             // A site may refuse a request on purpose after an opt-out.
             Role::Data => {
                 failure.is_transient()
                     && *failure != LoadFailure::Status(403)
-                    && loads_in_control()
-                    && !has_loaded(run, request)
+                    && loads_in_control
+                    && !own.has_loaded(request)
             }
             Role::Other => false,
         };
@@ -118,9 +167,10 @@ fn visit_problems(plan: &Plan, visit: &Visit, run: &Run, control: Option<&Run>) 
             messages.push(format!(
                 "The page led to {url}, but without an opt-out it led to {expected}."
             ));
-        } else if visit.title != expected.title {
-            let message =
-                "The page has another title than without an opt-out, so it may be an error page.";
+        } else if (visit.title.as_ref().zip(expected.title.as_ref()))
+            .is_some_and(|(own, other)| own != other)
+        {
+            let message = "The page is blank or has another title than without an opt-out, so it may be an error page.";
             messages.push(message.to_owned());
         }
     }

@@ -129,6 +129,22 @@ fn data_that_loads_only_in_the_control_is_inconclusive() {
 }
 
 #[test]
+fn unreachable_tracker_does_not_spoil_the_control() {
+    let mut dead = control(&["https://ad.doubleclick.net/tag.js"]);
+    dead.1[1]["response"]["status"] = 0.into();
+    assert_eq!(audit(&[dead, gpc(&[])]).result, Verdict::Pass);
+}
+
+#[test]
+fn page_without_trackers_is_noted() {
+    let report = audit(&[control(&[]), gpc(&[])]);
+    assert!(
+        report.notes[0].contains("no tracker to stop"),
+        "{report:#?}"
+    );
+}
+
+#[test]
 fn navigations_of_one_tab_are_separate_pages() {
     let mut both = control(&["https://www.shop.example/cart", AD]);
     both.1[1] = with(both.1[1].clone(), "request", "Accept", "text/html,*/*");

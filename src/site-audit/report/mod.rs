@@ -47,7 +47,7 @@ impl Report {
     pub(crate) fn tests_only_gpc(&self) -> bool {
         self.scenarios
             .keys()
-            .all(|scenario| *scenario <= Scenario::Gpc)
+            .all(|scenario| !scenario.steps_opt_out())
     }
 }
 

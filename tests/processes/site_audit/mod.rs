@@ -328,7 +328,7 @@ async fn workers_sockets_and_closing_beacons_are_recorded() {
 #[ignore = "slow: .ci/run full site-audit"]
 async fn page_that_does_not_load_is_inconclusive() {
     let Some(auditor) =
-        Auditor::new(&["pages = ['/missing', '/away', '/busy', '/challenge', '/fine']"])
+        Auditor::new(&["pages = ['/missing', '/away', '/busy', '/challenge', '/crash', '/fine']"])
     else {
         return;
     };
@@ -339,7 +339,8 @@ async fn page_that_does_not_load_is_inconclusive() {
     assert_contains(
         &problems,
         &[
-            "another title",
+            "shop.test/challenge",
+            "shop.test/crash",
             "HTTP status 404",
             "busy.js did not load (HTTP status 503)",
             "another site, elsewhere.test/",
@@ -377,13 +378,26 @@ async fn consent_precedes_the_opt_out_and_later_steps_are_recorded() {
     let shop = Shop::start(&[Fault::Markup(markup)]).await;
     let report = auditor.run(&shop.url(), &QUICK, 3).await;
     let found = findings(&report).join("\n");
-    assert_contains(&found, &["gpc ads.test"]);
+    assert_contains(&found, &["gpc-after-consent ads.test"]);
     let mut all = report["findings"].as_array().unwrap().iter();
     let stored =
         all.find(|finding| finding["scenario"] == "opt-out" && finding["host"] == "ads.test");
     assert_eq!(stored.unwrap()["pages"][1], "shop.test/");
     assert_contains(&report["notes"].to_string(), &["two seconds"]);
     assert_contains(&found, &["opt-out late.ads.test", "opt-out frame.ads.test"]);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
+async fn sign_in_without_a_new_page_has_no_grace_period() {
+    let Some(auditor) = Auditor::new(&[OPT_OUT, "sign_in = [{ click = '#in' }]"]) else {
+        return;
+    };
+    let markup =
+        r#"<button id=in onclick="fetch('http://late.ads.test:{port}/identify')">In</button>"#;
+    let shop = Shop::start(&[Fault::Markup(markup)]).await;
+    let found = findings(&auditor.run(&shop.url(), &QUICK, 3).await).join("\n");
+    assert_contains(&found, &["second-device late.ads.test"]);
 }
 
 #[tokio::test]

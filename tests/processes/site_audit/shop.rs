@@ -115,6 +115,7 @@ impl Shop {
             ("shop.test", "/challenge") if has_gpc => {
                 reply("text/html", None, "<title>Just a moment</title>")
             }
+            ("shop.test", "/crash") if has_gpc => reply("text/html", None, "<title>Shop</title>"),
             ("video.test", "/bounce") => redirect("http://bounce.ads.test:{port}/", "a=1"),
             ("shop.test", "/away") => redirect("http://elsewhere.test:{port}/", "a=1"),
             ("shop.test", "/session") if request.uri().query().unwrap().contains(PASSWORD) => {
