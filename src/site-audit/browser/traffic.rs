@@ -4,7 +4,7 @@
 //! cover the whole browser, including the beacons of a closing page. Both are recorded.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     time::Duration,
 };
 
@@ -18,10 +18,12 @@ use super::{
 };
 use crate::{
     capture::{
-        LoadFailure, Request, Role, Source, initiator_url, is_network, parse_set_cookie, parse_url,
+        Cookie, LoadFailure, Request, Role, Source, initiator_url, is_network, parse_set_cookie,
+        parse_url,
     },
     limits::{MAX_PAGE_BYTES, MAX_REQUESTS},
     redact::Redactor,
+    site::host,
 };
 
 /// The moment just before a step's action.
@@ -53,8 +55,8 @@ pub struct Traffic {
     by_id: HashMap<String, Vec<usize>>,
     /// The navigation that each document belongs to, by loader ID.
     loaders: HashMap<String, u32>,
-    /// The navigation and source of the last write of each cookie, by name.
-    cookie_writes: HashMap<String, (u32, Source)>,
+    /// The last write of each cookie and its navigation, by name.
+    cookie_writes: BTreeMap<String, (u32, Cookie)>,
     /// The scripts that threw an uncaught exception.
     pub crashed_scripts: HashSet<Url>,
     /// The status of the tab's last document.
@@ -160,12 +162,12 @@ impl Traffic {
                     initiator: Some(entry.request.url.clone()),
                     frame: entry.request.source.frame.clone(),
                 };
-                let navigation = entry.navigation;
+                let (navigation, url) = (entry.navigation, entry.request.url.clone());
                 let headers = params["headers"].as_object().into_iter().flatten();
                 let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
                 for line in headers.flat_map(|(_, value)| text(value).lines()) {
                     if let (name, false) = parse_set_cookie(line) {
-                        self.record_write(name, navigation, source.clone());
+                        self.record_write(name, Some(&url), navigation, source.clone());
                     }
                 }
             }
@@ -179,7 +181,8 @@ impl Traffic {
                     initiator: parse_url(text(&write["script"])),
                     frame: context.and_then(|id| frame(id)),
                 };
-                self.record_write(text(&write["name"]), navigation, source);
+                let document = source.frame.clone().or_else(|| targets.main.url.clone());
+                self.record_write(text(&write["name"]), document.as_ref(), navigation, source);
             }
             "Runtime.exceptionThrown" if self.crashed_scripts.len() < MAX_REQUESTS => {
                 let script = parse_url(text(&params["exceptionDetails"]["url"]));
@@ -236,16 +239,37 @@ impl Traffic {
         }
     }
 
-    fn record_write(&mut self, name: &str, navigation: u32, source: Source) {
+    fn record_write(&mut self, name: &str, url: Option<&Url>, navigation: u32, source: Source) {
         if self.cookie_writes.len() < MAX_REQUESTS && name.len() <= 4096 {
+            let cookie = Cookie {
+                name: name.to_owned(),
+                domain: url.map(host).unwrap_or_default().to_owned(),
+                is_new: true,
+                source,
+            };
             self.cookie_writes
-                .insert(name.to_owned(), (navigation, source));
+                .insert(name.to_owned(), (navigation, cookie));
         }
     }
 
-    /// Returns the source of the last recorded write of a cookie.
-    pub fn cookie_source(&self, name: &str) -> Option<&Source> {
-        self.cookie_writes.get(name).map(|(_, source)| source)
+    /// Returns the cookies of a visit, given the browser's lists from its start and its end.
+    /// Includes those that were set and deleted again in between.
+    pub fn cookies(&self, before: &[Value], after: &[Value]) -> Vec<Cookie> {
+        let kept = after.iter().map(|cookie| {
+            let written = self.cookie_writes.get(text(&cookie["name"]));
+            Cookie {
+                name: text(&cookie["name"]).to_owned(),
+                domain: text(&cookie["domain"]).trim_matches('.').to_owned(),
+                is_new: written.is_some() || !before.contains(cookie),
+                source: written
+                    .map(|(_, cookie)| cookie.source.clone())
+                    .unwrap_or_default(),
+            }
+        });
+        let written = self.cookie_writes.values().map(|(_, cookie)| cookie);
+        let deleted =
+            written.filter(|cookie| !after.iter().any(|other| other["name"] == *cookie.name));
+        kept.chain(deleted.cloned()).collect()
     }
 
     /// Discards everything recorded so far, except for the pages opened after an action, and for

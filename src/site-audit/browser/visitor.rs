@@ -15,7 +15,7 @@ use super::{
     traffic::{Moment, Traffic},
 };
 use crate::{
-    capture::{Cookie, LoadFailure, Place, Role, Run, Visit, is_network},
+    capture::{LoadFailure, Place, Role, Run, Visit, is_network},
     limits::{BROWSER_TIMEOUT, FRAME_TIMEOUT, GRACE, MAX_SCREENSHOT_BYTES},
     plan::{Action, Plan, Step},
     scenario::Scenario,
@@ -366,15 +366,7 @@ impl Visitor<'_> {
             let error = anyhow!("the page exceeded the limit of 5,000 requests or 256 MiB");
             visit.problems.push(sentence(&error));
         }
-        for cookie in after.iter().flatten() {
-            let source = traffic.cookie_source(text(&cookie["name"]));
-            visit.cookies.push(Cookie {
-                name: text(&cookie["name"]).to_owned(),
-                domain: text(&cookie["domain"]).trim_matches('.').to_owned(),
-                is_new: source.is_some() || !before.contains(cookie),
-                source: source.cloned().unwrap_or_default(),
-            });
-        }
+        visit.cookies = traffic.cookies(before, after.as_deref().unwrap_or_default());
         visit.requests = traffic.requests();
         self.run.visits.push(visit);
         after.map(drop)

@@ -121,7 +121,7 @@ pub fn collect(
                 .iter()
                 .any(|purpose| purposes::is_denied(purpose, &covered))
     };
-    let is_tracked = |page: &usize| {
+    let has_trackers = |page: &usize| {
         sightings
             .iter()
             .filter(is_tracker)
@@ -130,7 +130,7 @@ pub fn collect(
     note(
         "These pages had no tracker to stop, so they show nothing about opt-outs",
         (0..plan.pages.len())
-            .filter(|page| !is_tracked(page))
+            .filter(|page| !has_trackers(page))
             .map(|page| plan.page_label(page))
             .collect(),
     );
