@@ -192,6 +192,7 @@ async fn each_fault_is_found_and_attributed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
 async fn missing_banner_is_inconclusive_and_names_its_script() {
     let Some(auditor) = Auditor::new(&[OPT_OUT]) else {
         return;
@@ -266,6 +267,7 @@ async fn ten_pages_pass_with_default_timing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
 async fn workers_sockets_and_closing_beacons_are_recorded() {
     let Some(auditor) = Auditor::new(&[]) else {
         return;
@@ -401,6 +403,7 @@ async fn sign_in_without_a_new_page_has_no_grace_period() {
 }
 
 #[tokio::test]
+#[ignore = "slow: .ci/run full site-audit"]
 async fn killed_audit_leaves_no_browser() {
     let Some(auditor) = Auditor::new(&[]) else {
         return;
