@@ -450,6 +450,14 @@ def test_tags_run_once_in_order_under_strict_csp(browser):
         device.expect_running(["analytics", "sale"])
 
 
+def test_frame_loads_if_it_is_parsed_after_the_defaults_arrive(browser):
+    with Device(browser) as device:
+        body = f"""<script src="{device.url("blocking")}&delay=1"></script>
+            <iframe title="Ad" data-refrain="sale" data-refrain-src="{device.url("frame", "/hit")}"></iframe>"""
+        device.visit(body)
+        until(lambda: device.hits["frame"], "the frame loads")
+
+
 def test_regional_defaults_are_strictest_for_unknown_region(browser):
     definition = {"default_deny": False, "essential": False, "regions": [{"region": "EU", "deny": True}]}
     call("PUT", "/admin/v1/purposes/personalization", definition)

@@ -51,8 +51,9 @@ const runScript = (marked) => {
 /** @type {(element: HTMLElement, purposes: string[]) => void} */
 const activate = (element, purposes) => {
   const isScript = element instanceof HTMLScriptElement;
-  // The parser may not have reached the end of a script yet.
-  if (isScript && (isRunning || document.readyState === "loading")) return;
+  // The parser may not have reached the end of a script yet, and Chromium ignores a `src` that is
+  // set while the parser inserts a frame.
+  if (document.readyState === "loading" || (isScript && isRunning)) return;
   activated.add(element);
   for (const purpose of purposes) started.set(purpose, source.link);
   try {
