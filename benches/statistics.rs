@@ -5,22 +5,22 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod check_rate;
+
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 use refrain::{
     client::Client,
     clock::{Clock as _, DAY_MS, Millis, SystemClock},
     proto::v1::{self, Signal},
 };
-use test_support::{
-    Node,
-    builders::{check_request, opt_out},
-    http_client,
-};
+use test_support::{Node, builders::opt_out, http_client};
 use tokio::time::sleep;
+
+use self::check_rate::{check_rate, median};
 
 const PURPOSES: [&str; 6] = [
     "*",
@@ -31,7 +31,6 @@ const PURPOSES: [&str; 6] = [
     "analytics",
 ];
 const SIGNALS: [Signal; 3] = [Signal::User, Signal::ListUnsubscribe, Signal::Operator];
-const CHECK_TIME: Duration = Duration::from_secs(2);
 const ROUNDS: usize = 9;
 
 #[tokio::main]
@@ -41,7 +40,7 @@ async fn main() -> anyhow::Result<()> {
     let events = events.map_or(Ok(10_000_000), |one| one.parse());
     let events: u64 = events.context("expected a number of events")?;
     let dir = tempfile::tempdir()?;
-    let mut node = Node::start_single(&dir).await;
+    let node = Node::start_single(&dir).await;
     let client = Client::builder().endpoint(&node.client).build()?;
     let year_ago = Millis(SystemClock.now().0 - 365 * DAY_MS);
     let started = Instant::now();
@@ -50,27 +49,19 @@ async fn main() -> anyhow::Result<()> {
     writes.try_for_each(async |_| Ok(())).await?;
     println!("recorded {events} opt-outs in {:.0?}", started.elapsed());
 
-    node.terminate().await;
-    node.restart().await;
-    node.until_ready().await;
     let started = Instant::now();
-    let mut rebuilding = Vec::new();
-    for _ in 0..ROUNDS {
-        rebuilding.push(check_rate(&client).await?);
-    }
     let query = v1::GetStatisticsRequest {
         since: Some(year_ago.timestamp()),
         ..Default::default()
     };
     let mut total = client.statistics(query.clone()).await;
-    let was_rebuilding = total.is_err();
     while total.is_err() && started.elapsed() < Duration::from_secs(3_600) {
         sleep(Duration::from_secs(1)).await;
         total = client.statistics(query.clone()).await;
     }
     let total = total?.total.unwrap_or_default();
     ensure!(total.opt_outs == events, "counted {total:?}");
-    println!("caught up {:.0?} after a restart", started.elapsed());
+    println!("caught up {:.0?} after the last write", started.elapsed());
 
     let since = &year_ago.timestamp().to_string()[..10];
     let url = |page: &str| format!("http://{}/console/{page}?since={since}", node.client);
@@ -107,10 +98,6 @@ async fn main() -> anyhow::Result<()> {
     println!("checks per second when idle: {idle:.0?}");
     let relative = median(&mut reading) / baseline;
     println!("relative, with one report per second: {relative:.2}");
-    if was_rebuilding {
-        let relative = median(&mut rebuilding) / baseline;
-        println!("relative, while catching up: {relative:.2}");
-    }
     Ok(())
 }
 
@@ -133,26 +120,4 @@ async fn open(url: &str) -> anyhow::Result<Duration> {
     let response = http.get(url).send().await?.error_for_status()?;
     response.bytes().await?;
     Ok(started.elapsed())
-}
-
-fn median(rates: &mut [f64]) -> f64 {
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
-}
-
-/// Returns the number of checks per second that 32 callers make.
-async fn check_rate(client: &Client) -> anyhow::Result<f64> {
-    let end = Instant::now() + CHECK_TIME;
-    let callers = (0..32).map(async |caller| {
-        let mut count = 0_u32;
-        while Instant::now() < end {
-            let check = check_request(&format!("{caller}-{count}@example.com"), "analytics");
-            let denied = client.check(check).await.err();
-            ensure!(denied.is_none(), "{denied:?}");
-            count += 1;
-        }
-        Ok(count)
-    });
-    let checks: u32 = try_join_all(callers).await?.iter().sum();
-    Ok(f64::from(checks) / CHECK_TIME.as_secs_f64())
 }

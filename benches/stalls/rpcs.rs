@@ -109,6 +109,8 @@ pub async fn preferences(driver: &Driver) -> Result<()> {
     rpc!(driver, "BackupService/ExportEvidenceKeys", ExportEvidenceKeysRequest,
         from_revision: 1_u64, to_revision: u64::MAX);
     rpc!(driver, "PreferenceService/EraseEvidence", EraseEvidenceRequest, identifiers: listed());
+    rpc!(driver, "PreferenceService/ErasePerson", ErasePersonRequest, identifiers: listed(),
+        linked: true, related_namespaces: true, preview: true);
     rpc!(driver, "JournalService/GetReceipt", GetReceiptRequest, namespace: "default",
         revision: opted_in.revision);
 

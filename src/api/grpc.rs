@@ -191,6 +191,7 @@ service! { PreferenceService {
     link_identifiers(LinkIdentifiersRequest) -> LinkIdentifiersResponse;
     report_signal(ReportSignalRequest) -> ReportSignalResponse;
     erase_evidence(EraseEvidenceRequest) -> EraseEvidenceResponse;
+    erase_person(ErasePersonRequest) -> ErasePersonResponse;
     read_evidence(ReadEvidenceRequest) -> ReadEvidenceResponse;
     get_preferences(GetPreferencesRequest) -> GetPreferencesResponse;
     list_events(ListEventsRequest) -> ListEventsResponse;

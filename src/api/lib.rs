@@ -85,6 +85,8 @@ pub struct ApiParts {
     pub deadlines: Deadlines,
     /// Validity period of stamps.
     pub stamp_ttl: Duration,
+    /// Time within which the events of an erased person are removed.
+    pub erasure_period: Duration,
     /// Maximum number of minutes from now until an override expires.
     pub override_max_minutes: u32,
     pub principals: Arc<PrincipalStore>,

@@ -103,6 +103,13 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         Body::EraseEvidence(erase) => {
             Requirement::within(Erase, &erase.namespace, AccessScope::All)
         }
+        Body::ErasePerson(erase) => {
+            let need = |namespace| {
+                Requirement::within(Permission::ErasePerson, namespace, AccessScope::All)
+            };
+            let related = erase.related.iter().map(|(namespace, _)| need(namespace));
+            return Requirements::from(need(&erase.namespace)).and(related);
+        }
         Body::ReadEvidence(read) => {
             Requirement::within(Permission::Evidence, &read.namespace, AccessScope::All)
         }
@@ -130,6 +137,7 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         | Body::RaiseFeatureLevel(_)
         | Body::BackfillLinks(_)
         | Body::CleanUpUndone(_)
+        | Body::RemoveEvents(_)
         | Body::DatePurposes(_) => Requirement::everywhere(Cluster),
     };
     requirement.into()

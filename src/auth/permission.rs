@@ -37,10 +37,12 @@ pub enum Permission {
     /// Run a gate, which answers checks from a local replica. A gate receives the secret token key,
     /// and every write waits until the gate has applied it.
     Gate,
+    /// Erase people.
+    ErasePerson,
 }
 
 impl Permission {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Check,
         Self::OptOut,
         Self::OptIn,
@@ -56,6 +58,7 @@ impl Permission {
         Self::Evidence,
         Self::Backup,
         Self::Gate,
+        Self::ErasePerson,
     ];
 
     /// Returns the name used in the configuration file.
@@ -76,6 +79,7 @@ impl Permission {
             Self::Evidence => "evidence",
             Self::Backup => "backup",
             Self::Gate => "gate",
+            Self::ErasePerson => "erase_person",
         }
     }
 

@@ -5,7 +5,10 @@
 //! rewritten a logarithmic number of times, and only about a dozen small segments exist at a time.
 
 use refrain_cli_support::Failure;
-use refrain_proof::merkle::{Peaks, leaf_hash};
+use refrain_proof::{
+    merkle::Peaks,
+    tiles::{entry_hash, is_marker},
+};
 use refrain_proto::v1::{BackupPart, StoredEvent};
 
 use super::{
@@ -49,10 +52,15 @@ impl JournalWriter {
     }
 
     pub fn push(&mut self, event: StoredEvent) {
-        self.tree.push(self.revision, leaf_hash(&event.leaf));
+        self.tree.push(self.revision, entry_hash(&event.leaf));
         self.revision += 1;
         self.tail_bytes += event_bytes(&event);
         self.tail.push(event);
+    }
+
+    /// Returns whether a buffered event has been removed from the cluster.
+    pub fn has_markers(&self) -> bool {
+        self.tail.iter().any(|event| is_marker(&event.leaf))
     }
 
     pub fn is_full(&self) -> bool {

@@ -14,8 +14,8 @@ use super::{error::damaged, location::BackupLocation};
 
 const NAME: &str = "manifest.json";
 
-/// Version of the backup format that this build reads and writes.
-const FORMAT: u32 = 1;
+/// The newest version of the backup format. A backup without a base state has version 1.
+const FORMAT: u32 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
@@ -32,6 +32,10 @@ pub struct Manifest {
     /// clock of the backup process.
     pub written_at_ms: u64,
     pub state: StateInfo,
+    /// If events were removed before they were backed up, the state from which the later events are
+    /// replayed. It follows the authorization of every such removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<StateInfo>,
     pub journal: JournalInfo,
 }
 
@@ -75,11 +79,12 @@ impl Manifest {
         (cluster_id, key_fingerprint): (String, String),
         recipients: BTreeSet<String>,
         written_at_ms: u64,
-        state: StateInfo,
+        (state, base): (StateInfo, Option<StateInfo>),
         journal: JournalInfo,
     ) -> Self {
         Self {
-            format: FORMAT,
+            format: if base.is_some() { FORMAT } else { 1 },
+            base,
             cluster_id,
             key_fingerprint,
             recipients,

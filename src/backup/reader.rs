@@ -5,8 +5,11 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 use refrain_cli_support::{Failure, exit};
-use refrain_domain::{DataKey, Event};
-use refrain_proof::merkle::{Peaks, leaf_hash};
+use refrain_domain::{DataKey, Detail, Event};
+use refrain_proof::{
+    merkle::Peaks,
+    tiles::{entry_hash, is_marker},
+};
 use refrain_proto::v1::{BackupPart, StoredEvent};
 use refrain_server::StoredState;
 use sha2::{Digest as _, Sha256};
@@ -129,10 +132,18 @@ impl BackupReader {
         Ok((keys, failures))
     }
 
-    /// Reads the stored state and verifies it against the manifest.
-    pub async fn state(&self) -> Result<StoredState, Failure> {
+    /// Returns the earliest state from which the events can be replayed.
+    pub async fn base(&self) -> Result<StoredState, Failure> {
+        match &self.manifest.base {
+            Some(base) => self.state(base).await,
+            None => Ok(StoredState::default()),
+        }
+    }
+
+    /// Reads a stored state and verifies it against the manifest.
+    pub async fn state(&self, info: &StateInfo) -> Result<StoredState, Failure> {
         let mut chunks = Vec::new();
-        for name in self.manifest.state.names() {
+        for name in info.names() {
             let part = self.part(&name).await?;
             chunks.extend(
                 part.ok_or_else(|| damaged(format!("{name} is missing")))?
@@ -142,34 +153,37 @@ impl BackupReader {
         let state = StoredState::read(chunks);
         let state =
             state.map_err(|error| damaged(format!("cannot decode the state snapshot: {error}")))?;
-        self.verify_state(&state)?;
+        self.verify_state(&state, info)?;
         Ok(state)
     }
 
     /// Verifies that the hash, cluster ID and token key fingerprint of `state` match the manifest.
-    pub fn verify_state(&self, state: &StoredState) -> Result<(), Failure> {
+    pub fn verify_state(&self, state: &StoredState, info: &StateInfo) -> Result<(), Failure> {
         let Manifest {
-            state: StateInfo { hash, .. },
             cluster_id,
             key_fingerprint,
             ..
         } = &self.manifest;
-        if state.ids().each_ref() == [hash, cluster_id, key_fingerprint] {
+        if state.ids().each_ref() == [&info.hash, cluster_id, key_fingerprint] {
             return Ok(());
         }
         Err(damaged("the state snapshot does not match the manifest"))
     }
 
     /// Calls `visit` for every event in order, passing both its stored and its decoded form.
+    /// A removed event has no decoded form, and must not follow `start`, the revision of the state
+    /// to which the caller applies the events.
     ///
     /// The Merkle root is checked last, so the events must not be trusted until this function
     /// returns `Ok`.
     pub async fn events(
         &self,
-        mut visit: impl FnMut(&StoredEvent, Event) -> Result<(), Failure>,
+        start: u64,
+        mut visit: impl FnMut(&StoredEvent, Option<Event>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let journal = &self.manifest.journal;
         let (mut revision, mut tree) = (0, Peaks::default());
+        let mut unauthorized = BTreeSet::new();
         while revision < journal.revision {
             let (name, events) = self.events_from(revision + 1).await?;
             if events.is_empty() {
@@ -181,12 +195,30 @@ impl BackupReader {
                 if revision == journal.revision {
                     break;
                 }
-                let event = Event::decode(&stored.leaf);
-                let event = event.map_err(|error| damaged(format!("{name}: {error}")))?;
-                tree.push(revision, leaf_hash(&stored.leaf));
+                tree.push(revision, entry_hash(&stored.leaf));
                 revision += 1;
                 if revision == journal.full && tree.hashes() != journal.tree()?.hashes() {
                     return Err(damaged("the events do not match the manifest"));
+                }
+                if is_marker(&stored.leaf) {
+                    if revision > start {
+                        return Err(damaged(format!(
+                            "{name}: event {revision} was removed, but the backup has no base state \
+                             that follows it; run the backup again"
+                        )));
+                    }
+                    unauthorized.insert(revision);
+                    visit(stored, None)?;
+                    continue;
+                }
+                let event = Event::decode(&stored.leaf);
+                let event = event.map_err(|error| damaged(format!("{name}: {error}")))?;
+                if let Detail::Removal(removal) = &event.detail
+                    && revision <= start
+                {
+                    for revision in &removal.revisions {
+                        unauthorized.remove(revision);
+                    }
                 }
                 let evidence = (!stored.evidence.is_empty())
                     .then(|| <[u8; 32]>::from(Sha256::digest(&stored.evidence)));
@@ -196,8 +228,13 @@ impl BackupReader {
                          hash"
                     )));
                 }
-                visit(stored, event)?;
+                visit(stored, Some(event))?;
             }
+        }
+        if let Some(revision) = unauthorized.first() {
+            return Err(damaged(format!(
+                "event {revision} was removed without authorization"
+            )));
         }
         if hex::encode(tree.root()) == journal.root {
             return Ok(());

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use refrain_base::clock::{Clock as _, Entropy as _, Millis, SystemClock, SystemEntropy};
 use refrain_cli_support::Failure;
 use refrain_config::SecretSource;
-use refrain_domain::{Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
+use refrain_domain::{Detail, Event, EventId, EventKind, Rejection, Rewind, State, TokenKey};
+use refrain_formats::labels::rfc3339;
 use refrain_proto::v1::StoredEvent;
 use refrain_server::{RestoreWriter, StoredState};
 
@@ -37,8 +38,9 @@ pub struct RestoreSummary {
     pub node_id: String,
     /// Number of opt-outs replayed from after the restore point.
     pub replayed_opt_outs: u64,
-    /// Number of evidence erasures replayed from after the restore point.
+    /// Number of erasures of evidence or people that were replayed from after the restore point.
     pub replayed_erasures: u64,
+
     /// Number of opt-ins whose evidence cannot be decrypted because its key is missing from the
     /// backup. Excludes erased evidence.
     pub missing_keys: u64,
@@ -59,6 +61,22 @@ impl RestorePoint {
             Self::Revision(last) => event.revision <= last,
             Self::Time(last) => event.received_at <= last,
         }
+    }
+
+    /// Returns the base state, provided that the restore point does not precede it.
+    fn check_reachable(self, base: StoredState) -> Result<State, Failure> {
+        if self.includes_state(&base) {
+            return Ok(base.0);
+        }
+        // Round up, so that the printed time is itself reachable.
+        let time = Millis(base.0.log_time().0.next_multiple_of(1_000));
+        Err(Failure::usage(format!(
+            "the restore point cannot be reached, because the backup lacks the events of erased \
+             people; the earliest possible point is revision {} ({})",
+            base.0.revision(),
+            rfc3339(Some(&time.timestamp())),
+        ))
+        .advise("choose a later point with --until, or use an older backup"))
     }
 
     /// Returns whether `state` contains no events after the restore point.
@@ -93,16 +111,12 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
     RestoreWriter::check(&options.data).map_err(usage_error)?;
     // Read the state first, so that a wrong decryption key is detected before the data directory is
     // created.
-    let stored = reader.state().await?;
-    let restoring = RestoreWriter::begin(&options.data).map_err(usage_error)?;
-    let use_snapshot = options
-        .until
-        .is_none_or(|until| until.includes_state(&stored));
-    let (state, later) = if use_snapshot {
-        (stored.0, None)
-    } else {
-        (State::default(), Some(stored.0))
+    let stored = reader.state(&reader.manifest.state).await?;
+    let (state, later) = match options.until.filter(|until| !until.includes_state(&stored)) {
+        None => (stored.0, None),
+        Some(until) => (until.check_reachable(reader.base().await?)?, Some(stored.0)),
     };
+    let restoring = RestoreWriter::begin(&options.data).map_err(usage_error)?;
     let snapshot_revision = state.revision();
     let mut rebuilder = StateRebuilder {
         restoring,
@@ -113,12 +127,11 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         replayed_opt_outs: 0,
         replayed_erasures: 0,
     };
-    let read = reader.events(|stored, event| {
-        if options.until.is_none_or(|until| until.includes(&event)) {
-            rebuilder.restore_event(stored, &event, snapshot_revision)
-        } else {
+    let read = reader.events(snapshot_revision, |stored, event| match event {
+        Some(event) if options.until.is_some_and(|until| !until.includes(&event)) => {
             rebuilder.replay_later_event(event)
         }
+        event => rebuilder.restore_event(stored, event.as_ref(), snapshot_revision),
     });
     read.await?;
     let (until, rewind) = rebuilder.take_rewind()?;
@@ -140,6 +153,7 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         node_id: cluster.node_id,
         replayed_opt_outs: rebuilder.replayed_opt_outs,
         replayed_erasures: rebuilder.replayed_erasures,
+
         missing_keys: cluster.missing_keys,
         damaged_keys,
     })
@@ -171,15 +185,18 @@ impl StateRebuilder {
     fn restore_event(
         &mut self,
         stored: &StoredEvent,
-        event: &Event,
+        event: Option<&Event>,
         snapshot_revision: u64,
     ) -> Result<(), Failure> {
         let evidence = Some(&stored.evidence[..]).filter(|evidence| !evidence.is_empty());
         let appended = self.restoring.append(&stored.leaf, evidence);
         appended.map_err(|error| restore_error(&error))?;
-        if event.revision <= snapshot_revision {
-            return Ok(());
+        if let Some(Detail::Removal(removal)) = event.map(|event| &event.detail) {
+            self.restoring.authorize_removal(&removal.revisions);
         }
+        let Some(event) = event.filter(|event| event.revision > snapshot_revision) else {
+            return Ok(());
+        };
         let followed = self.state.fold_from_backup(event);
         followed.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))
     }
@@ -200,7 +217,10 @@ impl StateRebuilder {
         for event in events {
             let appended = self.restoring.append(&event.encode(), None);
             appended.map_err(|error| restore_error(&error))?;
-            self.replayed_opt_outs += u64::from(event.kind == EventKind::OptOut);
+            self.replayed_opt_outs +=
+                u64::from(event.kind == EventKind::OptOut && !event.is_erasure());
+            self.replayed_erasures +=
+                u64::from(matches!(&event.detail, Detail::Erasure(erasure) if erasure.is_first));
             self.replayed_erasures += u64::from(event.kind == EventKind::EvidenceErased);
         }
         Ok(())

@@ -5,7 +5,6 @@ use std::path::Path;
 use refrain_cli_support::Failure;
 use refrain_domain::Evidence;
 use refrain_proof::{Checkpoint, VerifierKeys};
-use refrain_server::StoredState;
 
 use super::{error::damaged, reader::BackupSource};
 
@@ -31,14 +30,18 @@ pub async fn verify(
     keys_file: Option<&Path>,
 ) -> Result<VerifiedBackup, Failure> {
     let reader = source.open().await?;
-    drop(reader.state().await?);
+    drop(reader.state(&reader.manifest.state).await?);
     let state_revision = reader.manifest.state.revision;
-    let mut state = StoredState::default();
+    let mut state = reader.base().await?;
+    let start = state.0.revision();
     let (keys, failures) = reader.evidence_keys().await?;
     if let Some(failure) = failures.into_iter().next() {
         return Err(failure);
     }
-    let replayed = reader.events(|stored, event| {
+    let replayed = reader.events(start, |stored, event| {
+        let Some(event) = event else {
+            return Ok(());
+        };
         if let Some(key) = keys.get(&event.revision) {
             let decrypted = Evidence::decrypt(&stored.evidence, key);
             decrypted.map_err(|_| {
@@ -48,10 +51,13 @@ pub async fn verify(
                 ))
             })?;
         }
+        if event.revision <= start {
+            return Ok(());
+        }
         let replayed = state.0.fold_from_backup(&event);
         replayed.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))?;
         if event.revision == state_revision {
-            reader.verify_state(&state)?;
+            reader.verify_state(&state, &reader.manifest.state)?;
         }
         Ok(())
     });

@@ -9,7 +9,7 @@ use refrain_cli_support::{Failure, exit};
 use refrain_client::Client;
 use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
-use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
+use refrain_proof::{Checkpoint, KnownKey, VerifierKeys, tiles::is_marker};
 use refrain_proto::v1::{StateHead, StoredEvent};
 use tokio::time::{Instant, sleep};
 
@@ -62,6 +62,8 @@ pub enum Progress {
         repaired: Vec<String>,
         missing_keys: Option<MissingKeys>,
     },
+    /// Events were removed before they were copied, so earlier revisions can no longer be restored.
+    EarliestRestorePoint(u64),
     /// A continuous backup rewrote these missing or damaged objects.
     Repaired(Vec<String>),
     /// A continuous backup could not export some evidence keys. Reported when keys first go
@@ -103,6 +105,10 @@ struct BackupWriter<'a> {
     /// Whether the next pass must verify the journal and repair the closed segments, even if there
     /// are no new events.
     needs_repair: bool,
+    /// See [`Manifest::base`].
+    base: Option<StateInfo>,
+    /// Whether a marker has been received since the export of `base`.
+    needs_base: bool,
     /// Missing or damaged objects that have not been reported yet.
     damaged: Vec<String>,
 }
@@ -137,6 +143,8 @@ impl<'a> BackupWriter<'a> {
         Ok(Self {
             client,
             archive: Archive::new(location, recipients, index),
+            base: existing.as_ref().and_then(|existing| existing.base.clone()),
+            needs_base: false,
             existing,
             attempted: None,
             journal,
@@ -153,9 +161,10 @@ impl<'a> BackupWriter<'a> {
         mut report: impl FnMut(Progress) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let before = self.backed_up_revision();
+        let mut base = self.base.as_ref().map(|base| base.revision);
         self.check(true).await?;
         let (head, mut state) = self.state().await?;
-        self.pass(&head, &state).await?;
+        self.pass(&head, &mut state).await?;
         let revision = self.journal.revision;
         report(Progress::BackedUp {
             cluster_id: hex::encode(&head.cluster_id),
@@ -164,6 +173,15 @@ impl<'a> BackupWriter<'a> {
             repaired: mem::take(&mut self.damaged),
             missing_keys: self.keys.missing.clone(),
         })?;
+        let mut report_base =
+            |backup: &Self, report: &mut dyn FnMut(Progress) -> Result<(), Failure>| {
+                let revision = backup.base.as_ref().map(|base| base.revision);
+                let changed = revision.filter(|_| mem::replace(&mut base, revision) != revision);
+                changed.map_or(Ok(()), |revision| {
+                    report(Progress::EarliestRestorePoint(revision))
+                })
+            };
+        report_base(&self, &mut report)?;
         if !follow {
             return Ok(());
         }
@@ -185,7 +203,7 @@ impl<'a> BackupWriter<'a> {
                         next_state = Instant::now() + STATE_INTERVAL;
                     }
                 }
-                self.pass(&head, &state).await
+                self.pass(&head, &mut state).await
             };
             match result.await {
                 Ok(()) => {
@@ -195,6 +213,7 @@ impl<'a> BackupWriter<'a> {
                     if !self.damaged.is_empty() && self.has_state(&state) {
                         report(Progress::Repaired(mem::take(&mut self.damaged)))?;
                     }
+                    report_base(&self, &mut report)?;
                     let missing = self.keys.missing.clone();
                     let before = mem::replace(
                         &mut reported,
@@ -230,6 +249,7 @@ impl<'a> BackupWriter<'a> {
                 self.damaged.push(name);
             }
         }
+        self.needs_base |= self.base.as_ref().is_some_and(|base| !self.has_state(base));
         (self.needs_repair, self.save_index, self.keys.outdated) = (true, true, true);
         Ok(())
     }
@@ -298,11 +318,30 @@ impl<'a> BackupWriter<'a> {
 
     /// Backs up the new events and their evidence keys, writes the manifest, and deletes obsolete
     /// objects.
-    async fn pass(&mut self, head: &StateHead, state: &StateInfo) -> Result<(), Failure> {
-        let signed_checkpoint = self.receive(state).await?;
+    async fn pass(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), Failure> {
+        self.pass_once(head, state).await?;
+        // A repair needs a base before it writes markers, and afterward if more events were
+        // removed.
+        while self.needs_base {
+            self.pass_once(head, state).await?;
+        }
+        Ok(())
+    }
+
+    async fn pass_once(&mut self, head: &StateHead, state: &mut StateInfo) -> Result<(), Failure> {
+        let mut signed_checkpoint = self.receive(state).await?;
+        // A state that is exported after a marker was received follows that marker's authorization.
+        let has_new_base = self.needs_base;
+        while self.needs_base {
+            (_, *state) = self.state().await?;
+            (self.base, self.needs_base) = (Some(state.clone()), false);
+            signed_checkpoint = self.receive(state).await?;
+        }
         let revision = self.journal.revision;
-        let unchanged =
-            |existing: &Manifest| existing.state == *state && existing.journal.revision == revision;
+        let unchanged = |existing: &Manifest| {
+            (&existing.state, &existing.base) == (state, &self.base)
+                && existing.journal.revision == revision
+        };
         let unchanged = self.existing.as_ref().is_some_and(unchanged);
         if unchanged && !self.needs_repair && !self.keys.outdated {
             return Ok(());
@@ -325,8 +364,8 @@ impl<'a> BackupWriter<'a> {
         if !unchanged {
             self.write_manifest(head, state, signed_checkpoint).await?;
         }
-        if self.needs_repair {
-            self.repair().await?;
+        if self.needs_repair && !self.repair(has_new_base).await? {
+            return Ok(());
         }
         self.sweep(state).await?;
         if self.save_index {
@@ -351,6 +390,12 @@ impl<'a> BackupWriter<'a> {
                 self.track_evidence(&event, state)?;
                 self.journal.push(event);
                 self.check_append_only()?;
+                // Never overwrite backed-up events with markers, which the current manifest has no
+                // base for.
+                let revision = self.journal.revision;
+                if revision == self.backed_up_revision() && self.journal.has_markers() {
+                    self.journal = JournalWriter::after(revision, self.journal.tree.clone());
+                }
             }
             signed_checkpoint = batch.checkpoint;
         }
@@ -378,6 +423,10 @@ impl<'a> BackupWriter<'a> {
     /// Updates the evidence key bookkeeping for the next event.
     fn track_evidence(&mut self, stored: &StoredEvent, state: &StateInfo) -> Result<(), Failure> {
         let revision = self.journal.revision + 1;
+        if is_marker(&stored.leaf) {
+            self.needs_base |= revision > self.backed_up_revision();
+            return Ok(());
+        }
         let event = Event::decode(&stored.leaf).map_err(|error| {
             Failure::other(format!(
                 "cannot decode the event at revision {revision}: {error}"
@@ -432,7 +481,13 @@ impl<'a> BackupWriter<'a> {
             hex::encode(&head.key_fingerprint),
         );
         let (recipients, now) = (self.archive.recipients.names(), SystemClock.now().0);
-        let manifest = Manifest::new(ids, recipients, now, state.clone(), journal);
+        let manifest = Manifest::new(
+            ids,
+            recipients,
+            now,
+            (state.clone(), self.base.clone()),
+            journal,
+        );
         self.attempted = Some(manifest.clone());
         manifest.write(&self.archive.location).await?;
         self.existing = Some(manifest);
@@ -442,12 +497,12 @@ impl<'a> BackupWriter<'a> {
     /// Rewrites any full journal segments that are missing, damaged or absent from the index.
     ///
     /// The caller must first verify that the backed-up journal is a prefix of the cluster's
-    /// journal.
-    async fn repair(&mut self) -> Result<(), Failure> {
+    /// journal. Returns false if the repair has to wait for a new base state.
+    async fn repair(&mut self, has_new_base: bool) -> Result<bool, Failure> {
         let full = self.journal.closed_revision;
         let chain = self.archive.chain(JOURNAL, 1);
         if chain.last().map_or(0, |(_, object)| object.last) >= full {
-            return Ok(());
+            return Ok(true);
         }
         let mut journal = JournalWriter::default();
         let mut batches = self.client.stored_events(1);
@@ -456,6 +511,10 @@ impl<'a> BackupWriter<'a> {
         {
             for event in batch?.events {
                 if journal.revision < full {
+                    self.needs_base |= is_marker(&event.leaf);
+                    if self.needs_base && !has_new_base {
+                        return Ok(false);
+                    }
                     journal.push(event);
                     if journal.is_full() || journal.revision == full {
                         journal.close(&mut self.archive).await?;
@@ -464,7 +523,7 @@ impl<'a> BackupWriter<'a> {
             }
         }
         if journal.tree.hashes() == self.journal.closed_tree.hashes() {
-            return Ok(());
+            return Ok(true);
         }
         // The Merkle hashes do not match, so the rewritten segments contain the wrong events.
         // Remove all journal segments from the index, so that later runs do not treat them as
@@ -491,7 +550,14 @@ impl<'a> BackupWriter<'a> {
             self.archive.sweep(JOURNAL, &names.collect()).await?;
         }
         self.archive
-            .sweep(STATES, &state.names().collect::<BTreeSet<_>>())
+            .sweep(
+                STATES,
+                &[state]
+                    .into_iter()
+                    .chain(&self.base)
+                    .flat_map(StateInfo::names)
+                    .collect::<BTreeSet<_>>(),
+            )
             .await
     }
 

@@ -467,6 +467,11 @@ pub const LEASE_MS_RANGE: std::ops::RangeInclusive<u32> = 200..=30_000;
 /// are omitted from the output of `refrain services`.
 pub const MAX_GATE_SERVICES: usize = 64;
 
+// Erasure
+
+/// Maximum size of the entries in one event that authorizes the removal of other events.
+pub const MAX_REMOVAL_BYTES: usize = 60_000;
+
 // Connectors
 
 /// Maximum number of connectors whose reports a node holds. Error: `TOO_MANY_CONNECTORS`.

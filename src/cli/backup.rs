@@ -122,7 +122,10 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
                  deleting objects, exempt the backup from that rule"
             ));
         }
-        Progress::KeysMissing(missing) => {
+Progress::EarliestRestorePoint(revision) => output.note(format!(
+"note: the events of erased people were removed before they were copied, so the earliest \
+             restore point of this backup is revision {revision}")),
+Progress::KeysMissing(missing) => {
             output.note(format!(
                 "{}\n  {}",
                 missing_keys(missing.count),

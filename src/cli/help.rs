@@ -9,7 +9,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Get started", "demo serve context"),
     (
         "Decisions and preferences",
-        "check opt-out opt-in preferences history identifiers evidence link page-link",
+        "check opt-out opt-in preferences history identifiers evidence erase link page-link",
     ),
     ("Lists", "import imports scrub drop"),
     ("Enforcement", "gate gates relay sync stamp watch"),

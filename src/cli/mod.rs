@@ -38,7 +38,7 @@ use tokio::runtime::Builder;
 use self::{
     cluster::{ClusterCommand, cert, doctor, health, principal, serve},
     monitor::{anomalies, processing, report, statistics, violations, watch},
-    preferences::{change, check, evidence, history, identifiers, link, stamp},
+    preferences::{change, check, erase, evidence, history, identifiers, link, stamp},
     proof::{journal, verify},
     registry::{changes, namespace, overrides, purpose, schema},
     shared::{
@@ -120,6 +120,7 @@ enum ClientCommand {
     /// Show or erase the evidence for a person's opt-ins
     #[command(subcommand)]
     Evidence(evidence::EvidenceCommand),
+    Erase(erase::EraseArgs),
     /// Create a signed one-click unsubscribe link and its email headers
     Link(link::LinkArgs),
     /// Create a short-lived link to a person's preference center
@@ -306,6 +307,7 @@ impl ClientCommand {
             Self::Gate(args) => Box::pin(args.run(session)).await,
             Self::Gates(args) => args.run(session).await,
             Self::Stamp(command) => command.run(session).await,
+            Self::Erase(args) => args.run(session).await,
             Self::Evidence(command) => command.run(session).await,
             Self::Link(args) => args.run(session).await,
             Self::PageLink(args) => args.run(session).await,

@@ -133,6 +133,23 @@ impl Client {
         self.call(Effect::Write, request, method).await
     }
 
+    /// Erases a person, or previews the erasure. Only an opt-out of all purposes remains for each
+    /// identifier. This cannot be undone.
+    pub async fn erase_person(
+        &self,
+        mut request: v1::ErasePersonRequest,
+    ) -> Result<v1::ErasePersonResponse, Error> {
+        self.set_request_id(&mut request.request_id);
+        self.set_namespace(&mut request.namespace);
+        let effect = if request.preview {
+            Effect::Read
+        } else {
+            Effect::Write
+        };
+        self.call(effect, request, PreferenceServiceClient::erase_person)
+            .await
+    }
+
     /// Returns the consent evidence for an opt-in. Before responding, the cluster records the
     /// caller's identity and stated reason in the journal.
     pub async fn read_evidence(

@@ -191,6 +191,11 @@ pub struct ServeArgs {
     #[arg(long, value_name = "MS")]
     pub usage_report_ms: Option<String>,
 
+    /// Number of minutes within which the events of an erased person are removed from every node;
+    /// 0 starts the removal at once [default: 10080]
+    #[arg(long, value_name = "MINUTES")]
+    pub erasure_period_minutes: Option<String>,
+
     /// Number of days for which this node keeps processing reports; 0 keeps none [default: 90]
     #[arg(long, value_name = "DAYS")]
     pub report_retention_days: Option<String>,

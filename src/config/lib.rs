@@ -106,6 +106,8 @@ pub struct Config {
     pub override_max_minutes: u32,
     /// Interval between usage reports to the cluster.
     pub usage_report: Duration,
+    /// Time within which the events of an erased person are removed.
+    pub erasure_period: Duration,
     /// Time for which this node keeps processing reports. Zero disables their storage.
     pub report_retention: Duration,
     /// Maximum disk space for processing reports on this node.
@@ -218,6 +220,7 @@ impl Config {
             drain_timeout: Duration::from_secs(10),
             override_max_minutes: 24 * 60,
             usage_report: Duration::from_secs(60),
+            erasure_period: Duration::from_secs(7 * 24 * 60 * 60),
             report_retention: Duration::from_secs(90 * 24 * 60 * 60),
             report_max_bytes: 1 << 30,
             stamp_life: Duration::from_secs(limits::MAX_STAMP_SECONDS),

@@ -94,6 +94,11 @@ impl Config {
             ),
             duration("usage_report_ms", &mut self.usage_report, 100..=60_000),
             duration(
+                "erasure_period_minutes",
+                &mut self.erasure_period,
+                0..=43_200,
+            ),
+            duration(
                 "report_retention_days",
                 &mut self.report_retention,
                 0..=3_660,

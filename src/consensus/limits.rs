@@ -196,3 +196,14 @@ pub const MAX_UNDO_WORK: usize = 1_024;
 /// Maximum number of links that a command visits to undo an import. A person's links are stored
 /// once per list.
 pub const MAX_UNDO_LINKS: usize = 4_096;
+
+// Erasure
+
+/// Time limit for committing one authorization to remove events.
+pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time until a removal is repeated after an error.
+pub const REMOVAL_ERROR_DELAY: Duration = Duration::from_secs(60);
+/// Time until a removal asks for its snapshot again.
+pub const REMOVAL_RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Length of the pause after redacting some bundles, as a multiple of the time spent on them.
+pub const REMOVAL_PAUSE_FACTOR: u32 = 1;

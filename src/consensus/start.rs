@@ -143,6 +143,7 @@ impl Consensus {
             ReportStore::open(files.clone(), parts.report_retention, parts.clock.now())
                 .map_err(open_error("reports"))?;
         let initial_key_fingerprint = initial_key_fingerprint(&*log).map_err(open_error("log"))?;
+        let removed_through = crate::tasks::removal::load_progress(&*files);
         let replaced = ReplacedStore::open(files, journal).map_err(open_error("replaced"))?;
         let peers = Peers::new(
             parts.connector.clone(),
@@ -184,6 +185,7 @@ impl Consensus {
             peers,
             loss_detector,
             replaced,
+            removed_through: removed_through.into(),
             spool,
             initial_key_fingerprint,
             log_conflict: watch::Sender::new(None),

@@ -22,11 +22,14 @@ use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
 use super::member::{Member, RecordMembership};
 use super::monitor::ReportViolations;
 use super::names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
+use super::person_erasure::{ErasePerson, Removal};
 use super::purpose::{Purpose, default_purposes};
 use super::region::Region;
 use super::token::{KeyFingerprint, SubjectToken, TokenRole};
 use super::usage::ReportUsage;
 
+pub use super::source::{Channel, Signal};
+pub use super::token::TokensByNamespace;
 pub use proposal::EncodedProposal;
 
 /// The direction of a preference change.
@@ -47,45 +50,6 @@ pub enum Decision {
     /// Processing is permitted.
     Allow = 2,
 }
-
-/// The source of a preference change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum Signal {
-    /// The person, through the product's UI.
-    User = 1,
-    /// A browser's Global Privacy Control signal.
-    Gpc = 2,
-    /// A one-click unsubscribe request.
-    ListUnsubscribe = 3,
-    Import = 4,
-    /// A member of staff or a cluster operator.
-    Operator = 5,
-    /// A synthetic write that tests the cluster.
-    Probe = 6,
-    /// Propagated from a linked identifier, or from the same person in the parent namespace.
-    Link = 7,
-    /// An opt-in awaiting the person's confirmation (double opt-in). Checks are denied until it is
-    /// confirmed.
-    Unconfirmed = 8,
-}
-
-/// The channel through which a request reached staff. See `v1::Channel`, which uses the same
-/// numbers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
-#[repr(i32)]
-pub enum Channel {
-    Email = 1,
-    Phone = 2,
-    Letter = 3,
-    Chat = 4,
-    InPerson = 5,
-    Agent = 6,
-    Other = 7,
-}
-
-/// The same person's tokens in other namespaces, grouped by namespace.
-pub type TokensByNamespace = Vec<(Namespace, Vec<SubjectToken>)>;
 
 /// A write request on its way to the leader, before it is assigned a timestamp and an event ID.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,6 +110,8 @@ pub enum Body {
     ChangeGates(ChangeGates),
     ExportEvidenceKeys(ExportEvidenceKeys),
     AppendRows(AppendRows),
+    ErasePerson(ErasePerson),
+    RemoveEvents(Removal),
 }
 
 impl Body {
@@ -168,6 +134,7 @@ impl Body {
             | Self::AppendRows(AppendRows { namespace, .. })
             | Self::LinkIdentifiers(LinkIdentifiers { namespace, .. })
             | Self::EraseEvidence(EraseEvidence { namespace, .. })
+            | Self::ErasePerson(ErasePerson { namespace, .. })
             | Self::ReadEvidence(ReadEvidence { namespace, .. }) => Some(namespace),
             Self::Propose(propose) => match &propose.change {
                 ProposedChange::Unlink(unlink) => Some(&unlink.namespace),
@@ -190,6 +157,7 @@ impl Body {
             | Self::ReportUsage(_)
             | Self::ReportViolations(_)
             | Self::ExportEvidenceKeys(_)
+            | Self::RemoveEvents(_)
             | Self::RewrapEvidence(_)
             | Self::RotateWrappingKey(_) => false,
             _ => true,
@@ -214,6 +182,7 @@ impl Body {
             Self::ReportSignal(report) if report.opaque_key.is_some() => Feature::OpaqueKeys,
             Self::ImportChunk(chunk) if chunk.list.is_some() => Feature::Lists,
             Self::AppendRows(_) => Feature::AppendRows,
+            Self::ErasePerson(_) | Self::RemoveEvents(_) => Feature::Erasure,
             Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
             Self::ChangeGates(_) => Feature::Gates,
             Self::ReadEvidence(_) => Feature::EvidenceReads,

@@ -6,13 +6,16 @@ use super::change::{Basis, NamespaceSettings, Parent, ProposedChange, SchemaFloo
 use super::command::{Change, Channel, Create, Decision, ReplaceKey, Signal};
 use super::erasure::ErasedEvidence;
 use super::evidence_access::EvidenceRead;
-use super::ids::{EventId, Millis, RequestId, Revision};
+use super::ids::{EventId, Millis, Revision};
 use super::member::{RecordMembership, Restored};
 use super::monitor::Violations;
-use super::names::{ListName, Namespace, Principal, PurposeName, ServiceName};
+use super::names::{Namespace, Principal, PurposeName, ServiceName};
+use super::person_erasure::{Erasure, Removal};
 use super::purpose::Purpose;
 use super::region::Region;
-use super::token::SubjectToken;
+use super::token::{SubjectToken, Token};
+
+pub use super::source::ListRef;
 
 /// The type of an event. See `v1::EventKind`, which uses the same numbers, for the meaning of each
 /// variant.
@@ -50,6 +53,7 @@ pub enum EventKind {
     Repeated = 29,
     EvidenceKeysExported = 30,
     Region = 31,
+    EventsRemoved = 32,
 }
 
 /// A subject token in an event, with a pointer to the previous event for the same token.
@@ -58,14 +62,6 @@ pub struct EventToken {
     pub subject: SubjectToken,
     /// The revision of the previous event for this token, or 0 if there is none.
     pub previous: Revision,
-}
-
-/// A reference from an event to an imported list. See `v1::Leaf` for the fields.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListRef {
-    pub name: ListName,
-    pub import_id: Option<RequestId>,
-    pub number: u32,
 }
 
 /// The kind-specific payload of an event. See `v1::Leaf` for the variants.
@@ -93,6 +89,8 @@ pub enum Detail {
     Configured(Box<NamespaceSettings>),
     Restored(Box<Restored>),
     EvidenceRead(Box<EvidenceRead>),
+    Erasure(Erasure),
+    Removal(Box<Removal>),
 }
 
 /// An accepted change. See `v1::Leaf` for the fields.
@@ -236,6 +234,45 @@ impl Event {
         own.chain(samples.iter().map(|sample| &sample.token))
             .chain(payload_tokens)
             .chain(linked.iter().flatten())
+    }
+
+    /// Returns whether the event concerns nothing but its subjects, so that it can be removed once
+    /// all of them are erased. Backups need the events of erasures to repeat them.
+    pub fn is_personal(&self) -> bool {
+        use EventKind::{
+            EvidenceRead, Linked, OptIn, OptOut, Preferences, Region, Released, Repeated, Unlinked,
+        };
+        let is_personal = matches!(
+            self.kind,
+            OptOut
+                | OptIn
+                | Preferences
+                | Released
+                | Repeated
+                | Region
+                | Linked
+                | Unlinked
+                | EvidenceRead
+        );
+        let has_subject = self.subjects().next().is_some();
+        is_personal && has_subject && self.change_id.is_none() && !self.is_erasure()
+    }
+
+    /// Returns the tokens of [`Self::subjects`], and those in a proposed change.
+    pub fn mentions(&self) -> impl Iterator<Item = Token> {
+        let proposed = match &self.detail {
+            Detail::Proposed(change) => match &**change {
+                ProposedChange::Override(terms) => terms.subject.as_slice(),
+                ProposedChange::Unlink(unlink) => &unlink.tokens,
+                _ => &[],
+            },
+            _ => &[],
+        };
+        self.subjects().chain(proposed).map(|subject| subject.token)
+    }
+
+    pub fn is_erasure(&self) -> bool {
+        matches!(self.detail, Detail::Erasure(_))
     }
 
     /// Returns all purposes that the event affects.

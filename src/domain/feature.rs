@@ -121,6 +121,9 @@ features! {
     /// A write that joins two accounts says so and records an anomaly. An import reports the result
     /// of each row, including its effect on consents.
     SideEffects = 14,
+
+    /// A person can be erased, and their events can be removed from the journal.
+    Erasure = 15,
 }
 
 /// The highest feature level that this build supports.
@@ -171,6 +174,7 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         "writes report when they join two accounts, and imports report the consents that they \
          revoke or keep",
     ),
+    (15, "people can be erased"),
 ];
 
 /// Returns summaries of the levels above `level` that this build supports.

@@ -225,6 +225,24 @@ impl StateHarness {
         self.set(Change::OptIn, numbers, purposes)
     }
 
+    pub fn erasure(&mut self, numbers: &[u8]) -> crate::ErasePerson {
+        crate::ErasePerson {
+            request_id: self.next_request_id(),
+            namespace: Namespace::default_namespace(),
+            tokens: subjects(numbers),
+            linked: false,
+            related: Vec::new(),
+            children: Vec::new(),
+            scope_digest: 0,
+            counts: None,
+        }
+    }
+
+    pub fn erase(&mut self, numbers: &[u8]) -> Reply {
+        let erase = self.erasure(numbers);
+        self.send(Body::ErasePerson(erase))
+    }
+
     pub fn put(&mut self, purpose: Purpose) -> Reply {
         let request_id = self.next_request_id();
         self.send(Body::PutPurpose(PutPurpose {

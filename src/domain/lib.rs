@@ -27,11 +27,13 @@ mod monitor;
 mod names;
 mod normalize;
 mod outcome;
+mod person_erasure;
 mod purpose;
 mod region;
 mod registry;
 mod rejection;
 pub mod response;
+mod source;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -81,6 +83,7 @@ pub use normalize::{
     normalize, region_for_calling_code,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
+pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally};
 pub use purpose::{Purpose, default_purposes};
 pub use region::Region;
 pub use registry::Registry;
@@ -90,6 +93,7 @@ pub use state::{
     PeopleCounts, Preferences, Reason, RestoreError, Rewind, SharedTable, StampKey, State,
     StoredPreference, Verdict, linkable_identifiers,
 };
+pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};
 pub use tokenizer::{

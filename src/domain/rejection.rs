@@ -222,6 +222,9 @@ rejections! {
         SUBJECT_CHANGED SubjectChanged { asked: Revision, last: Revision }
             "the subject was last changed at revision {last}, but `if_last_revision` is {asked}; \
              read the preferences again before retrying",
+        ERASURE_SCOPE_CHANGED ErasureScopeChanged
+            "the person's identifiers or namespaces have changed since the preview; request a new \
+             preview",
         OPTED_OUT_SINCE OptedOutSince
             "the person opted out after this request was created; read the preferences again and \
              send the person's current choice with a new request ID. If the new request is also \

@@ -22,6 +22,9 @@ pub struct Token {
     pub bytes: [u8; 16],
 }
 
+/// The same person's tokens in other namespaces, grouped by namespace.
+pub type TokensByNamespace = Vec<(Namespace, Vec<SubjectToken>)>;
+
 /// A token together with its identifier type.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SubjectToken {
@@ -269,6 +272,14 @@ pub(crate) fn first_half(digest: &[u8; 32]) -> [u8; 16] {
 }
 
 impl Token {
+    /// Creates a token of the only key generation.
+    pub fn current(bytes: [u8; 16]) -> Self {
+        Self {
+            generation: FIRST_GENERATION,
+            bytes,
+        }
+    }
+
     /// Returns the stored form: the generation (big-endian) followed by the HMAC bytes.
     pub fn to_bytes(self) -> [u8; 18] {
         let mut bytes = [0; 18];

@@ -20,6 +20,8 @@ pub struct ExportFilter {
     /// Include only events that refer to one of these subject tokens. If empty, events are not
     /// filtered by subject.
     pub tokens: Vec<Token>,
+    /// The revisions at which some of `tokens` were erased. Earlier events do not match that token.
+    pub erased: Vec<(Token, Revision)>,
     /// Include only events that involve this service. `None` means no restriction.
     pub service: Option<ServiceName>,
     /// Inclusive lower bound on the time at which an event was received.
@@ -44,7 +46,11 @@ impl ExportFilter {
     /// Returns `true` if an event matches the `since`, namespace and token filters. `service` and
     /// `until` are checked separately.
     fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
-        let named = |token: &Token| event.subjects().any(|subject| subject.token == *token);
+        let named = |token: &Token| {
+            let mut erased = self.erased.iter();
+            event.subjects().any(|subject| subject.token == *token)
+                && !erased.any(|(erased, at)| erased == token && event.revision < *at)
+        };
         Ok(event.received_at >= self.since
             && (self.tokens.is_empty() || self.tokens.iter().any(named))
             && (self.namespace.is_none()
@@ -126,11 +132,10 @@ fn find_by_id(
         if next >= before {
             break;
         }
-        for event in events(journal, next, before)? {
-            if event.id == id {
-                return Ok(Some(event));
-            }
-            next = event.revision + 1;
+        let batch = events(journal, next, before)?;
+        next = batch.next;
+        if let Some(event) = batch.events.into_iter().find(|event| event.id == id) {
+            return Ok(Some(event));
         }
     }
     Ok(None)
@@ -220,13 +225,22 @@ fn first_since(
     }
     while low < high {
         let middle = low + (high - low) / 2;
-        if event(journal, middle)?.received_at < since {
-            low = middle + 1;
-        } else {
-            high = middle;
+        match first_present(journal, middle..high)? {
+            Some(event) if event.received_at < since => low = event.revision + 1,
+            _ => high = middle,
         }
     }
     Ok(low)
+}
+
+/// Returns the first event in a range that was not removed.
+fn first_present(journal: &Journal, range: Range<Revision>) -> Result<Option<Event>, FeedError> {
+    let (mut found, mut next) = (event(journal, range.start)?, range.start + 1);
+    while found.is_none() && next < range.end {
+        let batch = events(journal, next, range.end - 1)?;
+        (found, next) = (batch.events.into_iter().next(), batch.next);
+    }
+    Ok(found)
 }
 
 /// Scans the journal for the next batch. Stops as soon as a read finds a matching event or the read
@@ -242,7 +256,8 @@ fn scan_batch(
         if next > to {
             break;
         }
-        for event in events(journal, next, to)? {
+        let batch = events(journal, next, to)?;
+        for event in batch.events {
             let until = filter.until;
             if until.is_some_and(|until| event.received_at >= until) {
                 return Ok(ExportBatch {
@@ -256,6 +271,7 @@ fn scan_batch(
                 matched.extend(select_event(journal, event, filter.service.as_ref())?);
             }
         }
+        next = batch.next;
         if !matched.is_empty() {
             break;
         }

@@ -52,8 +52,8 @@ impl Feed {
                     }
                     continue;
                 }
-                let events = feed.read(move |journal| events(journal, next, last)).await?;
-                for event in events {
+                let batch = feed.read(move |journal| events(journal, next, last)).await?;
+                for event in batch.events {
                     next = event.revision + 1;
                     filter.track_renames(&event);
                     if filter.matches(&event) {
@@ -65,6 +65,11 @@ impl Feed {
                     } else {
                         pacer.pace().await;
                     }
+                }
+                next = batch.next;
+                if Instant::now() >= heartbeat_at {
+                    yield Item::Heartbeat(next - 1);
+                    heartbeat_at = Instant::now() + heartbeat;
                 }
             }
         }

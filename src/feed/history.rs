@@ -58,11 +58,13 @@ impl Feed {
         .await
     }
 
-    /// Reads the events at the given revisions, in the same order.
+    /// Reads the events at the given revisions, in the same order. Skips removed events.
     pub async fn events(&self, revisions: Vec<Revision>) -> Result<Vec<Event>, FeedError> {
         self.read(move |journal| {
             let revisions = revisions.into_iter();
-            revisions.map(|revision| event(journal, revision)).collect()
+            revisions
+                .filter_map(|revision| event(journal, revision).transpose())
+                .collect()
         })
         .await
     }
@@ -78,7 +80,7 @@ fn walk(
     // Use a set, because several tokens can lead to the same event.
     let mut pending: BTreeSet<Revision> = heads.iter().map(|head| head.revision).collect();
     pending.remove(&0);
-    let mut events: Vec<Event> = Vec::new();
+    let (mut events, mut followed): (Vec<Event>, _) = (Vec::new(), heads.to_vec());
     while events.len() < limit {
         let Some(revision) = pending.pop_last() else {
             break;
@@ -86,11 +88,22 @@ fn walk(
         if Instant::now() >= deadline {
             return Err(FeedError::Deadline);
         }
-        let event = event(journal, revision)?;
+        // The person may have been erased since the heads were read.
+        let Some(event) = event(journal, revision)? else {
+            continue;
+        };
+        // An earlier event that also names another token must not lead past an erasure.
+        if event.is_erasure() && !event.from_parent {
+            followed.retain(|head| event.subjects().all(|erased| erased.token != head.token));
+        }
         let earlier = event
             .tokens
             .iter()
-            .filter(|token| heads.iter().any(|head| head.token == token.subject.token))
+            .filter(|token| {
+                followed
+                    .iter()
+                    .any(|head| head.token == token.subject.token)
+            })
             .map(|token| token.previous)
             // Follow only links to earlier revisions, so that a corrupt link cannot cause an
             // infinite loop.

@@ -1,5 +1,6 @@
 //! Watches, subject histories, exports and statistics, all read from the journal.
 
+mod erasure;
 mod export;
 mod filter;
 mod follow;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use refrain_domain::{Event, Revision, StoredPreference};
+use refrain_proof::tiles::is_marker;
 use refrain_storage::{
     journal::{Journal, JournalError},
     off_thread,
@@ -22,7 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::{
-    export::ExportFilter, filter::Filter, follow::current, history::Head,
+    erasure::RemovalScan, export::ExportFilter, filter::Filter, follow::current, history::Head,
     statistics::StatisticsQuery, stored::Entry,
 };
 
@@ -64,6 +66,8 @@ pub enum FeedError {
     },
     #[error("this node is still counting its journal for statistics ({percent}% done)")]
     StatisticsNotReady { percent: u64 },
+    #[error("the event was removed from the journal, because the person was erased")]
+    Removed,
     #[error("the node is shutting down")]
     Stopping,
     #[error("the deadline was exceeded")]
@@ -108,30 +112,42 @@ impl Feed {
     }
 }
 
-/// Reads a non-empty batch of events in order, starting at `from` and ending no later than `to`.
-fn events(journal: &Journal, from: Revision, to: Revision) -> Result<Vec<Event>, FeedError> {
+/// Consecutive revisions of the journal.
+struct Batch {
+    /// The events that have not been removed.
+    events: Vec<Event>,
+    /// The revision that follows the batch.
+    next: Revision,
+}
+
+/// Reads at least one revision, starting at `from` and ending no later than `to`.
+fn events(journal: &Journal, from: Revision, to: Revision) -> Result<Batch, FeedError> {
     let leaves = journal.read(from, to, limits::FEED_READ_BYTES);
     let leaves = leaves.map_err(|error| feed_error(&error, from))?;
-    if leaves.is_empty() {
+    let Some((last, _)) = leaves.last() else {
         tracing::error!(
             from,
             to,
             "journal returned no events for committed revisions"
         );
         return Err(FeedError::Unreadable);
-    }
-    let decode = |(revision, leaf): (Revision, Bytes)| {
-        Event::decode(&leaf).map_err(|error| {
+    };
+    let decode = |(revision, leaf): &(Revision, Bytes)| {
+        Event::decode(leaf).map_err(|error| {
             tracing::error!(%error, revision, "failed to decode journal event");
             FeedError::Unreadable
         })
     };
-    leaves.into_iter().map(decode).collect()
+    let present = leaves.iter().filter(|(_, leaf)| !is_marker(leaf));
+    Ok(Batch {
+        events: present.map(decode).collect::<Result<_, _>>()?,
+        next: last + 1,
+    })
 }
 
-fn event(journal: &Journal, revision: Revision) -> Result<Event, FeedError> {
-    let event = events(journal, revision, revision)?.pop();
-    event.ok_or(FeedError::Unreadable)
+/// Reads one event, or returns `None` if it was removed.
+fn event(journal: &Journal, revision: Revision) -> Result<Option<Event>, FeedError> {
+    Ok(events(journal, revision, revision)?.events.pop())
 }
 
 fn feed_error(error: &JournalError, requested: Revision) -> FeedError {

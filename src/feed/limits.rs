@@ -23,6 +23,12 @@ pub const MAX_READS_PER_EXPORT_BATCH: usize = 64;
 
 /// Interval at which the background task looks for new events.
 pub const STATISTICS_INTERVAL: Duration = Duration::from_secs(2);
+/// Backlog of events below which the background task waits for that interval after a batch.
+pub const STATISTICS_BATCH_EVENTS: u64 = 256;
+/// Number of newly counted events at which the aggregates are saved.
+pub const STATISTICS_SAVE_EVENTS: u64 = 100_000;
+/// Time after which they are saved with fewer new events.
+pub const STATISTICS_SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Length of the pause after each batch of events, as a multiple of the time spent on it.
 pub const STATISTICS_PAUSE_FACTOR: u32 = 9;
 /// Time until an unreadable batch is read again.
@@ -35,3 +41,12 @@ pub const TRACE_READS_PER_BATCH: usize = 256;
 pub const MAX_TRACE_READS: usize = 256;
 /// Number of cached event revisions at which the cache for tracing violations is cleared.
 pub const MAX_TRACE_CACHE_EVENTS: usize = 65_536;
+
+// Erasure
+
+/// Maximum number of events that are read to count a person's events.
+pub const MAX_COUNTED_EVENTS: usize = 10_000;
+/// Maximum number of bundles without an erased token that one step of a scan skips.
+pub const MAX_SKIPPED_BUNDLES: usize = 64;
+/// Time limit for looking up the tallies of one batch of removed events.
+pub const TALLY_TIMEOUT: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use refrain_domain::Revision;
-use refrain_proof::{merkle::Hash, path::Resource};
+use refrain_proof::{merkle::Hash, path::Resource, tiles::is_marker};
 use refrain_storage::journal::Journal;
 use tokio::time::{Instant, timeout_at};
 
@@ -27,7 +27,8 @@ impl Feed {
         self.journal.head()
     }
 
-    /// Returns a tile or entry bundle, or `None` if it does not exist.
+    /// Returns a tile or entry bundle, or `None` if it does not exist. A bundle may contain
+    /// markers.
     pub async fn resource(&self, resource: Resource) -> Result<Option<Bytes>, FeedError> {
         self.read(move |journal| {
             let read = journal.resource(&resource);
@@ -67,6 +68,9 @@ fn prove(journal: &Journal, revision: Revision) -> Result<ProvenEvent, FeedError
         );
         return Err(FeedError::Unreadable);
     };
+    if is_marker(&leaf) {
+        return Err(FeedError::Removed);
+    }
     Ok(ProvenEvent {
         leaf,
         revision,

@@ -39,14 +39,15 @@ impl Feed {
                     None if Instant::now() >= deadline => return Err(FeedError::Deadline),
                     None => {
                         let subjects = event(journal, revision)?
-                            .subjects()
+                            .iter()
+                            .flat_map(Event::subjects)
                             .map(|subject| subject.token)
                             .collect();
                         cache.entry(revision).or_insert(subjects)
                     }
                 };
                 if subjects.iter().any(|token| tokens.contains(token)) {
-                    found.push(event(journal, revision)?);
+                    found.extend(event(journal, revision)?);
                 }
                 if found.len() == limit {
                     break;

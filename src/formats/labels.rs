@@ -3,8 +3,9 @@
 use prost_types::Timestamp;
 use refrain_base::clock::DAY_MS;
 use refrain_proto::v1::{
-    AnomalyKind, Channel, Event, EventKind, Identifier, MembershipAct, NamespaceSettings, Pending,
-    Purpose, PurposeRule, Reason, Signal, ViolationKind, identifier::Form, pending_change::Change,
+    AnomalyKind, Channel, ErasePersonResponse, Event, EventKind, Identifier, MembershipAct,
+    NamespaceSettings, Pending, Purpose, PurposeRule, Reason, Signal, ViolationKind,
+    identifier::Form, pending_change::Change,
 };
 
 /// Formats a number with thousands separators: `12,345`.
@@ -99,12 +100,17 @@ pub fn event_kind(kind: EventKind) -> &'static str {
         EventKind::NamespaceRemoved => "Namespace removed",
         EventKind::ImportUndone => "Import undone",
         EventKind::Restored => "Cluster restored from a backup",
+        EventKind::EventsRemoved => "Events of erased people removed",
     }
 }
 
 /// Like [`event_kind`], but distinguishes the causes of an event where the kind is ambiguous.
 pub fn event_label(event: &Event) -> &'static str {
     match (event.kind(), event.signal()) {
+        _ if event.erasure.is_some() && event.from_parent => {
+            "Erased in the parent namespace; opted out of"
+        }
+        _ if event.erasure.is_some() => "Person erased; opted out of",
         (EventKind::Released, Signal::Import) if event.follows.is_empty() => {
             "Removed from a list for"
         }
@@ -113,6 +119,60 @@ pub fn event_label(event: &Event) -> &'static str {
         (EventKind::OptOut, Signal::Unconfirmed) => "Asked to opt in to",
         (kind, _) => event_kind(kind),
     }
+}
+
+/// Describes what an erasure covers, as labels and values.
+pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
+    let with_rest = |covered: &[String], others: u32, noun: &str| match others {
+        0 => covered.join(", "),
+        _ => format!(
+            "{} (not covered: {})",
+            covered.join(", "),
+            pluralize(others.into(), noun)
+        ),
+    };
+    let due = utc_minute(&erasure.removed_by.unwrap_or_default());
+    let (removed, kept) = match erasure.events {
+        Some(counts) => (
+            format!("{}, by {due}", group_digits(counts.removed)),
+            match counts.kept {
+                0 => "0".to_owned(),
+                kept => format!(
+                    "{} (shared with other identifiers or the cluster)",
+                    group_digits(kept)
+                ),
+            },
+        ),
+        None => (format!("not counted; by {due}"), "not counted".to_owned()),
+    };
+    let mut fields = vec![
+        (
+            "Identifiers",
+            with_rest(
+                &erasure.identifier_types,
+                erasure.other_identifiers,
+                "linked identifier",
+            ),
+        ),
+        (
+            "Namespaces",
+            with_rest(
+                &erasure.namespaces,
+                erasure.other_namespaces,
+                "related namespace",
+            ),
+        ),
+        ("Events to remove", removed),
+        ("Events that stay", kept),
+    ];
+    if !erasure.incomplete_namespaces.is_empty() {
+        let names = erasure.incomplete_namespaces.join(", ");
+        fields.push((
+            "Not covered",
+            format!("linked identifiers in {names}, where their link is not recorded"),
+        ));
+    }
+    fields
 }
 
 /// Describes an event in one line of plain text.
@@ -133,6 +193,7 @@ pub fn describe_event(event: &Event) -> String {
         (event.schema_floor.as_ref()).map(|floor| format!("version {}", floor.version)),
         (event.purpose_rule.as_ref()).map(|rule| purpose_rule(rule).to_owned()),
         new_parent(event),
+        event.removed_events.map(|count| pluralize(count, "event")),
         (event.override_terms.as_ref()).map(|terms| {
             let scope = if terms.subject.is_some() {
                 "one person"

@@ -103,6 +103,13 @@ pub fn rows(
         "Sale or sharing",
         statistics.sale_or_sharing,
     ));
+    if statistics.erasures > 0 {
+        rows.push(row(
+            "erasures",
+            "People erased",
+            &[("details", &statistics.erasures)],
+        ));
+    }
     for (section, groups) in [
         ("purpose", &statistics.purposes),
         ("namespace", &statistics.namespaces),

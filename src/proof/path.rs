@@ -7,6 +7,13 @@ pub const WIDTH: u64 = 256;
 /// Highest tile level, which is sufficient for a tree of 2^64 leaves.
 pub const LEVELS: u8 = 7;
 
+/// The path prefix of entry bundles.
+pub const ENTRIES: &str = "tile/entries/";
+
+/// Replaces [`ENTRIES`] for bundles that may contain [markers](super::tiles::marker), which do not
+/// conform to tlog-tiles.
+pub const REDACTED: &str = "tile/redacted/";
+
 /// Encodes a tile number as three-digit path segments. Every segment except the last has the prefix
 /// `x`.
 pub fn index(number: u64) -> String {

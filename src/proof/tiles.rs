@@ -1,7 +1,7 @@
 //! Storage and wire format of tiles. A hash tile is a concatenation of hashes. An entry bundle is a
 //! sequence of entries, each prefixed with its length as a big-endian `u16`.
 
-use super::merkle::Hash;
+use super::merkle::{Hash, leaf_hash};
 
 /// Maximum size of an entry in bytes.
 pub const MAX_ENTRY: usize = u16::MAX as usize;
@@ -37,4 +37,23 @@ pub fn bundle<'a>(entries: impl Iterator<Item = &'a [u8]> + Clone) -> Vec<u8> {
         bundle.extend_from_slice(entry);
     }
     bundle
+}
+
+/// Returns the marker that replaces a removed entry: a zero byte and the entry's leaf hash. No
+/// encoded event starts with a zero byte.
+pub fn marker(hash: &Hash) -> Vec<u8> {
+    [&[0][..], hash].concat()
+}
+
+/// Returns whether an entry is the [`marker`] of a removed event.
+pub fn is_marker(entry: &[u8]) -> bool {
+    entry.len() == 33 && entry[0] == 0
+}
+
+/// Returns the leaf hash of an entry, which may be a [`marker`].
+pub fn entry_hash(entry: &[u8]) -> Hash {
+    match entry.last_chunk() {
+        Some(hash) if is_marker(entry) => *hash,
+        _ => leaf_hash(entry),
+    }
 }

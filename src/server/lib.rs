@@ -9,6 +9,7 @@ mod limits;
 mod log_sink;
 mod logging;
 mod reload;
+mod removal;
 mod restore;
 mod run;
 mod stalls;
@@ -27,7 +28,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use futures::{future::BoxFuture, stream::BoxStream};
+use futures::{FutureExt as _, future::BoxFuture, stream::BoxStream};
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     task::JoinHandle,
@@ -142,7 +143,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
     let consensus = Consensus::start(consensus::Parts {
         log,
-        files,
+        files: Arc::clone(&files),
         space,
         connector: peers.clone().connector(deps.connector, plain.clone()),
         require_encryption: only_encrypted,
@@ -185,9 +186,19 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let drain = CancellationToken::new();
     let peer_key = peer_keys.first().context("no peer key is configured")?;
     let feed = Feed::new(consensus.journal(), consensus.committed(), drain.clone());
+    let removals = removal::run(
+        consensus.clone(),
+        feed.clone(),
+        Arc::clone(&deps.clock),
+        config.erasure_period,
+    );
+    let journal_tasks = [
+        feed.clone().maintain_statistics(files).boxed(),
+        removals.boxed(),
+    ];
     let parts = ApiParts {
         authority: Authority::new(consensus.clone()),
-        feed: feed.clone(),
+        feed,
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
@@ -201,6 +212,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         override_max_minutes: config.override_max_minutes,
         principals: active_config.roster(),
         stamp_ttl: config.stamp_life,
+        erasure_period: config.erasure_period,
         insecure: config.insecure,
         meters: meters.clone(),
         drain: drain.clone(),
@@ -218,7 +230,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let node = Node {
         consensus,
         edge,
-        feed,
+        journal_tasks,
         meters,
         clients: acceptor.let_in(deps.client_listener.incoming()),
         public,
@@ -259,7 +271,7 @@ fn milliseconds(duration: std::time::Duration) -> u64 {
 struct Node {
     consensus: Consensus,
     edge: ApiServer,
-    feed: Feed,
+    journal_tasks: [BoxFuture<'static, ()>; 2],
     meters: Meters,
     clients: Incoming,
     public: Option<Incoming>,
@@ -280,7 +292,9 @@ impl Node {
         let _certificate_watcher = self.certificate.map(|certificate| {
             AbortOnDropHandle::new(tokio::spawn(encryption::watch_certificate(certificate)))
         });
-        let _statistics = AbortOnDropHandle::new(tokio::spawn(self.feed.maintain_statistics()));
+        let _journal_tasks = self
+            .journal_tasks
+            .map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
         let _stalls = AbortOnDropHandle::new(tokio::spawn(stalls::measure(self.meters)));
         let serve = self.edge.serve(
             self.clients,

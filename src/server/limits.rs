@@ -56,3 +56,12 @@ pub const EXPORT_PAUSE: Duration = Duration::from_secs(1);
 pub const SPANS_LOST_INTERVAL: Duration = Duration::from_secs(60);
 /// Timeout for exporting the remaining spans at process exit. Unsent spans are dropped.
 pub const SPANS_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+// Erasure
+
+/// Interval at which the leader checks whether a removal is due.
+pub const REMOVAL_INTERVAL: Duration = Duration::from_secs(1);
+/// Time until a failed scan starts over.
+pub const REMOVAL_RETRY_DELAY: Duration = Duration::from_secs(10);
+/// Length of the pause after each batch of a scan, as a multiple of the time spent on it.
+pub const REMOVAL_SCAN_PAUSE_FACTOR: u32 = 2;

@@ -87,6 +87,12 @@ impl RestoreWriter {
         Ok(())
     }
 
+    /// Hides the leaves whose removal the last appended event authorizes. The restored node removes
+    /// those that the backup still contained.
+    pub fn authorize_removal(&self, revisions: &[Revision]) {
+        self.journal.authorize_removal(revisions);
+    }
+
     /// Converts `state` into the state of a new cluster and persists it. `until` is the last
     /// revision taken from the original cluster.
     pub fn finish(

@@ -33,23 +33,49 @@ impl ReplacedEntries {
         let Some(first) = entries.first() else {
             return Ok(());
         };
-        let rows = entries
-            .iter()
-            .map(|entry| (entry.term, entry.index, &entry.payload[..]));
-        let rows: Vec<_> = rows.collect();
-        let body = postcard::to_stdvec(&rows).map_err(io::Error::other)?;
         // Zero-padding makes the names sort by index, and the term makes each truncation's name
         // unique.
         let path = format!("{REPLACED_DIR}/{:020}-{}", first.index, first.term);
-        ENVELOPE.save(&*self.0, &path, &body)
+        self.write(Path::new(&path), entries)
+    }
+
+    fn write(&self, path: &Path, entries: &[LogEntry]) -> io::Result<()> {
+        let rows = entries
+            .iter()
+            .map(|entry| (entry.term, entry.index, &entry.payload[..]));
+        let body = postcard::to_stdvec(&rows.collect::<Vec<_>>()).map_err(io::Error::other)?;
+        self.0.write_durably(path, &ENVELOPE.wrap(&body))
+    }
+
+    /// Durably replaces each entry with the result of `edit`. Returns the number of dropped
+    /// entries.
+    pub fn edit(&self, edit: impl Fn(LogEntry) -> io::Result<Option<LogEntry>>) -> io::Result<u64> {
+        let mut dropped = 0;
+        for file in self.paths()? {
+            let before = self.read(file.clone())?;
+            let after = before
+                .iter()
+                .cloned()
+                .filter_map(|entry| edit(entry).transpose());
+            let after = after.collect::<io::Result<Vec<_>>>()?;
+            if after != before {
+                self.write(&file, &after)?;
+                dropped += (before.len() - after.len()) as u64;
+            }
+        }
+        Ok(dropped)
+    }
+
+    fn read(&self, file: PathBuf) -> io::Result<Vec<LogEntry>> {
+        let bytes = self.0.read(&file)?.unwrap_or_default();
+        Ok(Self::parse(&bytes).map_err(|reason| DamagedFile { file, reason })?)
     }
 
     /// Loads all saved entries in log order.
     pub fn load(&self) -> io::Result<Vec<LogEntry>> {
         let mut entries = Vec::new();
         for file in self.paths()? {
-            let bytes = self.0.read(&file)?.unwrap_or_default();
-            entries.extend(Self::parse(&bytes).map_err(|reason| DamagedFile { file, reason })?);
+            entries.extend(self.read(file)?);
         }
         Ok(entries)
     }

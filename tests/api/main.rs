@@ -19,6 +19,7 @@ mod console_connectors;
 mod console_documents;
 mod console_lists;
 mod decision;
+mod erasure;
 mod evidence;
 mod grants;
 mod health;

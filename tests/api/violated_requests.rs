@@ -14,21 +14,23 @@ use super::{
     principals::ADA, rest::lookups::email, support::Node,
 };
 
-struct Shop {
-    node: Node,
-    clock: Arc<OffsetClock>,
+pub struct Shop {
+    pub node: Node,
+    pub clock: Arc<OffsetClock>,
+    pub disk: (MemoryLog, MemoryFiles),
 }
 
 impl Shop {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         let clock = Arc::new(OffsetClock::default());
         let (log, files) = (MemoryLog::new(), MemoryFiles::new());
+        let disk = (log.clone(), files.clone());
         let node = Node::start_with_clock(clock.clone(), log, files, |_| {}).await;
-        Self { node, clock }
+        Self { node, clock, disk }
     }
 
     /// Records a preference, and then lets two days pass.
-    async fn set(&self, namespace: &str, address: &str, purpose: &str, choice: &str) {
+    pub async fn set(&self, namespace: &str, address: &str, purpose: &str, choice: &str) {
         let mut body =
             json!({ "identifiers": [email(address)], "preferences": { purpose: choice } });
         if choice == "in" {
@@ -39,7 +41,7 @@ impl Shop {
         self.clock.0.fetch_add(2 * DAY_MS, Relaxed);
     }
 
-    async fn sell(&self, namespace: &str, identifier: Value) {
+    pub async fn sell(&self, namespace: &str, identifier: Value) {
         let now = self.clock.now().timestamp().to_string();
         let report = json!({ "identifiers": [identifier], "purpose": "sale", "processed_at": now });
         let body = json!({ "service": "shop", "reports": [report] });

@@ -20,7 +20,7 @@ use super::{
 /// Methods grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough, and an empty list means that the method is public. The test fails if a method is missing
 /// from this table.
-const CALLS: [(&[Permission], &[&str]); 19] = [
+const CALLS: [(&[Permission], &[&str]); 20] = [
     (&[Permission::Report], &["MonitorService/ReportProcessing"]),
     (
         &[],
@@ -85,6 +85,10 @@ const CALLS: [(&[Permission], &[&str]); 19] = [
         &["RegistryService/GetPhoneCountry"],
     ),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
+    (
+        &[Permission::ErasePerson],
+        &["PreferenceService/ErasePerson"],
+    ),
     (
         &[Permission::Gate],
         &[

@@ -10,6 +10,9 @@ use crate::source::File;
 /// The invariants that the checkers verify.
 const INVARIANTS: [&str; 10] = ["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10"];
 
+/// The invariants that only individual tests verify.
+const TESTED_INVARIANTS: [&str; 1] = ["I13"];
+
 /// A test command that must detect a mutation, and its expected output.
 struct Detector {
     command: String,
@@ -81,7 +84,11 @@ pub fn malformed(patch: &File, read: &dyn Fn(&str) -> Option<String>) -> Vec<Str
         violations.push("the header needs both a `Breaks:` and a `Noticed by:` line".to_owned());
     }
     for invariant in &header.breaks {
-        if !INVARIANTS.contains(&invariant.as_str()) {
+        if !INVARIANTS
+            .iter()
+            .chain(&TESTED_INVARIANTS)
+            .any(|known| known == invariant)
+        {
             violations.push(format!("unknown invariant {invariant}"));
         }
     }
@@ -107,19 +114,22 @@ pub fn malformed(patch: &File, read: &dyn Fn(&str) -> Option<String>) -> Vec<Str
     violations.into_iter().map(with_path).collect()
 }
 
-/// Returns whether the test selected by `cargo test --test <binary> -- --exact <path>` exists.
+/// Returns whether the test selected by `cargo test --test <binary> -- --exact <path>` exists. A
+/// unit test is selected with `-p <crate> --lib` instead of `--test`.
 fn test_exists(command: &str, read: &dyn Fn(&str) -> Option<String>) -> bool {
     let after = |option: &str| {
         let (_, rest) = command.split_once(option)?;
         rest.split(' ').next()
     };
-    let (Some(binary), Some(test)) = (after(" --test "), after(" --exact ")) else {
+    let binary = after(" --test ").map(|binary| format!("tests/{binary}"));
+    let directory = binary.or_else(|| Some(format!("src/{}", after(" -p refrain-")?)));
+    let (Some(directory), Some(test)) = (directory, after(" --exact ")) else {
         return false;
     };
     let (module, name) = test.rsplit_once("::").unwrap_or(("main", test));
     let module = module.replace("::", "/");
     let declared = format!("fn {name}(");
-    let candidates = ["", "/mod"].map(|suffix| format!("tests/{binary}/{module}{suffix}.rs"));
+    let candidates = ["", "/mod"].map(|suffix| format!("{directory}/{module}{suffix}.rs"));
     candidates
         .iter()
         .filter_map(|path| read(path))

@@ -1,6 +1,7 @@
 //! Backup of a running cluster, and restore after the loss of all nodes and disks.
 
 mod destination;
+mod erasure;
 pub mod evidence;
 
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ impl Drill {
     }
 
     async fn of(size: usize) -> Self {
-        let cluster = Cluster::start(size, &[]).await;
+        let cluster = Cluster::start(size, &["--erasure-period-minutes=0"]).await;
         let key = cluster.dir.path().join("backup.key");
         let created = refrain("", &["backup", "key", text(&key)]);
         let recipient = expect(&created, 0).trim().to_owned();

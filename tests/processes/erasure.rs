@@ -1,12 +1,19 @@
-//! Tests that evidence is erased on all nodes, including a node that is down when the erasure is
-//! requested.
+//! Tests that evidence and people are erased on all nodes, including a node that is down when the
+//! erasure is requested.
 
 use std::path::{Path, PathBuf};
 
+use refrain::proto::v1::{
+    GetReceiptRequest, journal_service_client::JournalServiceClient,
+    preference_service_client::PreferenceServiceClient,
+};
 use serde_json::Value;
-use test_support::{Cluster, assert_contains, eventually, expect};
+use test_support::{
+    Cluster, Node, assert_contains, builders::request_id, channel, eventually, expect, not_denied,
+    opt_out_through,
+};
 
-const ADA: &str = "--email=ada@example.com";
+pub const ADA: &str = "--email=ada@example.com";
 const BEN: &str = "--email=ben@example.com";
 
 fn run_ok(cluster: &Cluster, index: usize, args: &[&str]) -> String {
@@ -105,4 +112,176 @@ async fn erasure_reaches_all_nodes_and_keeps_proofs_valid() {
         revision
     );
     assert!(!events[0]["evidence_sha256"].as_str().unwrap().is_empty());
+}
+
+/// Byte strings from a leaf and from a command of Ada.
+pub struct Traces {
+    pub revision: u64,
+    needles: [Vec<u8>; 2],
+}
+
+impl Traces {
+    /// Records an opt-in for Ada.
+    pub async fn record(node: &Node) -> Self {
+        let id = request_id();
+        let args = [
+            "opt-in",
+            ADA,
+            "--purpose=analytics",
+            "--evidence=yes",
+            "--request-id",
+            &id,
+            "--output=json",
+        ];
+        let done: Value = serde_json::from_str(&expect(&node.run(&args), 0)).unwrap();
+        let revision = done["revision"].as_u64().unwrap();
+        let request = GetReceiptRequest {
+            namespace: "default".to_owned(),
+            revision,
+        };
+        let receipt = JournalServiceClient::new(channel(&node.client).unwrap())
+            .get_receipt(request)
+            .await;
+        let leaf = receipt.unwrap().into_inner().receipt.unwrap().leaf;
+        // In a command, the namespace follows the request ID.
+        let command = [
+            &hex::decode(id.replace('-', "")).unwrap()[..],
+            b"\x12\x07default",
+        ]
+        .concat();
+        Self {
+            revision,
+            needles: [leaf, command],
+        }
+    }
+
+    /// Returns the files that contain each trace.
+    fn find(&self, dir: &Path) -> [Vec<PathBuf>; 2] {
+        let mut found = [Vec::new(), Vec::new()];
+        for path in std::fs::read_dir(dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+        {
+            // A temporary file may have been renamed.
+            let bytes = std::fs::read(&path).unwrap_or_default();
+            let below = if path.is_dir() {
+                self.find(&path)
+            } else {
+                Default::default()
+            };
+            for ((found, needle), below) in found.iter_mut().zip(&self.needles).zip(below) {
+                found.extend(below);
+                let mut parts = bytes.windows(needle.len());
+                found.extend(
+                    parts
+                        .any(|part| part[0] == needle[0] && part == needle)
+                        .then(|| path.clone()),
+                );
+            }
+        }
+        found
+    }
+
+    pub fn assert_absent(&self, node: &Node) {
+        let found = self.find(&node.data).concat();
+        assert!(found.is_empty(), "erased data remains in {found:?}");
+    }
+}
+
+/// Waits until no member that responds has a pending erasure.
+pub async fn wait_for_removal(node: &Node) {
+    eventually("the removal is finished", || async {
+        let status = node.status().await?;
+        let mut steps = status
+            .members
+            .iter()
+            .filter_map(|member| member.pending_erasure);
+        (status.pending_erasures == 0 && !steps.any(|steps| steps.removal)).then_some(())
+    })
+    .await;
+}
+
+/// Erases Ada, and waits for the removal.
+pub async fn erase(node: &Node) {
+    expect(&node.run(&["erase", ADA, "--yes"]), 0);
+    wait_for_removal(node).await;
+}
+
+pub fn statistics(node: &Node) -> [Value; 4] {
+    let all: Value =
+        serde_json::from_str(&expect(&node.run(&["statistics", "--output=json"]), 0)).unwrap();
+    ["total", "purposes", "sources", "erasures"].map(|field| all[field].clone())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn erased_person_leaves_every_file_of_every_node() {
+    let mut cluster = Cluster::start(3, &["--erasure-period-minutes=0"]).await;
+    let traces = Traces::record(&cluster.nodes[0]).await;
+    let others: Vec<_> = (0..300)
+        .map(|number| format!("{number}@example.com"))
+        .collect();
+    let mut client = PreferenceServiceClient::new(channel(&cluster.nodes[2].client).unwrap());
+    for address in &others {
+        opt_out_through(&mut client, address).await;
+    }
+    let [receipt_file, keys, checkpoint, confirmation] =
+        ["receipt.json", "keys", "checkpoint", "erasure.html"]
+            .map(|name| cluster.dir.path().join(name).display().to_string());
+    receipt(
+        &cluster,
+        receipt_file.as_ref(),
+        &traces.revision.to_string(),
+    );
+    std::fs::write(&checkpoint, run_ok(&cluster, 0, &["journal", "checkpoint"])).unwrap();
+    cluster.nodes[2].until_ready().await;
+    cluster.nodes[2].kill();
+    assert!(
+        traces
+            .find(&cluster.nodes[2].data)
+            .iter()
+            .all(|files| !files.is_empty())
+    );
+
+    expect(&cluster.nodes[0].run(&["erase", ADA]), 64);
+    run_ok(
+        &cluster,
+        0,
+        &["erase", ADA, "--yes", "--confirmation", &confirmation],
+    );
+    wait_for_removal(&cluster.nodes[0]).await;
+    cluster.nodes[2].restart().await;
+    cluster.nodes[2].until_ready().await;
+    let new = cluster.spawn().await;
+    run_ok(&cluster, 0, &["cluster", "add", &cluster.nodes[new].peer]);
+    wait_for_erasure(&cluster).await;
+
+    std::fs::write(&keys, run_ok(&cluster, 0, &["journal", "keys"])).unwrap();
+    for file in [&receipt_file, &confirmation] {
+        run_ok(&cluster, 0, &["verify", file, "--keys", &keys]);
+    }
+    let expected = statistics(&cluster.nodes[0]);
+    assert_eq!(
+        (&expected[0]["opt_ins"], &expected[3]),
+        (&1.into(), &1.into())
+    );
+    for node in &mut cluster.nodes {
+        traces.assert_absent(node);
+        node.restart().await;
+        node.until_ready().await;
+        assert_eq!(not_denied(node, &others).await, [""; 0]);
+        assert_eq!(statistics(node), expected);
+    }
+    let keys_now = run_ok(&cluster, new, &["journal", "keys"]);
+    std::fs::write(&keys, keys_now).unwrap();
+    let args = [
+        "verify",
+        "--log",
+        &cluster.nodes[new].client,
+        "--keys",
+        &keys,
+        "--since",
+        &checkpoint,
+        "--all",
+    ];
+    assert_contains(&run_ok(&cluster, 0, &args), &["1 event of erased people"]);
 }

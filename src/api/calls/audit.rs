@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::Unavailable;
-use refrain_domain::{Namespace, Rejection, Revision};
+use refrain_domain::{Namespace, Rejection, Revision, SubjectToken};
 use refrain_feed::ExportFilter;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 
@@ -111,7 +111,7 @@ impl Api {
         linked: bool,
     ) -> Result<(ExportFilter, Revision), Failure> {
         let mut namespace = convert::optional_namespace(&request.namespace)?;
-        let mut tokens = Vec::new();
+        let (mut tokens, mut erased) = (Vec::new(), Vec::new());
         let identifiers = convert::RawIdentifiers(request.identifiers);
         if !identifiers.is_empty() {
             namespace.get_or_insert_with(Namespace::default_namespace);
@@ -134,6 +134,14 @@ impl Api {
                 super::check_namespace(state, namespace)?;
                 (tokens, _) =
                     resolve_tokens(state, namespace, &tokens, linked && !tokens.is_empty())?;
+                let erasures = state.erased_subjects();
+                let erasure = |subject: &SubjectToken| {
+                    Some((
+                        subject.token,
+                        erasures.get(namespace, subject.token)?.revision,
+                    ))
+                };
+                erased = tokens.iter().filter_map(erasure).collect();
             }
             // A start revision of `reached + 1` is valid and produces an empty export.
             let (requested, reached) = (request.from_revision, state.revision());
@@ -158,6 +166,7 @@ impl Api {
         let selection = ExportFilter {
             namespace,
             tokens: tokens.iter().map(|subject| subject.token).collect(),
+            erased,
             service,
             since,
             until,

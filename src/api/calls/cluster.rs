@@ -14,6 +14,9 @@ use crate::{Api, Call, convert::responses, status::Failure};
 /// Maximum number of overwritten opt-outs that one `replaced` response lists.
 const MAX_REPLACED_LISTED: usize = 1_000;
 
+/// Time after the end of the erasure period until a pending erasure raises an alarm.
+const REMOVAL_GRACE_MS: u64 = 60 * 60 * 1_000;
+
 impl Api {
     pub async fn init(&self, call: Call, _: InitRequest) -> Result<InitResponse, Failure> {
         let administration = self.authority().administration(&call.caller)?;
@@ -63,8 +66,20 @@ impl Api {
 
     pub async fn status(&self, call: Call, _: StatusRequest) -> Result<StatusResponse, Failure> {
         let administration = self.authority().administration(&call.caller)?;
-        let status = administration.status(call.deadline.step()).await;
+        let mut status = administration.status(call.deadline.step()).await;
+        let pending_erasures = status.removals.pending();
+        let due_at =
+            (pending_erasures > 0).then(|| self.removal_due_at(status.removals.pending_since));
+        if due_at.is_some_and(|at| at.0 + REMOVAL_GRACE_MS < self.parts().clock.now().0) {
+            status.alarms.push(
+                "the events of erased people were not removed within the erasure period; see the \
+                 leader's log"
+                    .to_owned(),
+            );
+        }
         Ok(StatusResponse {
+            pending_erasures,
+            erasures_due_at: due_at.map(responses::timestamp),
             cluster_id: status.cluster_id.map(hex::encode).unwrap_or_default(),
             answered_by: node(status.answered_by),
             unreadable_evidence: status.unreadable_evidence,
@@ -192,6 +207,7 @@ fn member(member: Member) -> v1::Member {
             snapshot: erasure.snapshot,
             purge: erasure.purge,
             rotation: erasure.rotation,
+            removal: erasure.removal,
         }),
         ..base
     }

@@ -3,9 +3,12 @@
 use bytes::Bytes;
 use refrain_auth::{Permission, PermissionDenied, Requirement};
 use refrain_domain::{Event, JournalKey, Namespace, NodeId, Recorded, Rejection, Revision};
+use refrain_feed::FeedError;
 use refrain_formats::receipt;
 use refrain_proof::{
-    Checkpoint, JournalSigner, KnownKey, VerifierKey, document, origin, path::Resource,
+    Checkpoint, JournalSigner, KnownKey, VerifierKey, document, origin,
+    path::{self, Resource},
+    tiles,
 };
 use refrain_proto::v1::{self, GetReceiptRequest, GetReceiptResponse, ListJournalKeysResponse};
 use tokio::time::Instant;
@@ -105,9 +108,22 @@ impl Api {
     pub async fn tile(&self, call: &Call, path: &str) -> Result<(Resource, Bytes), Failure> {
         call.caller
             .authorize(&Requirement::everywhere(Permission::Audit).into(), None)?;
-        let resource = Resource::parse(path).ok_or(Input::TileUnknown)?;
-        let found = self.parts().feed.resource(resource).await?;
-        Ok((resource, found.ok_or(Input::TileUnknown)?))
+        let redacted = path
+            .strip_prefix(path::REDACTED)
+            .map(|rest| format!("{}{rest}", path::ENTRIES));
+        let resource =
+            Resource::parse(redacted.as_deref().unwrap_or(path)).ok_or(Input::TileUnknown)?;
+        let found = self
+            .parts()
+            .feed
+            .resource(resource)
+            .await?
+            .ok_or(Input::TileUnknown)?;
+        let entries = tiles::entries(&found, resource.width).filter(|_| resource.level.is_none());
+        if redacted.is_none() && entries.into_iter().flatten().any(tiles::is_marker) {
+            return Err(FeedError::Removed.into());
+        }
+        Ok((resource, found))
     }
 
     /// Returns the receipt for the event at the requested revision.

@@ -8,6 +8,7 @@ pub mod check;
 pub mod check_stream;
 mod cluster;
 mod conditional;
+mod erasure;
 mod evidence;
 mod findings;
 mod gates;

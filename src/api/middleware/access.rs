@@ -24,8 +24,8 @@ use futures::{
 use refrain_auth::{
     AuthenticationError, Bearer, Caller,
     Permission::{
-        self, Audit, Backup, Check, Cluster, Erase, Evidence, Gate, Import, OptIn, OptOut,
-        Override, Registry, Report, Watch,
+        self, Audit, Backup, Check, Cluster, Erase, ErasePerson, Evidence, Gate, Import, OptIn,
+        OptOut, Override, Registry, Report, Watch,
     },
     PermissionDenied, PresentedCredentials, PrincipalStore, RateLimiter, Requirement,
 };
@@ -91,6 +91,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         | b"SyncService/AppendOptOuts" => &[Import],
         b"RegistryService/GetPhoneCountry" => &[Check, Import],
         b"PreferenceService/EraseEvidence" => &[Erase],
+        b"PreferenceService/ErasePerson" => &[ErasePerson],
         b"PreferenceService/ReadEvidence" => &[Evidence],
         b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],
         b"SyncService/ListConnectors" => &[Watch, Cluster, Audit],

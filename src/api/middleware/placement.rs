@@ -27,6 +27,7 @@ pub fn is_offloaded(request: &Request<Body>) -> bool {
                 | "MonitorService/ListAnomalies"
                 | "MonitorService/ListProcessing"
                 | "MonitorService/ListViolations"
+                | "PreferenceService/ErasePerson"
                 | "PreferenceService/GetPreferences"
                 | "PreferenceService/ImportOptOuts"
                 | "PreferenceService/ListEvents"

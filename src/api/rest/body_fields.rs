@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages used in request bodies. Each entry contains the message name, the `OpenAPI` schema
 /// name and the required fields. `*` means that all fields are required.
-pub(super) const BODIES: [(&str, &str, &str); 28] = [
+pub(super) const BODIES: [(&str, &str, &str); 29] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
@@ -16,6 +16,7 @@ pub(super) const BODIES: [(&str, &str, &str); 28] = [
     ("CreateLinkRequest", "LinkWish", "identifiers purposes"),
     ("CreatePageLinkRequest", "WhosePage", "identifiers"),
     ("EraseEvidenceRequest", "ToErase", "identifiers"),
+    ("ErasePersonRequest", "PersonToErase", "identifiers"),
     ("Evidence", "Evidence", "statement"),
     ("GetPreferencesRequest", "WhosePreferences", "identifiers"),
     ("GetTokensRequest", "Identifiers", "identifiers"),

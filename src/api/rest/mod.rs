@@ -91,6 +91,8 @@ pub(super) fn routes(api: Api, pages: Router) -> Router {
             "PreferenceService/LinkIdentifiers" => api(link_identifiers);
         erase: "POST /v1/{namespace}/evidence:erase *",
             "PreferenceService/EraseEvidence" => api(erase_evidence);
+        erase_person: "POST /v1/{namespace}/people:erase *",
+            "PreferenceService/ErasePerson" => api(erase_person);
         read: "POST /v1/{namespace}/evidence:read *",
             "PreferenceService/ReadEvidence" => api(read_evidence);
         tokens: "POST /v1/{namespace}/tokens *", "PreferenceService/GetTokens" => api(get_tokens);

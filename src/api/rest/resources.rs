@@ -107,7 +107,7 @@ async fn tile(
 ) -> Result<Response, Failure> {
     let Path(path) = path.map_err(|_| Transport::PathInvalid)?;
     let (resource, bytes) = api.tile(&call, &format!("tile/{path}")).await?;
-    let cache_control = if resource.is_full() {
+    let cache_control = if resource.is_full() && !path.starts_with("redacted/") {
         // A full tile never changes, so it can be cached indefinitely. Use `private` because
         // reading a tile requires a permission.
         "private, max-age=31536000, immutable"

@@ -250,6 +250,8 @@ fn feed(end: &FeedError) -> StatusRow {
             "resume on another node, starting after the last revision received";
         FeedError::StatisticsNotReady { .. } => Unavailable "STATISTICS_NOT_READY",
             "wait until the node has caught up, or use another node";
+        FeedError::Removed => NotFound "EVENT_REMOVED",
+            "none; a receipt that was issued before the removal still verifies";
         FeedError::Unreadable => DataLoss "JOURNAL_UNREADABLE",
             "use another node, and check this node's log";
     }

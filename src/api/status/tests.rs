@@ -171,6 +171,7 @@ fn failures() -> Vec<Failure> {
                 earliest: 2,
             },
             FeedError::StatisticsNotReady { percent: 40 },
+            FeedError::Removed,
             FeedError::Stopping,
             FeedError::Deadline,
             FeedError::Unreadable,

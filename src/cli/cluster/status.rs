@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::verified;
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Dim, Good, Paint, Plain, Session, exit, group_digits, json,
-    pluralize, size, with, without,
+    pluralize, rfc3339, size, with, without,
 };
 
 const HASH_PREFIX_LEN: usize = 12;
@@ -61,6 +61,14 @@ fn as_text(status: &StatusResponse, paint: Paint) -> String {
         parts.extend(features.map(|feature| format!("  {feature}")));
     }
     parts.extend([String::new(), members(status, paint), String::new()]);
+    if status.pending_erasures > 0 {
+        parts.push(format!(
+            "{} pending: the earlier events will be removed by {}",
+            pluralize(status.pending_erasures, "erasure"),
+            rfc3339(status.erasures_due_at.as_ref())
+        ));
+    }
+    parts.extend(status.members.iter().filter_map(pending_removal));
     parts.extend(status.members.iter().filter_map(pending));
     parts.extend(status.members.iter().filter_map(unreplicated));
     if status.unreadable_evidence > 0 {
@@ -159,10 +167,18 @@ fn pending(member: &Member) -> Option<String> {
         .filter(|(is_pending, _)| *is_pending)
         .map(|(_, step)| *step);
     let steps = steps.collect::<Vec<_>>().join(", ");
-    Some(format!(
-        "erasure is pending on node {id}: old copies of the encryption keys for the erased \
+    (!steps.is_empty()).then(|| {
+        format!(
+            "erasure is pending on node {id}: old copies of the encryption keys for the erased \
          consent evidence remain usable until the node completes these steps: {steps}"
-    ))
+        )
+    })
+}
+
+fn pending_removal(member: &Member) -> Option<String> {
+    let id = &member.node_id;
+    let pending = member.pending_erasure.filter(|pending| pending.removal);
+    pending.map(|_| format!("node {id} has not finished removing the events of erased people"))
 }
 
 /// Converts the status to JSON, omitting the fields that only `refrain doctor` uses. Each member's

@@ -133,6 +133,12 @@ fn tables(
     if response.truncated {
         parts.push(paint.text(Bad, "The report is incomplete. Choose a shorter period."));
     }
+    if response.erasures > 0 {
+        parts.push(format!(
+            "People erased: {}",
+            labels::group_digits(response.erasures)
+        ));
+    }
     let mut purposes = vec![
         ("total".to_owned(), response.total),
         ("sale or sharing".to_owned(), response.sale_or_sharing),

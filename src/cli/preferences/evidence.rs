@@ -29,7 +29,8 @@ pub enum EvidenceCommand {
     /// Permanently erase a person's consent evidence
     ///
     /// Every node destroys the keys that decrypt the evidence. The opt-ins, the journal and all
-    /// receipts remain intact.
+    /// receipts remain intact, so the consent stays in force without its proof. To honor a deletion
+    /// request, use `refrain erase`.
     ///
     /// Leftover copies of those keys become unusable once every node has taken a snapshot, purged
     /// its log and rotated its wrapping key, which encrypts the evidence keys. Run
@@ -110,6 +111,12 @@ impl EvidenceCommand {
                 group_digits(revision),
             ),
         };
+        if erased > 0 {
+            session.output.note(
+                "warning: the person's opt-ins stay in force, and can no longer be proven; to \
+                 remove them too, run `refrain erase`",
+            );
+        }
         let json =
             serde_json::json!({ "erased": erased, "event_ids": event_ids, "revision": revision });
         session.output.show(text, json)

@@ -2,6 +2,7 @@
 
 pub mod change;
 pub mod check;
+pub mod erase;
 pub mod evidence;
 pub mod history;
 pub mod identifiers;

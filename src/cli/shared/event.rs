@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 pub use refrain_formats::json::event::{anomaly, as_json, kind, signal, violations};
 
-use super::{CommandResult, output::Output, paint::Column, short_enum_name};
+use super::{CommandResult, output::Output, paint::Column, pluralize, short_enum_name};
 
 /// Maximum number of events per page.
 const PAGE_MAX: u32 = 1_000;
@@ -23,7 +23,20 @@ pub fn summary(event: &Event) -> String {
         .iter()
         .map(|purpose| format!("+{purpose}"));
     let purposes = event.purposes.iter().cloned().chain(opted_in);
-    purposes.collect::<Vec<String>>().join(" ")
+    let erased = event.erasure.map(|_| {
+        if event.from_parent {
+            "(erased in the parent)"
+        } else {
+            "(erased)"
+        }
+        .to_owned()
+    });
+    let removed = event.removed_events.map(|count| pluralize(count, "event"));
+    purposes
+        .chain(erased)
+        .chain(removed)
+        .collect::<Vec<String>>()
+        .join(" ")
 }
 
 /// Fetches events and prints them newest first, as a table or as a JSON array under the key `name`.

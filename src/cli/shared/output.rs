@@ -69,11 +69,15 @@ impl Output {
         Ok(exit::OK)
     }
 
+    pub fn is_interactive(&self) -> bool {
+        self.format != Format::Json && io::stdin().is_terminal() && io::stderr().is_terminal()
+    }
+
     /// Prompts for confirmation. Returns `true` without prompting if the session is not interactive
     /// or the output is JSON.
     pub fn confirm(&self, prompt: &str) -> bool {
         let (input, mut stderr) = (io::stdin(), io::stderr());
-        if self.format == Format::Json || !input.is_terminal() || !stderr.is_terminal() {
+        if !self.is_interactive() {
             return true;
         }
         let prompt = Paint::for_stream(&stderr).sanitized(prompt);

@@ -363,6 +363,7 @@ fn affects_all_subjects(event: &Event) -> bool {
         | EventKind::AnomalySettings
         | EventKind::EvidenceErased
         | EventKind::EvidenceKeysExported
+        | EventKind::EventsRemoved
         | EventKind::EvidenceRead => false,
         // Event kinds that this client does not recognize decode as `Unspecified`. Assume that they
         // can affect any subject.

@@ -93,6 +93,8 @@ pub struct Core {
     pub(super) snapshots: Arc<Snapshots>,
     /// The number of bytes received in the latest snapshot transfer.
     pub(super) snapshot_bytes_received: std::sync::atomic::AtomicU64,
+    /// The revision of the last authorization whose removal this node has finished.
+    pub(super) removed_through: std::sync::atomic::AtomicU64,
     pub(super) peers: Peers,
     pub(super) loss_detector: LossDetector,
     pub(super) replaced: ReplacedStore,

@@ -193,6 +193,7 @@ mod tests {
     #[test]
     fn catching_up_is_measured_in_revisions() {
         let status = |members| ClusterStatus {
+            removals: refrain_domain::RemovalProgress::default(),
             cluster_id: None,
             answered_by: 1,
             leader: Some(1),

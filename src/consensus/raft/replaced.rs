@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::EntryPayload;
-use refrain_domain::Command;
+use refrain_domain::{Command, ErasedSubjects};
 use refrain_storage::{files::Files, journal::Journal, log::LogEntry, replaced::ReplacedEntries};
 
-use super::types::{EncodedCommand, from_stored};
+use super::types::{EncodedCommand, from_stored, to_stored};
 
 /// Store for committed entries that were truncated from the log.
 #[derive(Clone)]
@@ -63,6 +63,27 @@ impl ReplacedStore {
         commands(self.entries.load()?)
     }
 
+    /// Removes the people who were erased after their entries were written.
+    pub fn remove_erased(&self, erased: &ErasedSubjects) -> io::Result<()> {
+        let dropped = self.entries.edit(|stored| {
+            let mut entry = from_stored(stored.clone())?;
+            let Some(command) = commands(vec![stored.clone()])?.pop() else {
+                return Ok(Some(stored));
+            };
+            let Some(command) = command.without_erased(erased) else {
+                return Ok(None);
+            };
+            entry.payload = EntryPayload::Normal(EncodedCommand(command.encode()));
+            to_stored(entry).map(Some)
+        })?;
+        let subtract = |count: u64| Some(count.saturating_sub(dropped));
+        // The closure never declines the update.
+        let _ = self
+            .count
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        Ok(())
+    }
+
     /// Deletes all saved entries.
     pub fn clear(&self) -> io::Result<()> {
         self.entries.clear()?;
@@ -80,4 +101,48 @@ pub fn commands(entries: Vec<LogEntry>) -> io::Result<Vec<Command>> {
         }
     }
     Ok(commands)
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain_domain::{Body, Change, fixtures::StateHarness};
+    use refrain_storage::{journal::JournalFrontier, memory::MemoryFiles};
+
+    use super::{
+        super::types::{Entry, log_id},
+        *,
+    };
+
+    #[test]
+    fn erased_commands_leave_the_saved_entries() {
+        let files = MemoryFiles::new();
+        let open = || {
+            let journal = Journal::open(Arc::new(files.clone()), &JournalFrontier::default());
+            ReplacedStore::open(Arc::new(files.clone()), Arc::new(journal.unwrap())).unwrap()
+        };
+        let mut driven = StateHarness::new();
+        let commands = [1, 2].map(|person| {
+            let set = driven.preference(Change::OptOut, &[person], &["sale"]);
+            driven.command(Body::SetPreference(set))
+        });
+        let entries = (1..).zip(&commands).map(|(index, command)| {
+            let payload = EntryPayload::Normal(EncodedCommand(command.encode()));
+            to_stored(Entry {
+                log_id: log_id(1, index),
+                payload,
+            })
+            .unwrap()
+        });
+        let store = open();
+        store.save(&entries.collect::<Vec<_>>()).unwrap();
+        driven.erase(&[1]).unwrap();
+        store
+            .remove_erased(&driven.state.erased_subjects())
+            .unwrap();
+        files.crash();
+        assert_eq!(
+            (store.count(), open().commands().unwrap()),
+            (1, commands[1..].to_vec())
+        );
+    }
 }

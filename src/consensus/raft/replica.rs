@@ -145,6 +145,9 @@ impl Replica {
             let evidence = evidence.as_ref().map(|sealed| &sealed.bytes[..]);
             event.encode_into(&mut leaf);
             self.journal.append(&leaf, evidence)?;
+            if let Detail::Removal(removal) = &event.detail {
+                self.journal.authorize_removal(&removal.revisions);
+            }
             tracing::debug!(
                 event_id = %event.id,
                 revision = event.revision,

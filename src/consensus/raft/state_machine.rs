@@ -185,7 +185,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
         let saved = off_thread(move || {
             // The log will be purged up to the snapshot, so the journal must be durable first.
             replica.journal().sync()?;
-            Ok::<_, io::Error>(snapshots.save(&content))
+            let saved = snapshots.save(&content);
+            Ok::<_, io::Error>(
+                saved.inspect(|_| replica.journal().confirm_snapshot(&content.frontier)),
+            )
         })
         .await??;
         match saved {

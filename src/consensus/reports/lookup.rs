@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use futures::future::{join, join_all};
-use refrain_domain::{Namespace, Principal, ProcessingReport, ReportVerdict, Token};
+use refrain_domain::{Namespace, Principal, ProcessingReport, ReportVerdict, State, Token};
 use refrain_proto::peer::{ReportedReply, ReportedRequest};
 use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout_at};
@@ -60,6 +60,16 @@ impl Core {
             merged.since_ms = merged.since_ms.max(reply.since_ms);
             merged.reports.extend(reply.reports);
         }
+        // A member that has not applied an erasure yet still returns the earlier reports.
+        let erased = self.with_state(State::erased_subjects);
+        let erased_at = tokens
+            .iter()
+            .map(|token| Some(erased.get(namespace, *token)?.at.0))
+            .min()
+            .flatten();
+        merged
+            .reports
+            .retain(|report| Some(report.at_ms) > erased_at);
         merged.reports.sort_by_key(|report| Reverse(report.at_ms));
         merged.reports.truncate(limit);
         (merged, missing)
@@ -86,9 +96,10 @@ impl Core {
             .ok()?;
         let (store, now) = (Arc::clone(&self.report_store), self.now());
         store.observe_members(self.member_ids(), now);
+        let erased = self.with_state(State::erased_subjects);
         let found = off_thread(move || {
             let _permit = permit;
-            store.find(&request.namespace, &tokens, limit, now)
+            store.find(&request.namespace, &tokens, &erased, limit, now)
         });
         found.await.ok()
     }

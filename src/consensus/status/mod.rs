@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 pub use self::{alarms::CONFIG_REJECTED, evidence::has_key, stats::NodeStats};
-use refrain_domain::{FEATURE_LEVEL, NodeId, State, pending_features};
+use refrain_domain::{FEATURE_LEVEL, NodeId, RemovalProgress, State, pending_features};
 use refrain_proto::peer::{DescribeReply, PendingErasure, StateHash};
 
 use super::core::Core;
@@ -37,6 +37,7 @@ pub struct ClusterStatus {
     pub waits_for_upgrade: Vec<String>,
     /// The number of opt-ins whose evidence no member can decrypt.
     pub unreadable_evidence: u64,
+    pub removals: RemovalProgress,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -113,6 +114,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         clock_ms: core.now().0,
         settings: (core.parts.settings)(),
         pending_erasure: reported_erasure(core),
+        removed_through: core.removed_through.load(Ordering::Relaxed),
         evidence_stale: core.with_state(State::stale_evidence_keys),
         start: Some(core.loss_detector.incarnation()),
         heard: None,
@@ -141,6 +143,7 @@ pub fn pending_erasure(core: &Core) -> Option<PendingErasure> {
         snapshot: core.snapshots.position() < stale,
         purge: purged < stale,
         rotation: core.with_state(rotate) || core.wrapping_keys.all().len() > 1,
+        removal: false,
     };
     (pending != PendingErasure::default()).then_some(pending)
 }
@@ -191,10 +194,14 @@ impl Core {
         let stale = known.iter().map(|node| node.evidence_stale).max();
         let own_stale = self.with_state(State::stale_evidence_keys);
         let stale = stale.unwrap_or(0).max(own_stale);
+        let removals = self.with_state(State::removal_progress);
         let mut reports = Vec::new();
         for ((id, peer, is_voter), response) in members.into_iter().zip(responses) {
             let report = match response {
-                Ok(node) if node.node_id == id => Ok(with_pending_erasure(node, stale)),
+                Ok(node) if node.node_id == id => Ok(with_pending_removal(
+                    with_pending_erasure(node, stale),
+                    removals,
+                )),
                 Ok(node) => Err(format!(
                     "a different node ({}) is running at this member's address; if the original \
                      node is permanently gone, run `refrain cluster remove {}`",
@@ -221,6 +228,7 @@ impl Core {
         let feature_level = self.with_state(State::feature_level);
         ClusterStatus {
             unreadable_evidence: self.with_state(|state| evidence::assess(state, &mut reports)),
+            removals,
             cluster_id: self.cluster_id(),
             answered_by: self.node_id(),
             leader,
@@ -248,11 +256,20 @@ fn with_pending_erasure(node: DescribeReply, stale: u64) -> DescribeReply {
         snapshot: true,
         purge: true,
         rotation: true,
+        removal: false,
     });
     DescribeReply {
         pending_erasure,
         ..node
     }
+}
+
+/// Marks the removal as pending if the node has not finished the latest one.
+fn with_pending_removal(mut node: DescribeReply, removals: RemovalProgress) -> DescribeReply {
+    if node.removed_through < removals.completed_at {
+        node.pending_erasure.get_or_insert_default().removal = true;
+    }
+    node
 }
 
 fn member(

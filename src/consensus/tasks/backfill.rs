@@ -11,6 +11,7 @@ use refrain_domain::{
     BackfillLinks, Body, DatePurposes, Detail, Event, Proposal, Purpose, Revision, State,
     linkable_identifiers,
 };
+use refrain_proof::tiles::is_marker;
 use refrain_storage::{journal::Journal, off_thread};
 
 use super::timer::ticks;
@@ -97,6 +98,10 @@ fn read(
     for (revision, leaf) in leaves {
         if identifiers + MAX_IDENTIFIERS > MAX_BACKFILL_IDENTIFIERS {
             break;
+        }
+        if is_marker(&leaf) {
+            to = revision;
+            continue;
         }
         let event = Event::decode(&leaf).map_err(|error| error.to_string())?;
         if let Some((namespace, tokens)) = linkable_identifiers(&event) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use refrain_domain::{
     Body, CleanUpUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
 };
+use refrain_proof::tiles::is_marker;
 use refrain_storage::{journal::Journal, off_thread};
 
 use super::timer::ticks;
@@ -94,6 +95,10 @@ fn read(
             return Err(format!("the journal has no events after revision {to}"));
         }
         for (revision, leaf) in leaves {
+            if is_marker(&leaf) {
+                to = revision;
+                continue;
+            }
             let event = Event::decode(&leaf).map_err(|error| error.to_string())?;
             let named = event.named_tokens().count();
             if tokens.len() + named > MAX_UNDO_IDENTIFIERS || work >= MAX_UNDO_WORK {

@@ -11,6 +11,7 @@ mod leader;
 mod log_ring;
 pub mod peer_encryption;
 pub mod recovery;
+pub mod removal;
 mod status_log;
 pub mod timer;
 
@@ -34,6 +35,7 @@ pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
     tasks.spawn(peer_encryption::enforce(core.clone()));
     tasks.spawn(log_ring::enable(core.clone()));
     tasks.spawn(erasure::erase(core.clone()));
+    tasks.spawn(removal::run(core.clone()));
     tasks.spawn(maintenance::maintain(core.clone()));
     tasks.spawn(spool::replay::replay(core.clone()));
     tasks.spawn(flush::report_usage(core.clone()));

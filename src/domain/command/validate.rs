@@ -37,6 +37,8 @@ impl Body {
             }
             Self::ReportViolations(report) => report.validate(),
             Self::EraseEvidence(erase) => check_tokens(&erase.tokens),
+            Self::ErasePerson(erase) => erase.validate(),
+            Self::RemoveEvents(removal) => removal.validate(),
             Self::ChangeGates(change) => change.validate(),
             Self::ReadEvidence(read) => read.validate(),
             Self::RewrapEvidence(rewrap) => rewrap.validate(),

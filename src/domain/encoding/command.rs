@@ -22,7 +22,7 @@ one_of! {
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, BackfillLinks,
         DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, CleanUpUndone, ReadEvidence,
-        ChangeGates, ExportEvidenceKeys, AppendRows
+        ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents
     }
 }
 required!(Body = persisted::Body);

@@ -29,6 +29,7 @@ use crate::{
     member::{Member, RecordMembership, Restored},
     monitor::{ReportViolations, Sample, Violations},
     names::{Namespace, Principal, PurposeName, ServiceName},
+    person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally},
     purpose::Purpose,
     region::Region,
     token::SubjectToken,
@@ -65,7 +66,7 @@ one_of! {
         Created, Purpose, FeatureLevel, OptedIn, Settings, SchemaFloor, Proposed, Lifted, StampKey,
         JournalKey, Anomaly, AnomalySettings, Membership, Violations, ErasedEvidence, Linked,
         Unlinked,
-        Configured, Restored, EvidenceRead
+        Configured, Restored, EvidenceRead, Erasure, Removal
     } or None
 }
 
@@ -97,6 +98,14 @@ messages! {
     Sample = leaf::ViolationSample { token, opt_out; at = at_ms }
     ErasedEvidence = leaf::ErasedEvidence { tokens, revisions }
     EvidenceRead = leaf::EvidenceRead { tokens, revision, reason }
+    Erasure = v1::Erasure { is_first, counts }
+    EventCounts = v1::ErasedEventCounts { removed, kept }
+    Removal = leaf::Removal { revisions, tallies, completes; scanned_at = scanned_at_ms }
+    Tally = leaf::Tally {
+        revision, namespace, opt_outs, opt_ins, signal, channel, day, delay_ms, list, principal,
+        violated_id, violated;
+        imported_at = imported_at_ms
+    }
     Unlink = leaf::Unlink { namespace, tokens }
     UndoImport = leaf::UndoImport { namespace, import_id }
 }
@@ -148,6 +157,9 @@ messages! {
     }
     Withdraw = persisted::ChangeReference { request_id, change_id; kind = is_override }
     EraseEvidence = persisted::EraseEvidence { request_id, namespace, tokens }
+    ErasePerson = persisted::ErasePerson {
+        request_id, namespace, tokens, linked, related, children, scope_digest, counts
+    }
     ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
     RegisteredGate = persisted::RegisteredGate {
         id, principal, service, lease_ms, ending; since = since_ms

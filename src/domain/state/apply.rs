@@ -116,6 +116,8 @@ impl Apply<'_> {
             Body::StampKey(new) => self.replace_stamp_key(*new),
             Body::JournalKey(new) => self.replace_journal_key(*new),
             Body::EraseEvidence(erase) => self.erase_evidence(erase),
+            Body::ErasePerson(erase) => self.erase_person(erase),
+            Body::RemoveEvents(removal) => self.remove_events(removal),
             Body::ReadEvidence(read) => self.read_evidence(read),
             Body::ExportEvidenceKeys(_) => self.record_key_export(),
             Body::RewrapEvidence(rewrap) => Ok(self.rewrap_evidence(rewrap)),

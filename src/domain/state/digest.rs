@@ -135,6 +135,13 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
             let parts = parts(12).subject(&erase.namespace, &erase.tokens);
             (erase.request_id, parts)
         }
+        Body::ErasePerson(erase) => {
+            let parts = parts(23).subject(&erase.namespace, &erase.tokens);
+            (
+                erase.request_id,
+                parts.part([erase.linked, erase.related.is_empty()].map(u8::from)),
+            )
+        }
         Body::ReadEvidence(read) => {
             let parts = parts(14).subject(&read.namespace, &read.tokens);
             let parts = parts.part(read.revision.to_be_bytes());

@@ -28,6 +28,10 @@ impl State {
         match (event.kind, &event.detail) {
             (EventKind::OptOut | EventKind::OptIn | EventKind::Released, Detail::None)
             | (EventKind::Preferences, Detail::OptedIn(_)) => self.fold_preference(event)?,
+            (EventKind::OptOut, Detail::Erasure(erasure)) => self.fold_erasure(event, erasure)?,
+            (EventKind::EventsRemoved, Detail::Removal(removal)) => {
+                self.fold_removal(event, removal)?;
+            }
             (EventKind::Repeated, Detail::None) => self.fold_repeated(event)?,
             (EventKind::Region, Detail::None) => self.fold_region(event)?,
             (EventKind::Linked, Detail::Linked(persons)) => self.fold_linked(event, persons)?,

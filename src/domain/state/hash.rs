@@ -34,6 +34,7 @@ pub enum RowTag {
     /// Namespace settings that were added after the original row format.
     SettingsExtension = 16,
     Region = 17,
+    Erasure = 18,
 }
 
 impl RowTag {
@@ -75,6 +76,12 @@ impl Sum {
         }
     }
 
+    pub fn merge(&mut self, other: Self) {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(other.0.map(u64::to_le_bytes).as_flattened());
+        self.add(bytes);
+    }
+
     pub fn sub(&mut self, element: [u8; 32]) {
         let mut borrow = false;
         for (limb, other) in self.0.iter_mut().zip(limbs(element)) {
@@ -99,6 +106,7 @@ impl State {
     /// Computes the state hash.
     pub fn hash(&self) -> [u8; 32] {
         let mut sum = self.records.sum();
+        sum.merge(self.erasures.sum);
         self.hash_purposes(&mut sum);
         self.namespaces.hash(&mut sum);
         self.floors.hash(&mut sum);

@@ -61,8 +61,9 @@ pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    CheckPlan, DecisionQuery, LinkBackfill, OptOutOrigin, PeopleCounts, Preferences, Reason,
-    StoredPreference, Verdict, linkable_identifiers,
+    CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, LinkBackfill, OptOutOrigin,
+    PeopleCounts, Preferences, Reason, RemovalProgress, StoredPreference, Verdict,
+    linkable_identifiers,
 };
 pub use rewind::Rewind;
 pub use shares::SharedTable;
@@ -89,6 +90,7 @@ pub struct State {
     /// `None` if never configured.
     anomaly_settings: Option<AnomalySettings>,
     records: Records,
+    erasures: preferences::Erasures,
     /// Recent state hashes by revision, oldest first.
     hash_points: VecDeque<(Revision, [u8; 32])>,
     // The remaining fields change without events, so they are excluded from the state hash.

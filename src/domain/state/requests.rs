@@ -5,6 +5,7 @@ use refrain_proto::persisted::RememberedRequest;
 use super::State;
 use super::idempotency::{Entry, IdempotencyTable};
 use crate::{
+    Revision,
     encoding::{DecodeError, Stored},
     ids::{Millis, OpaqueKey, RequestId},
     limits,
@@ -67,6 +68,32 @@ impl State {
             self.opaque_keys.insert(key, id);
         }
         self.opaque_keys.evict_through(self.requests.floor());
+    }
+
+    /// Discards the digests and replies of the requests whose events are at the sorted `revisions`.
+    /// The IDs stay, so that a retry is rejected instead of applied again.
+    pub fn forget_replies(&mut self, revisions: &[Revision]) {
+        let is_removed = |reply: &CachedReply| {
+            let revision = match reply.outcome() {
+                CommandOutcome::Preference(recorded)
+                | CommandOutcome::OptOuts { recorded, .. }
+                | CommandOutcome::Signal { recorded, .. } => recorded.revision,
+                CommandOutcome::Registry {
+                    event_id: Some(_),
+                    revision,
+                    ..
+                } => revision,
+                _ => return false,
+            };
+            revisions.binary_search(&revision).is_ok()
+        };
+        let removed = self.requests.iter().filter(|(_, reply)| is_removed(reply));
+        for id in removed.map(|(id, _)| id).collect::<Vec<_>>() {
+            self.requests.insert(
+                id,
+                CachedReply::new([0; 16], &CommandOutcome::Done { revision: 0 }),
+            );
+        }
     }
 
     pub fn request_rows(&self) -> impl Iterator<Item = RememberedRequest> {

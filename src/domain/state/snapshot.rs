@@ -82,7 +82,8 @@ impl State {
             .chain(self.records.repeat_sections())
             .chain(self.records.link_sections())
             .chain(self.records.link_import_sections())
-            .chain(self.records.region_sections());
+            .chain(self.records.region_sections())
+            .chain(self.erasures.sections());
         let requests = batches(self.request_rows(), Message::encoded_len);
         let imports = batches(self.imports.rows(), Message::encoded_len);
 
@@ -171,6 +172,10 @@ impl State {
             gate_lease_ms: self.gates.lease_ms,
             last_opt_in_ms: self.pending_repeats.last_opt_in.0,
             deferred_repeats: self.pending_repeats.rows(),
+            erasures: self.removal_progress().erasures,
+            completed_erasures: self.removal_progress().completed,
+            erasures_pending_since_ms: self.removal_progress().pending_since.0,
+            erasures_completed_at: self.removal_progress().completed_at,
         }
     }
 
@@ -261,6 +266,7 @@ impl State {
                 self.restore_links(&section.links)?;
                 self.restore_link_imports(&section.named_links)?;
                 self.restore_regions(&section.regions)?;
+                self.erasures.restore(&section)?;
                 Arc::make_mut(&mut self.monitor).restore(section, &self.registry)
             }
             Section::End(end) if end == self.end() => Ok(()),
@@ -306,6 +312,7 @@ impl State {
         Arc::make_mut(&mut self.namespaces).restore_types(&header.linked_types)?;
         self.gates.restore(header)?;
         self.pending_repeats.restore(header)?;
+        self.erasures.restore_progress(header);
         for point in &header.hash_points {
             let hash = Stored::load(&point.hash)?;
             self.hash_points.push_back((point.revision, hash));

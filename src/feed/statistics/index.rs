@@ -1,17 +1,21 @@
 //! Daily aggregates of the journal.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
 use refrain_domain::{
     Change, Channel, Detail, Event, EventId, EventKind, ListName, Millis, Namespace, OverrideTerms,
-    Principal, PurposeName, RequestId, Revision, ServiceName, Signal, ViolationKind,
+    Principal, PurposeName, Removal, RequestId, Revision, ServiceName, Signal, Tally,
+    ViolationKind,
 };
+
+use serde::{Deserialize, Serialize};
 
 use super::{
     DAY_MS,
+    mentions::Mentions,
     trace::{IdRanges, overlaps},
 };
 use crate::limits;
@@ -65,6 +69,7 @@ pub struct Day {
     pub violations: HashMap<(Arc<Scope>, ServiceName, ViolationKind), (u64, Millis)>,
     /// The imports that were undone on this day.
     pub undone: Vec<RequestId>,
+    pub erasures: HashMap<Arc<Scope>, u64>,
 }
 
 impl Day {
@@ -74,15 +79,23 @@ impl Day {
             + self.imports.len()
             + self.violations.len()
             + self.undone.len()
+            + self.erasures.len()
     }
+}
+
+/// The display text of an override. The terms are empty if the proposal event was not found.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct OverrideDescription {
+    pub services: Vec<String>,
+    pub one_person: bool,
+    pub reason: String,
+    pub proposed_by: String,
+    pub approved_by: String,
 }
 
 pub struct ApprovedOverride {
     pub scope: Arc<Scope>,
-    /// `None` if the proposal event was not found.
-    pub terms: Option<OverrideTerms>,
-    pub proposed_by: Option<Principal>,
-    pub approved_by: Principal,
+    pub description: OverrideDescription,
     pub began_at: Millis,
     pub ends_at: Millis,
     pub checks_allowed: Option<u64>,
@@ -97,6 +110,9 @@ pub struct Index {
     pub first_day: u64,
     pub overrides: BTreeMap<EventId, ApprovedOverride>,
     pub id_ranges: IdRanges,
+    pub mentions: Mentions,
+    /// The revisions that had been removed when they were read, until their tallies follow.
+    pub skipped: BTreeSet<Revision>,
     scopes: HashSet<Arc<Scope>>,
     /// The number of entries in `days`, plus the number of purposes in `scopes`.
     entries: usize,
@@ -111,6 +127,8 @@ impl Default for Index {
             first_day: 0,
             overrides: BTreeMap::new(),
             id_ranges: IdRanges::default(),
+            mentions: Mentions::default(),
+            skipped: BTreeSet::new(),
             scopes: HashSet::new(),
             entries: 0,
             max_entries: limits::MAX_STATISTICS_ENTRIES,
@@ -137,18 +155,67 @@ fn is_original(event: &Event) -> bool {
     is_request && !is_copy && event.principal != Principal::cluster()
 }
 
-/// Returns the time that determines the day on which a request counts.
-fn requested_at(event: &Event) -> Millis {
+/// Returns an event's contribution to the request counts, or `None` if it is not a request.
+fn tally(event: &Event) -> Option<Tally> {
+    let is_preference = matches!(
+        event.kind,
+        EventKind::OptOut | EventKind::OptIn | EventKind::Preferences
+    );
+    let is_request = is_preference && !event.is_erasure() && is_original(event);
+    let namespace = event
+        .namespace
+        .as_ref()
+        .filter(|name| is_request && !name.is_probe())?;
+    let (changes, is_row) = (event.changes(), event.signal == Signal::Import);
+    let purposes = |wanted: Change| {
+        let matching = changes.iter().filter(|(_, change)| *change == wanted);
+        matching.map(|(purpose, _)| (*purpose).clone()).collect()
+    };
     // The date in an imported row can be years before the import.
-    let stated = (event.expressed_at).filter(|_| event.signal != Signal::Import);
-    stated.map_or(event.received_at, |at| at.min(event.received_at))
+    let stated = event.expressed_at.filter(|_| !is_row);
+    let requested_at = stated.map_or(event.received_at, |at| at.min(event.received_at));
+    Some(Tally {
+        revision: event.revision,
+        namespace: namespace.clone(),
+        opt_outs: purposes(Change::OptOut),
+        opt_ins: purposes(Change::OptIn),
+        signal: event.signal,
+        channel: event.channel,
+        day: day_of(requested_at),
+        delay_ms: event.received_at.0 - requested_at.0,
+        list: event.list.clone().filter(|_| is_row),
+        principal: is_row.then(|| event.principal.clone()),
+        imported_at: if is_row { event.received_at } else { Millis(0) },
+        violated_id: None,
+        violated: Vec::new(),
+    })
+}
+
+pub fn text(value: Option<&impl ToString>) -> String {
+    value.map(ToString::to_string).unwrap_or_default()
+}
+
+pub fn texts(values: &[impl ToString]) -> Vec<String> {
+    values.iter().map(ToString::to_string).collect()
+}
+
+fn day_of(at: Millis) -> u64 {
+    at.0 / DAY_MS
 }
 
 impl Index {
     /// Counts the next event. `terms` are the terms of the override that the event starts, if any.
-    pub fn add(&mut self, event: &Event, terms: Option<OverrideTerms>) {
+    pub fn add(&mut self, event: &Event, terms: Option<&OverrideTerms>) {
+        self.skip_to(event.revision);
         self.revision = event.revision;
         self.id_ranges.add(event);
+        self.mentions.add(event);
+        if let Detail::Removal(removal) = &event.detail {
+            self.add_removal(removal);
+        }
+        if let Some(request) = tally(event) {
+            self.add_request(&request);
+        }
         if event.kind == EventKind::Restored {
             for active in self.overrides.values_mut() {
                 active.ends_at = active.ends_at.min(event.received_at);
@@ -159,14 +226,15 @@ impl Index {
             return;
         };
         match (event.kind, &event.detail) {
-            (EventKind::OptOut | EventKind::OptIn | EventKind::Preferences, _)
-                if is_original(event) =>
-            {
-                self.add_request(event, namespace);
+            (_, Detail::Erasure(erasure)) if erasure.is_first => {
+                let scope = self.scope(namespace, event.purposes.clone());
+                self.update(day_of(event.received_at), |day| {
+                    *day.erasures.entry(scope).or_default() += 1;
+                });
             }
             (EventKind::Violation, Detail::Violations(found)) => {
                 let scope = self.scope(namespace, vec![found.purpose.clone()]);
-                self.update(event.received_at, |day| {
+                self.update(day_of(event.received_at), |day| {
                     let key = (scope, found.service.clone(), found.kind);
                     let (count, last_at) = day.violations.entry(key).or_default();
                     *count = count.saturating_add(found.count);
@@ -175,52 +243,57 @@ impl Index {
             }
             (EventKind::ImportUndone, _) => {
                 let import = event.list.as_ref().and_then(|list| list.import_id);
-                self.update(event.received_at, |day| day.undone.extend(import));
+                self.update(day_of(event.received_at), |day| day.undone.extend(import));
             }
             (EventKind::OverrideBegan, _) => {
                 let approved = ApprovedOverride {
                     scope: self.scope(namespace, event.purposes.clone()),
-                    ends_at: terms.as_ref().map_or(Millis::MAX, |terms| terms.expires_at),
-                    terms,
-                    proposed_by: event.proposed_by.clone(),
-                    approved_by: event.principal.clone(),
+                    ends_at: terms.map_or(Millis::MAX, |terms| terms.expires_at),
+                    description: OverrideDescription {
+                        services: terms.map_or_else(Vec::new, |terms| texts(&terms.services)),
+                        one_person: terms.is_some_and(|terms| terms.subject.is_some()),
+                        reason: text(terms.map(|terms| &terms.reason)),
+                        proposed_by: text(event.proposed_by.as_ref()),
+                        approved_by: event.principal.to_string(),
+                    },
                     began_at: event.received_at,
                     checks_allowed: None,
                 };
                 (self.overrides).insert(event.change_id.unwrap_or(event.id), approved);
-                self.update(event.received_at, |_| {});
+                self.update(day_of(event.received_at), |_| {});
             }
             _ => {}
         }
         self.evict();
     }
 
-    fn add_request(&mut self, event: &Event, namespace: &Namespace) {
-        let (received_at, requested_at) = (event.received_at, requested_at(event));
-        let changes = event.changes();
-        for same in changes.chunk_by(|one, other| one.1 == other.1) {
-            let purposes = same.iter().map(|(purpose, _)| (*purpose).clone());
-            let (scope, change) = (self.scope(namespace, purposes.collect()), same[0].1);
-            let delay = match change {
-                Change::OptOut => received_at.0 - requested_at.0,
-                Change::OptIn => 0,
-            };
-            self.update(requested_at, |day| {
-                if event.signal == Signal::Import {
-                    let list = event.list.as_ref();
+    fn add_request(&mut self, request: &Tally) {
+        let changes = [
+            (Change::OptOut, &request.opt_outs, request.delay_ms),
+            (Change::OptIn, &request.opt_ins, 0),
+        ];
+        for (change, purposes, delay) in changes
+            .into_iter()
+            .filter(|(_, purposes, _)| !purposes.is_empty())
+        {
+            let scope = self.scope(&request.namespace, purposes.clone());
+            self.update(request.day, |day| {
+                if let Some(principal) = &request.principal {
+                    let list = request.list.as_ref();
                     let import = (
                         list.map(|list| list.name.clone()),
                         list.and_then(|list| list.import_id),
-                        event.principal.clone(),
+                        principal.clone(),
                     );
                     let rows = day.imports.entry((Arc::clone(&scope), import));
-                    rows.or_insert((0, received_at)).0 += 1;
+                    let (rows, first_at) = rows.or_insert((0, request.imported_at));
+                    (*rows, *first_at) = (*rows + 1, request.imported_at.min(*first_at));
                 }
                 let key = RequestKey {
                     scope,
                     change,
-                    signal: event.signal,
-                    channel: event.channel,
+                    signal: request.signal,
+                    channel: request.channel,
                     delay: round_delay(delay),
                 };
                 let tally = day.requests.entry(key).or_default();
@@ -230,48 +303,90 @@ impl Index {
         }
     }
 
+    /// Counts the removed requests that this index has skipped.
+    fn add_removal(&mut self, removal: &Removal) {
+        for request in &removal.tallies {
+            if self.skipped.contains(&request.revision) {
+                self.add_request(request);
+            }
+            self.add_violated(request);
+        }
+        for revision in &removal.revisions {
+            self.skipped.remove(revision);
+        }
+        self.mentions.remove(&removal.revisions);
+    }
+
+    /// Moves past the removed events before revision `next`.
+    pub fn skip_to(&mut self, next: Revision) {
+        self.skipped.extend(self.revision + 1..next);
+        self.revision = next - 1;
+    }
+
+    /// Returns the contribution of a request, including the violations that are known so far.
+    pub fn tally_with_violations(&self, event: &Event) -> Option<Tally> {
+        let mut request = tally(event)?;
+        let day = self.days.get(&request.day);
+        if let Some(known) = day.and_then(|day| day.violated.get(&event.id)) {
+            (request.violated_id, request.violated) =
+                (Some(event.id), known.scope.purposes.clone());
+        }
+        Some(request)
+    }
+
     /// Records that a service processed data for `purpose` despite the opt-out in `event`. Does
     /// nothing unless the event was counted as a request.
     pub fn mark_violated(&mut self, event: &Event, purpose: &PurposeName) {
-        let changes = event.changes().into_iter();
-        let requested = changes.filter(|(_, change)| *change == Change::OptOut);
-        let requested: Vec<_> = requested.map(|(name, _)| name).collect();
-        let is_request =
-            is_original(event) && event.signal != Signal::Import && !requested.is_empty();
-        let Some(namespace) = event.namespace.as_ref().filter(|_| is_request) else {
+        let is_violable =
+            |request: &Tally| request.signal != Signal::Import && !request.opt_outs.is_empty();
+        let Some(mut request) = tally(event).filter(is_violable) else {
             return;
         };
-        let related = requested.iter().filter(|name| overlaps(name, purpose));
+        let related = request
+            .opt_outs
+            .iter()
+            .filter(|name| overlaps(name, purpose));
         let narrower = related.map(|name| {
             if purpose.is_within(name) {
                 purpose
             } else {
-                *name
+                name
             }
         });
-        let mut purposes: Vec<_> = narrower.cloned().collect();
+        request.violated = narrower.cloned().collect();
         // The purpose was renamed, or is denied through `also_denied_by`.
-        if purposes.is_empty() {
-            purposes.extend(requested.into_iter().cloned());
+        if request.violated.is_empty() {
+            request.violated.clone_from(&request.opt_outs);
         }
-        let at = requested_at(event);
-        let day = self.days.get(&(at.0 / DAY_MS));
-        if let Some(known) = day.and_then(|day| day.violated.get(&event.id)) {
+        request.violated_id = Some(event.id);
+        self.add_violated(&request);
+    }
+
+    fn add_violated(&mut self, request: &Tally) {
+        let Some(id) = request.violated_id else {
+            return;
+        };
+        let mut purposes = request.violated.clone();
+        if let Some(known) = self
+            .days
+            .get(&request.day)
+            .and_then(|day| day.violated.get(&id))
+        {
             purposes.extend_from_slice(&known.scope.purposes);
         }
         purposes.sort_unstable();
         purposes.dedup();
-        let request = ViolatedRequest {
-            scope: self.scope(namespace, purposes),
-            signal: event.signal,
-            channel: event.channel,
+        let violated = ViolatedRequest {
+            scope: self.scope(&request.namespace, purposes),
+            signal: request.signal,
+            channel: request.channel,
         };
-        self.update(at, |day| drop(day.violated.insert(event.id, request)));
+        self.update(request.day, |day| drop(day.violated.insert(id, violated)));
     }
 
     /// Records that the request behind a violated opt-out is unknown.
     pub fn mark_untraced(&mut self, opt_out: EventId) {
-        self.update(opt_out.timestamp(), |day| day.has_untraced = true);
+        self.update(day_of(opt_out.timestamp()), |day| day.has_untraced = true);
     }
 
     fn end_override(&mut self, event: &Event) {
@@ -290,7 +405,11 @@ impl Index {
     }
 
     /// Returns the shared instance of a scope.
-    fn scope(&mut self, namespace: &Namespace, mut purposes: Vec<PurposeName>) -> Arc<Scope> {
+    pub(super) fn scope(
+        &mut self,
+        namespace: &Namespace,
+        mut purposes: Vec<PurposeName>,
+    ) -> Arc<Scope> {
         purposes.sort_unstable();
         let scope = Scope {
             namespace: namespace.clone(),
@@ -305,9 +424,8 @@ impl Index {
         shared
     }
 
-    /// Updates the day that contains `at`, unless that day has been discarded.
-    fn update(&mut self, at: Millis, update: impl FnOnce(&mut Day)) {
-        let number = at.0 / DAY_MS;
+    /// Updates a day, unless it has been discarded.
+    pub(super) fn update(&mut self, number: u64, update: impl FnOnce(&mut Day)) {
         if number >= self.first_day {
             let day = self.days.entry(number).or_default();
             let before = day.len();

@@ -11,7 +11,7 @@ use refrain_proto::v1;
 
 use super::{
     DAY_MS, StatisticsQuery,
-    index::{Day, Index, RequestKey, RequestTally, Scope},
+    index::{Day, Index, RequestKey, RequestTally, Scope, text, texts},
 };
 use crate::limits::MAX_STATISTICS_ROWS;
 
@@ -98,14 +98,6 @@ impl Matcher<'_> {
     }
 }
 
-fn text(value: Option<&impl ToString>) -> String {
-    value.map(ToString::to_string).unwrap_or_default()
-}
-
-fn texts(values: &[impl ToString]) -> Vec<String> {
-    values.iter().map(ToString::to_string).collect()
-}
-
 fn named(name: &impl ToString, group: &Group) -> v1::NamedCounts {
     v1::NamedCounts {
         name: name.to_string(),
@@ -144,6 +136,7 @@ impl Index {
             imports: self.imports(&days, matcher),
             overrides: self.overrides(since, until, matcher),
             violations: violations(&days, matcher),
+            erasures: erasures(&days, matcher),
             ..requests(&days, matcher)
         };
         let were_cut = [
@@ -197,16 +190,16 @@ impl Index {
         overrides.sort_by_key(|(_, entry)| Reverse(entry.began_at));
         let overrides = overrides.into_iter().take(MAX_STATISTICS_ROWS + 1);
         let summaries = overrides.map(|(id, entry)| {
-            let terms = entry.terms.as_ref();
+            let description = entry.description.clone();
             v1::OverrideSummary {
                 override_id: id.to_string(),
                 namespace: entry.scope.namespace.to_string(),
                 purposes: texts(&entry.scope.purposes),
-                services: terms.map_or_else(Vec::new, |terms| texts(&terms.services)),
-                one_person: terms.is_some_and(|terms| terms.subject.is_some()),
-                reason: text(terms.map(|terms| &terms.reason)),
-                proposed_by: text(entry.proposed_by.as_ref()),
-                approved_by: entry.approved_by.to_string(),
+                services: description.services,
+                one_person: description.one_person,
+                reason: description.reason,
+                proposed_by: description.proposed_by,
+                approved_by: description.approved_by,
                 began_at: Some(entry.began_at.timestamp()),
                 ends_at: (entry.ends_at < Millis::MAX).then(|| entry.ends_at.timestamp()),
                 checks_allowed: entry.checks_allowed,
@@ -277,6 +270,14 @@ fn requests(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> v1::GetStatisti
         sources: sources.collect(),
         ..v1::GetStatisticsResponse::default()
     }
+}
+
+fn erasures(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> u64 {
+    let counts = days.iter().flat_map(|(_, day)| &day.erasures);
+    counts
+        .filter(|(scope, _)| matcher.get(scope).is_some())
+        .map(|(_, count)| count)
+        .sum()
 }
 
 fn violations(days: &[(&u64, &Day)], matcher: &mut Matcher<'_>) -> Vec<v1::ViolationSummary> {

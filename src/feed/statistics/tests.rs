@@ -1,7 +1,19 @@
-use refrain_domain::{Body, Change, Event, EventKind, Millis, SetPreference, Signal, fixtures::*};
-use refrain_proto::v1::GetStatisticsResponse;
+use std::sync::Arc;
 
-use super::{DAY_MS, Index, StatisticsQuery};
+use refrain_domain::{
+    Body, Change, ChangeKind, Event, EventKind, ListName, ListRef, Millis, ProposedChange,
+    SetPreference, Signal, fixtures::*,
+};
+use refrain_proto::v1::GetStatisticsResponse;
+use refrain_storage::{
+    journal::{Journal, JournalFrontier},
+    memory::MemoryFiles,
+};
+use tokio::{sync::watch, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{DAY_MS, Index, Statistics, StatisticsQuery, load};
+use crate::{Feed, limits::STATISTICS_SAVE_INTERVAL};
 
 fn summarize(harness: &StateHarness, mut index: Index, events: &[Event]) -> GetStatisticsResponse {
     for event in events {
@@ -72,4 +84,93 @@ fn full_index_discards_the_oldest_days_and_says_so() {
     assert!(partial.truncated && (10..20).contains(&partial.days.len()));
     assert!(complete.days.ends_with(&partial.days));
     assert_eq!(partial.since, partial.days[0].day);
+}
+
+#[test]
+fn saved_index_gives_the_same_statistics() {
+    let mut harness = StateHarness::new();
+    harness
+        .opt_out_and_in(&[1], &["sale"], &["analytics"])
+        .unwrap();
+    let request = harness.events.last().unwrap().clone();
+    harness
+        .send(Body::ReportViolations(violation_report(1, 1)))
+        .unwrap();
+    let proposed = harness.propose(
+        "ann",
+        ProposedChange::Override(terms(harness.now, 5, &["sale"])),
+    );
+    harness
+        .approve("bob", registry_event_id(&proposed), ChangeKind::Override)
+        .unwrap();
+    harness.erase(&[2]).unwrap();
+    let list = ListRef {
+        name: ListName::unnamed(),
+        import_id: Some(harness.next_request_id()),
+        number: 1,
+    };
+    let revision = harness.state.revision() + 2;
+    harness.events.push(Event {
+        revision,
+        signal: Signal::Import,
+        list: Some(list),
+        ..request.clone()
+    });
+    let mut index = Index::default();
+    harness
+        .events
+        .iter()
+        .for_each(|event| index.add(event, None));
+    index.mark_violated(&request, &name("sale"));
+    let (loaded, hash) = Index::decode(&index.encode([7; 32]).unwrap()).unwrap();
+    assert_eq!(
+        (hash, &loaded.skipped, &loaded.mentions.0),
+        ([7; 32], &index.skipped, &index.mentions.0)
+    );
+    let statistics = summarize(&harness, index, &[]);
+    let lengths = [
+        statistics.imports.len(),
+        statistics.overrides.len(),
+        statistics.violations.len(),
+    ];
+    assert_eq!(
+        (
+            lengths,
+            statistics.erasures,
+            statistics.total.unwrap().violated
+        ),
+        ([1; 3], 1, 1)
+    );
+    assert_eq!(summarize(&harness, loaded, &[]), statistics);
+}
+
+#[tokio::test(start_paused = true)]
+async fn saved_index_is_used_only_with_its_own_journal() {
+    let journal_of = |person| {
+        let (mut harness, files) = (StateHarness::new(), Arc::new(MemoryFiles::new()));
+        harness.opt_out(&[person], &["sale"]).unwrap();
+        let journal = Journal::open(files.clone(), &JournalFrontier::default()).unwrap();
+        for event in &harness.events {
+            journal.append(&event.encode(), None).unwrap();
+        }
+        (Arc::new(journal), files)
+    };
+    let (journal, files) = journal_of(1);
+    let feed = Feed::new(
+        journal.clone(),
+        watch::channel(0).1,
+        CancellationToken::new(),
+    );
+    let task = timeout(
+        2 * STATISTICS_SAVE_INTERVAL,
+        feed.maintain_statistics(files.clone()),
+    );
+    task.await.unwrap_err();
+    for (journal, revision) in [(journal, 2), (journal_of(2).0, 0)] {
+        let mut statistics = Statistics {
+            loaded: load(&*files),
+            ..Statistics::default()
+        };
+        assert_eq!(statistics.index(&journal).unwrap().revision, revision);
+    }
 }

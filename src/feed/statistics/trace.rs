@@ -10,7 +10,7 @@ use refrain_domain::{Change, Event, EventId, Millis, PurposeName, Revision, Toke
 use refrain_storage::journal::Journal;
 
 use crate::{
-    FeedError, events,
+    Batch, FeedError, event, events,
     limits::{MAX_TRACE_CACHE_EVENTS, MAX_TRACE_READS},
 };
 
@@ -20,18 +20,17 @@ const BLOCK_EVENTS: u64 = 256;
 /// The earliest and the latest timestamp in the event IDs of each block. The timestamps are not
 /// sorted, because they come from the leaders' clocks.
 #[derive(Default)]
-pub struct IdRanges(Vec<(Millis, Millis)>);
+pub struct IdRanges(pub Vec<(Millis, Millis)>);
 
 impl IdRanges {
-    /// Adds the next event.
+    /// Adds the next event. A block whose events were all removed has an empty range.
     pub fn add(&mut self, event: &Event) {
-        let at = event.id.timestamp();
-        match self.0.last_mut() {
-            Some((first, last)) if event.revision % BLOCK_EVENTS != 1 => {
-                (*first, *last) = (at.min(*first), at.max(*last));
-            }
-            _ => self.0.push((at, at)),
+        let block = usize::try_from((event.revision - 1) / BLOCK_EVENTS).unwrap_or(usize::MAX);
+        if self.0.len() <= block {
+            self.0.resize(block + 1, (Millis::MAX, Millis(0)));
         }
+        let (at, (first, last)) = (event.id.timestamp(), &mut self.0[block]);
+        (*first, *last) = (at.min(*first), at.max(*last));
     }
 
     /// Returns the first revision of each block that may contain the event.
@@ -54,6 +53,8 @@ pub struct Trace<'a> {
     pub revisions: &'a mut RevisionCache,
     /// The revision of the violation event.
     pub until: Revision,
+    /// Whether tallies of removed requests follow, which say whether those requests were violated.
+    pub expects_tallies: bool,
     /// The number of journal reads so far.
     pub reads: usize,
 }
@@ -73,7 +74,7 @@ impl Trace<'_> {
         purpose: &PurposeName,
     ) -> Result<Option<Vec<Event>>, FeedError> {
         let Some(newest) = self.find(opt_out)? else {
-            return Ok(None);
+            return Ok(self.expects_tallies.then(Vec::new));
         };
         // The opt-out may be stored under another of the person's tokens.
         let mut tokens = newest.tokens.iter().map(|entry| entry.subject.token);
@@ -84,12 +85,12 @@ impl Trace<'_> {
             entry.map_or(0, |entry| entry.previous)
         };
         let mut revision = previous(&newest);
-        let Some(original) = self.original(newest)? else {
+        let mut requests = Vec::from_iter(self.original(newest)?);
+        if requests.is_empty() && !self.expects_tallies {
             return Ok(None);
-        };
-        let mut requests = vec![original];
+        }
         while revision > 0
-            && let Some(event) = self.read(revision, revision)?.pop()
+            && let Some(event) = self.read(revision)?
         {
             revision = previous(&event);
             let changes = event.changes();
@@ -126,17 +127,21 @@ impl Trace<'_> {
 
     fn find(&mut self, id: EventId) -> Result<Option<Event>, FeedError> {
         if let Some(&revision) = self.revisions.get(&id) {
-            return Ok(self.read(revision, revision)?.pop());
+            return self.read(revision);
         }
         let ranges = self.ranges;
         for mut next in ranges.candidates(id) {
             let last = self.until.min(next + BLOCK_EVENTS - 1);
             while next <= last {
-                let events = self.read(next, last)?;
-                if events.is_empty() {
+                if self.is_exhausted() {
                     return Ok(None);
                 }
-                next += events.len() as u64;
+                self.reads += 1;
+                let Batch {
+                    events,
+                    next: following,
+                } = events(self.journal, next, last)?;
+                next = following;
                 if self.revisions.len() >= MAX_TRACE_CACHE_EVENTS {
                     self.revisions.clear();
                 }
@@ -151,12 +156,12 @@ impl Trace<'_> {
         Ok(None)
     }
 
-    /// Reads events, or returns none once the limit on reads is reached.
-    fn read(&mut self, from: Revision, to: Revision) -> Result<Vec<Event>, FeedError> {
+    /// Reads an event. Returns `None` if it was removed or the limit on reads is reached.
+    fn read(&mut self, revision: Revision) -> Result<Option<Event>, FeedError> {
         if self.is_exhausted() {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         self.reads += 1;
-        events(self.journal, from, to)
+        event(self.journal, revision)
     }
 }

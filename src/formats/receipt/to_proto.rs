@@ -102,6 +102,17 @@ pub fn event(event: Event) -> v1::Event {
             message.linked = persons.iter().map(|person| linked(person)).collect();
         }
         Detail::Unlinked(tokens) => message.linked = vec![linked(&tokens)],
+        Detail::Erasure(erasure) => {
+            let counts = erasure.counts.map(|counts| v1::ErasedEventCounts {
+                removed: counts.removed,
+                kept: counts.kept,
+            });
+            message.erasure = Some(v1::Erasure {
+                is_first: erasure.is_first,
+                counts,
+            });
+        }
+        Detail::Removal(removal) => message.removed_events = Some(removal.revisions.len() as u64),
         // These details have no field in the API message and appear only in the journal leaf.
         Detail::None
         | Detail::Purpose(_)

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use refrain_base::Revision;
-use refrain_proof::merkle::{leaf_hash, perfect_root};
+use refrain_proof::{merkle::perfect_root, tiles::entry_hash};
 
 use super::{
     Journal, JournalError, MAX_LEAF,
@@ -29,7 +29,7 @@ impl Journal {
                 leaf.len()
             )));
         }
-        let hash = leaf_hash(leaf);
+        let hash = entry_hash(leaf);
         let event = Entry {
             leaf: Bytes::copy_from_slice(leaf),
             evidence: evidence.map(Bytes::copy_from_slice),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use bytes::{Buf, BufMut, Bytes};
 use refrain_proof::{
-    merkle::{Hash, leaf_hash, perfect_root},
+    merkle::{Hash, perfect_root},
     tiles,
 };
 use sha2::{Digest, Sha256};
@@ -14,6 +14,7 @@ use super::{
     checksums::{self, Checksums},
     error::JournalError,
     frontier::Entry,
+    mask::Mask,
     path,
 };
 use crate::{envelope::Envelope, files::Files};
@@ -136,7 +137,12 @@ pub(super) fn leaves(entries: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// Returns the hash of each leaf in an encoded full bundle.
 pub(super) fn leaf_hashes(entries: &[u8]) -> Option<Vec<Hash>> {
-    Some(leaves(entries)?.into_iter().map(leaf_hash).collect())
+    Some(
+        leaves(entries)?
+            .into_iter()
+            .map(tiles::entry_hash)
+            .collect(),
+    )
 }
 
 /// Encodes the evidence of a bundle's events in an envelope. Each item consists of the event's
@@ -168,7 +174,7 @@ pub(super) fn evidence_is_intact(evidence: &[u8]) -> bool {
 }
 
 /// Reads a required file. A missing file is reported as damage.
-fn read(files: &dyn Files, path: PathBuf) -> Result<Bytes, JournalError> {
+pub(super) fn read(files: &dyn Files, path: PathBuf) -> Result<Bytes, JournalError> {
     match files.read(&path)? {
         Some(bytes) => Ok(bytes.into()),
         None => Err(JournalError::damaged(path, "the file is missing")),
@@ -181,10 +187,16 @@ pub(super) struct BundleDigests {
     pub(super) root: Hash,
     /// The digest of the bundle's evidence, or `None` if it has no evidence.
     pub(super) evidence: Option<Hash>,
+    /// The leaves that may have been replaced by markers.
+    pub(super) removed: Mask,
 }
 
 impl BundleDigests {
-    fn hashes_of(&self, number: u64, entries: &[u8]) -> Result<Vec<Hash>, JournalError> {
+    pub(super) fn hashes_of(&self, number: u64, entries: &[u8]) -> Result<Vec<Hash>, JournalError> {
+        if leaves(entries).is_some_and(|leaves| !self.removed.covers(leaves)) {
+            let reason = "an event was removed without authorization";
+            return Err(JournalError::damaged(path::entries(number), reason));
+        }
         self.verify_hashes(path::entries(number), leaf_hashes(entries))
     }
 

@@ -2,7 +2,8 @@
 //! written or verified, because computing a CRC is much cheaper than hashing every event.
 //!
 //! The file is only a cache. A bundle without a matching checksum is verified against the Merkle
-//! root, so the file may be missing, damaged or outdated. Reads always use the Merkle root.
+//! root, so the file may be missing, damaged or outdated. Events that are read are always
+//! verified against the Merkle root.
 
 use std::path::Path;
 

@@ -5,14 +5,26 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use refrain_base::Revision;
-use refrain_proof::merkle::{Hash, empty_root, leaf_hash};
+use refrain_proof::{
+    merkle::{Hash, empty_root},
+    tiles::entry_hash,
+};
 
-use super::tree::{Tree, WIDTH, as_index};
+use super::{
+    mask::Removals,
+    tree::{Tree, WIDTH, as_index},
+};
 use crate::envelope::Envelope;
 
 const ENVELOPE: Envelope = Envelope {
     kind: b"RFJE\0\0",
     format: 1,
+};
+
+/// The format of a frontier with removals.
+const REMOVALS_ENVELOPE: Envelope = Envelope {
+    format: 2,
+    ..ENVELOPE
 };
 
 /// A stored event: the Merkle leaf and its encrypted evidence, if any.
@@ -34,6 +46,7 @@ pub struct JournalFrontier {
     /// Evidence digests by bundle number. Bundles without evidence have no entry.
     pub(super) evidence: BTreeMap<u64, Hash>,
     pub(super) partial: Vec<Entry>,
+    pub(super) removals: Removals,
 }
 
 impl Default for JournalFrontier {
@@ -43,6 +56,7 @@ impl Default for JournalFrontier {
             bundle_roots: Vec::new(),
             evidence: BTreeMap::new(),
             partial: Vec::new(),
+            removals: Removals::default(),
         }
     }
 }
@@ -61,7 +75,7 @@ impl JournalFrontier {
     /// Returns the leaf hashes of the partial bundle.
     pub(super) fn tail(&self) -> Vec<Hash> {
         let leaves = self.partial.iter().map(|entry| &entry.leaf);
-        leaves.map(|leaf| leaf_hash(leaf)).collect()
+        leaves.map(|leaf| entry_hash(leaf)).collect()
     }
 
     /// Encodes the frontier deterministically. The caller must split the result into chunks to
@@ -73,6 +87,7 @@ impl JournalFrontier {
     /// - the number of evidence digests (u64), then a bundle number (u64) and a digest for each
     /// - for each event in the partial bundle: the leaf's length (u16), the leaf, and an evidence
     ///   flag (u8); if the flag is 1, the length (u32) and bytes of the evidence follow
+    /// - in format 2, the leaves whose removal is authorized
     pub fn encode(&self) -> Vec<u8> {
         let mut contents = Vec::new();
         contents.put_u64(self.size());
@@ -92,14 +107,21 @@ impl JournalFrontier {
                 contents.put_slice(evidence);
             }
         }
-        ENVELOPE.wrap(&contents)
+        if self.removals.is_empty() {
+            return ENVELOPE.wrap(&contents);
+        }
+        self.removals.encode(&mut contents);
+        REMOVALS_ENVELOPE.wrap(&contents)
     }
 
     /// Decodes a frontier and verifies it against its Merkle root. The caller should prefix any
     /// error message with the name of the source file.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let mut contents = ENVELOPE.unwrap(bytes).map_err(|error| error.to_string())?;
-        let frontier = take_frontier(&mut contents)
+        let with_removals = REMOVALS_ENVELOPE.unwrap(bytes);
+        let has_removals = with_removals.is_ok();
+        let contents = with_removals.or_else(|_| ENVELOPE.unwrap(bytes));
+        let mut contents = contents.map_err(|error| error.to_string())?;
+        let frontier = take_frontier(&mut contents, has_removals)
             .ok_or("the journal's Merkle frontier is truncated or malformed")?;
         if contents.has_remaining() {
             return Err("unexpected trailing bytes after the journal's Merkle frontier".to_owned());
@@ -116,7 +138,7 @@ impl JournalFrontier {
 
 /// Parses a frontier from the start of `input`. Lengths are checked against the remaining input
 /// before allocating.
-fn take_frontier(input: &mut &[u8]) -> Option<JournalFrontier> {
+fn take_frontier(input: &mut &[u8], has_removals: bool) -> Option<JournalFrontier> {
     let size = input.try_get_u64().ok()?;
     let root = take_hash(input)?;
     let bundles = as_index(size / WIDTH);
@@ -150,12 +172,22 @@ fn take_frontier(input: &mut &[u8]) -> Option<JournalFrontier> {
         };
         partial.push(Entry { leaf, evidence });
     }
-    Some(JournalFrontier {
-        root,
-        bundle_roots: bundle_roots.to_vec(),
-        evidence,
-        partial,
-    })
+    let removals = if has_removals {
+        Removals::take(input).filter(|removals| !removals.is_empty())?
+    } else {
+        Removals::default()
+    };
+    let leaves = partial.iter().map(|entry| &entry.leaf[..]);
+    removals
+        .mask(size / WIDTH)
+        .covers(leaves)
+        .then(|| JournalFrontier {
+            root,
+            bundle_roots: bundle_roots.to_vec(),
+            evidence,
+            partial,
+            removals,
+        })
 }
 
 fn take_hash(input: &mut &[u8]) -> Option<Hash> {

@@ -24,11 +24,13 @@ mod checksums;
 mod completion;
 mod error;
 mod frontier;
+mod mask;
 mod open;
 pub mod path;
 mod ranges;
 mod read;
 mod recent;
+mod removal;
 mod serve;
 mod transfer;
 mod tree;
@@ -43,6 +45,7 @@ use std::{
 use self::{
     bundle::BundleDigests,
     checksums::Checksums,
+    mask::Removals,
     ranges::RangeSet,
     recent::RecentBundles,
     tree::{Tree, WIDTH, bundles_under},
@@ -65,6 +68,8 @@ pub struct Journal {
     /// Ensures that only one sync runs at a time. Contains the set of bundles that are currently
     /// recorded on disk as complete.
     syncing: Mutex<RangeSet>,
+    /// Held while the file of an older bundle is backfilled or redacted.
+    replacing: Mutex<()>,
     view: RwLock<View>,
 }
 
@@ -80,6 +85,9 @@ struct View {
     /// The full bundles whose files have been written.
     complete: RangeSet,
     checksums: Checksums,
+    removals: Removals,
+    /// The size and the removals of the latest durable snapshot.
+    durable: (Revision, Removals),
     /// Files written since the last sync.
     unsynced: Vec<PathBuf>,
     recent: RecentBundles,
@@ -102,6 +110,7 @@ impl View {
             bundle_roots: self.tree.bundle_roots().to_vec(),
             evidence: self.evidence.clone(),
             partial: self.partial.clone(),
+            removals: self.removals.clone(),
         }
     }
 
@@ -110,6 +119,7 @@ impl View {
         Some(BundleDigests {
             root: self.tree.bundle_root(bundle)?,
             evidence: self.evidence.get(&bundle).copied(),
+            removed: self.removals.mask(bundle),
         })
     }
 

@@ -50,6 +50,7 @@ impl Journal {
         let journal = Self {
             files,
             writing: Mutex::default(),
+            replacing: Mutex::default(),
             syncing: Mutex::new(recorded.clone()),
             view: RwLock::new(View {
                 tail: frontier.tail(),
@@ -58,6 +59,8 @@ impl Journal {
                 evidence: frontier.evidence.clone(),
                 complete: recorded,
                 checksums,
+                removals: frontier.removals.clone(),
+                durable: (frontier.size(), frontier.removals.clone()),
                 unsynced: Vec::new(),
                 recent: RecentBundles::default(),
                 stopped: None,
@@ -89,6 +92,8 @@ impl Journal {
             view.evidence.clone_from(&frontier.evidence);
             view.partial.clone_from(&frontier.partial);
             view.tail = frontier.tail();
+            view.removals = frontier.removals.clone();
+            view.durable = (frontier.size(), frontier.removals.clone());
         }
         drop(writing);
         self.adopt(&found)
@@ -188,6 +193,7 @@ fn check_bundles(
         let expected = BundleDigests {
             root,
             evidence: frontier.evidence.get(&bundle).copied(),
+            removed: frontier.removals.mask(bundle),
         };
         match expected.check(files, bundle, known) {
             Ok(checksum) => intact.push((bundle, checksum)),
@@ -241,7 +247,9 @@ fn check_prefix(view: &View, frontier: &JournalFrontier) -> Result<(), JournalEr
     // possible only if the snapshot ends in the same bundle, because the snapshot contains only the
     // root hash of each full bundle.
     let same_bundle = view.tree.bundles() == frontier.bundle_roots.len() as u64;
-    if same_bundle && !frontier.partial.starts_with(&view.partial) {
+    let mut pairs = view.partial.iter().zip(&frontier.partial);
+    let has_same_evidence = pairs.all(|(own, theirs)| own.evidence == theirs.evidence);
+    if same_bundle && !(frontier.tail().starts_with(&view.tail) && has_same_evidence) {
         let reason = "the most recent local events do not match the leader's snapshot";
         return Err(JournalError::diverged("journal", reason));
     }

@@ -4,13 +4,14 @@ use bytes::Bytes;
 use refrain_base::Revision;
 
 use super::{
-    Journal, JournalError, bundle, path,
+    Journal, JournalError, bundle, checksums, path,
     tree::{WIDTH, as_index},
 };
 
 impl Journal {
     /// Reads the events in `from..=to`, up to a total of `max_bytes`. The first event is returned
-    /// even if it exceeds the limit. Revisions past the end of the journal are ignored.
+    /// even if it exceeds the limit. Revisions past the end of the journal are ignored. A removed
+    /// event is returned as its [marker](refrain_proof::tiles::marker).
     ///
     /// Each returned buffer keeps its entire bundle in memory. To retain an event, decode it and
     /// drop the buffer.
@@ -45,16 +46,37 @@ impl Journal {
         Ok(events)
     }
 
+    /// Returns whether a bundle may pass `test`, which receives its encoded entries. This is much
+    /// cheaper than reading the events, because a matching checksum replaces their hashes.
+    pub fn may_match(
+        &self,
+        number: u64,
+        test: impl FnOnce(&[u8]) -> bool,
+    ) -> Result<bool, JournalError> {
+        let Some(expected) = self.view().on_disk(number)? else {
+            return Ok(true);
+        };
+        let entries = bundle::read(&*self.files, path::entries(number))?;
+        let tile = bundle::read(&*self.files, path::tile(0, number))?;
+        let checksum = checksums::checksum(&expected.root, &entries, &tile);
+        let is_intact = self.view().checksums.matches(number, checksum);
+        Ok(!is_intact || test(&entries))
+    }
+
     /// Returns the leaves of a bundle, omitting the first `skip`. The result is empty past the end
     /// of the journal.
     pub(super) fn leaves(&self, bundle: u64, skip: usize) -> Result<Vec<Bytes>, JournalError> {
-        let (recent, on_disk) = {
+        let (recent, on_disk, mask) = {
             let view = self.view();
             if bundle == view.tree.bundles() {
                 let events = view.partial.get(skip..).unwrap_or_default();
                 return Ok(events.iter().map(|event| event.leaf.clone()).collect());
             }
-            (view.recent.get(bundle), view.on_disk(bundle)?)
+            (
+                view.recent.get(bundle),
+                view.on_disk(bundle)?,
+                view.removals.mask(bundle),
+            )
         };
         let entries = match (recent, on_disk) {
             (Some(entries), _) => entries,
@@ -67,8 +89,10 @@ impl Journal {
                 "the file does not contain exactly 256 complete events",
             )
         })?;
-        let leaves = leaves.into_iter().skip(skip);
-        Ok(leaves.map(|leaf| entries.slice_ref(leaf)).collect())
+        let leaves = leaves.into_iter().enumerate().skip(skip);
+        Ok(leaves
+            .map(|(index, leaf)| mask.hide(index, entries.slice_ref(leaf)))
+            .collect())
     }
 
     /// Returns the Merkle root of the first `revision` events, or `None` if the journal has fewer

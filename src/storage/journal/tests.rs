@@ -7,6 +7,7 @@ mod damage;
 mod faults;
 mod golden;
 mod reading;
+mod removal;
 mod replay;
 mod serve;
 mod timing;

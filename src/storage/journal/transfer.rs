@@ -6,8 +6,10 @@ use refrain_base::Revision;
 
 use super::{
     Entry, Journal, JournalError,
-    bundle::Bundle,
-    lock, path,
+    bundle::{Bundle, BundleDigests},
+    lock,
+    mask::Mask,
+    path,
     tree::{WIDTH, as_index},
 };
 
@@ -42,7 +44,8 @@ impl Journal {
         let expected = {
             let view = self.view();
             if number == view.tree.bundles() {
-                return Ok(view.partial.get(skip..).unwrap_or_default().to_vec());
+                let events = view.partial.iter().cloned();
+                return Ok(hide(events, view.removals.mask(number), skip));
             }
             view.on_disk(number)?
         };
@@ -50,13 +53,13 @@ impl Journal {
             return Ok(Vec::new());
         };
         let events = expected.read(&*self.files, number)?.events();
-        let mut events = events.ok_or_else(|| {
+        let events = events.ok_or_else(|| {
             JournalError::damaged(
                 path::evidence(number),
                 "the evidence file does not match the corresponding journal events",
             )
         })?;
-        Ok(events.split_off(skip))
+        Ok(hide(events.into_iter(), expected.removed, skip))
     }
 
     /// Stores a missing bundle that was received from a peer, after verifying it against the
@@ -71,15 +74,20 @@ impl Journal {
         entries: Bytes,
         evidence: Bytes,
     ) -> Result<(), JournalError> {
+        let _replacing = lock(&self.replacing);
         let expected = {
             let view = self.view();
             view.check_running()?;
             if view.complete.contains(number) {
                 return Ok(());
             }
-            view.expected(number).ok_or_else(|| no_bundle(number))?
+            // A marker must still be authorized after a restart.
+            BundleDigests {
+                removed: view.durable.1.mask(number),
+                ..view.expected(number).ok_or_else(|| no_bundle(number))?
+            }
         };
-        let bundle = match Bundle::verify(number, entries, evidence, &expected) {
+        let mut bundle = match Bundle::verify(number, entries, evidence, &expected) {
             Err(JournalError::Damaged(damaged)) => {
                 let (file, reason) = (damaged.file.display(), damaged.reason);
                 let reason = format!("a peer sent invalid data for {file}: {reason}");
@@ -87,8 +95,10 @@ impl Journal {
             }
             verified => verified?,
         };
-        // No lock is needed because nothing references these files yet. For the same reason, a
-        // failed write leaves the journal unchanged.
+        if let Some(redacted) = expected.removed.redact(&bundle.entries) {
+            bundle.entries = redacted;
+        }
+        // Nothing references these files yet, so a failed write leaves the journal unchanged.
         for (path, bytes) in bundle.files() {
             self.files.write(&path, bytes)?;
         }
@@ -111,6 +121,17 @@ impl Journal {
         self.view_mut().mark_complete(number, checksum);
         self.write_tiles_above(number)
     }
+}
+
+/// Returns a bundle's events from index `skip`. A removed event is a marker without evidence.
+fn hide(events: impl Iterator<Item = Entry>, mask: Mask, skip: usize) -> Vec<Entry> {
+    let events = events.enumerate().skip(skip);
+    events
+        .map(|(index, event)| Entry {
+            leaf: mask.hide(index, event.leaf),
+            evidence: event.evidence.filter(|_| !mask.contains(index)),
+        })
+        .collect()
 }
 
 fn no_bundle(number: u64) -> JournalError {

@@ -78,6 +78,11 @@ impl Database {
         })
     }
 
+    /// Records that the database's directory was renamed to `dir`.
+    pub fn moved_to(&mut self, dir: &Path) {
+        self.blobs = dir.join("blobs");
+    }
+
     /// Returns the total size of the live records in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)

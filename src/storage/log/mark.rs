@@ -342,6 +342,13 @@ impl MarkFile {
         self.direct = direct::open(path, log);
     }
 
+    /// Durably zeroes both overflow areas. Neither slot may use its area.
+    pub fn clear_overflow(path: &Path) -> io::Result<()> {
+        let file = OpenOptions::new().write(true).open(path)?;
+        file.write_all_at(&vec![0; SLOTS * OVERFLOW_BYTES], slot_offsets(0).1 as u64)?;
+        file.sync_data()
+    }
+
     pub fn shares_sync(&self) -> bool {
         self.direct.is_some()
     }

@@ -38,6 +38,7 @@ mod record;
 mod ring;
 mod rollback;
 mod scan;
+mod scrub;
 mod sled_log;
 mod view;
 mod writer;
@@ -93,6 +94,7 @@ pub enum Change {
     TruncateAfter(Option<u64>),
     Purge(Position),
     Vote(Bytes),
+    Scrub,
 }
 
 /// A callback that is invoked once, when an operation is durable or has failed. It runs on the
@@ -134,6 +136,12 @@ pub trait Log: Send + Sync + 'static {
     /// which case the next append must start right after `upto`.
     fn purge(&self, upto: Position, done: Done) {
         submit_or_fail(self, Change::Purge(upto), done);
+    }
+
+    /// Deletes every remaining copy of the purged and truncated entries from the log's files. Later
+    /// writes wait while the other entries are copied.
+    fn scrub(&self, done: Done) {
+        submit_or_fail(self, Change::Scrub, done);
     }
 
     /// Saves the vote. It reaches the disk in call order relative to the other changes to the log.
@@ -283,6 +291,8 @@ pub(crate) enum LogStep {
     RingSynced,
     /// A record was removed.
     Removed,
+    /// One of the two directories of a scrub was renamed.
+    Renamed,
 }
 
 /// A test hook that can observe, delay or fail each step of the write path.

@@ -13,7 +13,7 @@ use super::record::{Packer, Record};
 use super::ring::{RING_FILE, Ring};
 use super::scan::Scan;
 use super::view::View;
-use super::{LOG_DIR, LogEntry, LogOptions, Position, rollback};
+use super::{LOG_DIR, LogEntry, LogOptions, Position, rollback, scrub};
 use crate::{
     data_dir::{if_present, sync},
     files::Files,
@@ -43,6 +43,7 @@ pub(super) fn open(
     options: &LogOptions,
 ) -> Result<OpenedLog, OpenError> {
     let vote = identity::load_vote(files)?;
+    scrub::clean_up(dir).map_err(|error| OpenError::io(LOG_DIR, error))?;
     let log_dir = dir.join(LOG_DIR);
     let in_use = options.must_exist || vote.is_some();
     let (mut mark_file, stored_mark) = open_mark(files, dir, !in_use)?;

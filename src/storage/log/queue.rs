@@ -12,7 +12,8 @@ use super::view::View;
 use super::{Change, Done, FatalHook, LogEntry, MAX_QUEUED_BYTES, Position};
 
 pub(super) struct Shared {
-    pub database: Arc<Database>,
+    /// Replaced by a scrub.
+    database: Mutex<Arc<Database>>,
     pub committed: CommittedFile,
     fatal: FatalHook,
     state: Mutex<State>,
@@ -55,7 +56,7 @@ impl Change {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Append(entries) => entries.iter().map(LogEntry::stored_bytes).sum(),
-            Self::TruncateAfter(_) | Self::Purge(_) | Self::Vote(_) => 0,
+            Self::TruncateAfter(_) | Self::Purge(_) | Self::Vote(_) | Self::Scrub => 0,
         }
     }
 }
@@ -68,7 +69,7 @@ impl Shared {
         fatal: FatalHook,
     ) -> Self {
         Self {
-            database,
+            database: Mutex::new(database),
             committed,
             fatal,
             state: Mutex::new(State {
@@ -77,6 +78,16 @@ impl Shared {
             }),
             wake: Condvar::new(),
         }
+    }
+
+    pub fn database(&self) -> Arc<Database> {
+        Arc::clone(&self.database.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns the previous database, which is slow to close.
+    pub fn replace_database(&self, database: Database) -> Arc<Database> {
+        let mut current = self.database.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut current, Arc::new(database))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
@@ -143,7 +154,7 @@ impl Shared {
     pub fn fail(&self, error: &io::Error) {
         // Deliberately leak a database handle. Nothing may be written after a failed sync, but sled
         // would flush when its last handle is dropped.
-        std::mem::forget(Arc::clone(&self.database));
+        std::mem::forget(self.database());
         let (is_first, queue) = {
             let mut state = self.lock();
             let is_first = state.failed.is_none();

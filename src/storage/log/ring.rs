@@ -193,6 +193,23 @@ impl Ring {
         self.probe.at(LogStep::RingSynced)
     }
 
+    /// Durably overwrites all frames. Both slots of the high-water mark must start at the head.
+    pub fn clear(&mut self) -> io::Result<()> {
+        let chunk = self.buffer.as_mut_slice();
+        for offset in (0..self.size).step_by(chunk.len()) {
+            chunk.fill(0);
+            for (number, sector) in chunk.chunks_mut(SECTOR).enumerate() {
+                // This position still reveals a high-water mark that was rolled back.
+                (&mut sector[..]).put_u64(self.head - 1);
+                seal(sector, offset / SECTOR + number);
+            }
+            self.file.write_all_at(chunk, offset as u64)?;
+            self.probe.at(LogStep::RingWritten)?;
+        }
+        self.file.sync_data()?;
+        self.probe.at(LogStep::RingSynced)
+    }
+
     /// Records that sled has synced the entries of all frames.
     pub fn finish_flush(&mut self) {
         self.saved = self.head;

@@ -64,7 +64,7 @@ impl SledLog {
             if on_disk.is_empty() {
                 return Ok(recent);
             }
-            let read = self.shared.database.read(&on_disk, max_bytes);
+            let read = self.shared.database().read(&on_disk, max_bytes);
             // Retry if the range was truncated or purged during the disk read.
             if self.shared.lock().view.is_read_valid(epoch, on_disk.start) {
                 let mut page = read?;
@@ -118,7 +118,7 @@ impl Log for SledLog {
     }
 
     fn bytes(&self) -> u64 {
-        self.shared.database.bytes()
+        self.shared.database().bytes()
     }
 
     fn enable_ring(&self) {

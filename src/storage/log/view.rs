@@ -140,7 +140,7 @@ impl View {
             Change::TruncateAfter(index) => self.truncate_after(*index),
             Change::Purge(upto) => self.purge(*upto),
             // A vote becomes visible only once it is durable.
-            Change::Vote(_) => {}
+            Change::Vote(_) | Change::Scrub => {}
         }
         Ok(())
     }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::guard::panic_message;
-use super::mark::{Mark, TailCopy};
+use super::mark::{MARK_FILE, Mark, MarkFile, TailCopy};
 use super::mark_writer::MarkWriter;
 use super::queue::{Next, Op, Shared};
 use super::record::{Packer, Record};
 use super::ring::{RING_FILE, Ring};
-use super::{Change, Done, LogEntry, LogOptions, Position};
+use super::{Change, Done, LOG_DIR, LogEntry, LogOptions, Position, scrub};
 use crate::{files::Files, identity, space::is_disk_full};
 
 /// Maximum time for which an entry is stored only in the ring.
@@ -137,7 +137,10 @@ impl Writer {
         while let Some(op) = self.ops.front() {
             // Flush before queuing the callback. Otherwise, the callback would run before the
             // truncation or purge is durable.
-            if matches!(op.change, Change::TruncateAfter(_) | Change::Purge(_)) {
+            if matches!(
+                op.change,
+                Change::TruncateAfter(_) | Change::Purge(_) | Change::Scrub
+            ) {
                 self.flush_ring()?;
             }
             let Some(op) = self.ops.pop_front() else {
@@ -162,8 +165,8 @@ impl Writer {
                 }
                 Change::TruncateAfter(_) => self.truncate(end)?,
                 Change::Purge(upto) => {
-                    self.shared.database.put_purged(upto)?;
-                    self.shared.database.sync()?;
+                    self.shared.database().put_purged(upto)?;
+                    self.shared.database().sync()?;
                     if self.synced.is_none_or(|(_, last)| last < upto.1) {
                         // The purge extends past the end of the log, so advance the high-water mark
                         // to the purged position.
@@ -176,6 +179,13 @@ impl Writer {
                 Change::Vote(vote) => {
                     identity::save_vote(&*self.files, &vote)?;
                     self.shared.lock().view.vote = Some(vote);
+                }
+                Change::Scrub => {
+                    if let Err(error) = self.scrub()?
+                        && let Some(ack) = self.pending.pop_back()
+                    {
+                        (ack.done)(Err(error));
+                    }
                 }
             }
             self.acknowledge();
@@ -213,7 +223,7 @@ impl Writer {
         // flush is interrupted or the end of sled's data file is damaged.
         self.ring.iter_mut().for_each(Ring::release);
         if let Some(ring) = &self.ring {
-            self.shared.database.put_ring_head(ring.head())?;
+            self.shared.database().put_ring_head(ring.head())?;
         }
         let entries = std::mem::take(&mut self.unsaved);
         self.save(&entries, self.options.sizes.flush_record())?;
@@ -256,10 +266,10 @@ impl Writer {
                 self.begin_mark(true)?;
             }
             for record in &records {
-                self.shared.database.put(record)?;
+                self.shared.database().put(record)?;
             }
             let ready = || self.marks.before_sync();
-            self.shared.database.sync_after(ready)?;
+            self.shared.database().sync_after(ready)?;
             self.synced = completes.or(self.synced);
             if !copied {
                 self.begin_mark(false)?;
@@ -329,12 +339,38 @@ impl Writer {
         // Recovery must not restore the truncated entries from the ring.
         self.ring.iter_mut().for_each(Ring::release);
         self.write_both_marks()?;
-        self.shared.database.truncate_from(next)
+        self.shared.database().truncate_from(next)
+    }
+
+    /// Rewrites the log's files, which must contain no entry that is only in the ring. The inner
+    /// error means that the disk is full and the log is unchanged.
+    fn scrub(&mut self) -> io::Result<io::Result<()>> {
+        let (source, head) = (self.shared.database(), self.ring.as_ref().map(Ring::head));
+        let copied = scrub::copy(&self.dir, &source, self.synced, head, &self.options);
+        let (mut copy, tail_copy) = match copied {
+            Err(error) if is_disk_full(&error) => {
+                return scrub::clean_up(&self.dir).map(|()| Err(error));
+            }
+            copied => copied?,
+        };
+        // Recovery must need neither the ring nor the tail copy, whose records have the boundaries
+        // of the old database.
+        self.tail_copy = TailCopy::default();
+        self.ring.iter_mut().for_each(Ring::release);
+        self.write_both_marks()?;
+        MarkFile::clear_overflow(&self.dir.join(MARK_FILE))?;
+        self.ring.iter_mut().try_for_each(Ring::clear)?;
+        scrub::swap(&self.dir, &self.options)?;
+        copy.moved_to(&self.dir.join(LOG_DIR));
+        drop((source, self.shared.replace_database(copy)));
+        (self.tail_copy, self.purging) = (tail_copy, None);
+        self.write_mark()?;
+        scrub::clean_up(&self.dir).map(Ok)
     }
 
     fn purge_some(&mut self) -> io::Result<()> {
         if let Some(next) = self.purging
-            && !self.shared.database.purge_some(next)?
+            && !self.shared.database().purge_some(next)?
         {
             self.purging = None;
         }

@@ -112,6 +112,7 @@ impl Trace {
                 }
                 inner.scan_log_files(&self.root);
             }
+            LogStep::Renamed => unreachable!("the workload has no scrub"),
             LogStep::RingWritten => inner.scan_file(&self.root, RING),
             LogStep::RingSynced => inner.synced(RING),
             LogStep::MarkBegun => {

@@ -4,7 +4,7 @@ use refrain::node::auth::Permission;
 
 /// Routes grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough. The authorization tests fail if a route is missing from this table.
-pub const ROUTES: [(&[Permission], &[&str]); 11] = [
+pub const ROUTES: [(&[Permission], &[&str]); 12] = [
     (&[Permission::Import], &["GET /v1/{namespace}/imports"]),
     (&[Permission::Report], &["POST /v1/{namespace}/processing"]),
     (
@@ -39,6 +39,10 @@ pub const ROUTES: [(&[Permission], &[&str]); 11] = [
     (
         &[Permission::Erase],
         &["POST /v1/{namespace}/evidence:erase"],
+    ),
+    (
+        &[Permission::ErasePerson],
+        &["POST /v1/{namespace}/people:erase"],
     ),
     (
         &[Permission::Evidence],

@@ -161,6 +161,7 @@ fn body_for(method: &str, path: &str, permission: Permission) -> Value {
         ) => {
             json!({ "identifiers": person })
         }
+        ("POST", "people:erase") => json!({ "identifiers": person, "preview": true }),
         ("POST", "evidence:read") => {
             json!({ "identifiers": person, "revision": 2, "reason": "an audit" })
         }

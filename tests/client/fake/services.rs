@@ -404,6 +404,10 @@ impl PreferenceService for Api {
         .await
     }
 
+    async fn erase_person(&self, _: Request<ErasePersonRequest>) -> Reply<ErasePersonResponse> {
+        Err(Status::unimplemented("the fake cluster erases nobody"))
+    }
+
     async fn erase_evidence(
         &self,
         request: Request<EraseEvidenceRequest>,

@@ -77,7 +77,12 @@ pub async fn generate(dir: &Path) -> Expected {
     fs::write(&settings, principals()).unwrap();
     let settings = settings.display().to_string();
     // Use a low threshold so that a few hundred writes trigger a snapshot.
-    let args = ["--config", &settings, "--snapshot-log-bytes", "65536"];
+    let args = [
+        "--config",
+        &settings,
+        "--snapshot-log-bytes=65536",
+        "--erasure-period-minutes=0",
+    ];
     let mut node = Node::start(&dir.join("node"), &key, &args).await;
     until_ready(&node).await;
     let generator = Generator { node: &node };
@@ -85,6 +90,7 @@ pub async fn generate(dir: &Path) -> Expected {
     let first = generator.record_preferences().await;
     generator.import_rows("marketing.email", "default");
     generator.fill_log().await;
+    generator.erase_row().await;
     generator.add_approvals_and_overrides().await;
     let link = generator.write_after_snapshot().await;
     let audit = SiteAudit {
@@ -291,6 +297,16 @@ impl Generator<'_> {
             longest = longest.max(bytes);
             assert!(started.elapsed() < TEST_TIMEOUT, "{snapshots:?}, {longest}");
         }
+    }
+
+    /// Erases a person whose event is in a full bundle, and waits for its removal.
+    async fn erase_row(&self) {
+        let body = json!({ "identifiers": email_identifiers("row0@example.com") });
+        self.call_as(ADA, ("POST", "/v1/default/people:erase"), &body)
+            .await;
+        let is_removed =
+            || std::future::ready(self.node.data.join("removal").exists().then_some(()));
+        test_support::eventually("the event is removed", is_removed).await;
     }
 
     async fn add_approvals_and_overrides(&self) {

@@ -19,11 +19,11 @@ use std::path::Path;
 use std::process::Command;
 
 use expected::Expected;
-use refrain::node::domain::FEATURE_LEVEL;
+use refrain::node::{auth::Permission, domain::FEATURE_LEVEL};
 use tempfile::TempDir;
 
 use generator::ADA;
-use test_support::{Node, binary, eventually, expect, get_page, write_key};
+use test_support::{Node, binary, eventually, expect, get_page, principal, write_key};
 
 /// Flags that keep the node from making background writes during the test.
 const IDLE: [&str; 4] = ["--usage-report-ms", "60000", "--stamp-key-days", "365"];
@@ -156,4 +156,49 @@ async fn token_key_confirmation_link_expires_on_gate_upgrade() {
     assert!(opens(&earlier));
     run(&node, "cluster upgrade");
     assert!(!opens(&earlier) && opens(&request_link(&node)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: .ci/run full cluster"]
+async fn people_in_every_fixture_can_be_erased() {
+    for fixture in std::fs::read_dir(archive::root()).unwrap() {
+        let (copy, mut node, expected) = start_from_fixture(&fixture.unwrap().path()).await;
+        let settings = format!(
+            "erasure_period_minutes = 0\n{}",
+            principal(ADA, &Permission::ALL)
+        );
+        std::fs::write(copy.path().join("refrain.toml"), settings).unwrap();
+        node.restart().await;
+        until_ready(&node).await;
+        let run = |line: &str| {
+            let mut command = Command::new(binary());
+            command.args(line.split(' ')).env("REFRAIN_TOKEN", ADA);
+            expect(
+                &command
+                    .env("REFRAIN_ENDPOINT", &node.client)
+                    .output()
+                    .unwrap(),
+                0,
+            )
+        };
+        run("cluster upgrade");
+        let removal = || std::fs::read(node.data.join("removal")).ok();
+        let before = removal();
+        run("erase --email eve@example.com --email row299@example.com --linked --yes");
+        eventually("the events are removed", || {
+            std::future::ready((removal() != before).then_some(()))
+        })
+        .await;
+        let keys = copy.path().join("keys");
+        std::fs::write(&keys, run("journal keys")).unwrap();
+        let verified = run(&format!(
+            "verify --log {} --keys {} --all",
+            node.client,
+            keys.display()
+        ));
+        assert!(verified.contains("events of erased people"), "{verified}");
+        node.restart().await;
+        until_ready(&node).await;
+        assert_eq!(expected.newly_allowed(&node).await, [""; 0]);
+    }
 }

@@ -138,6 +138,7 @@ async fn service() -> Service {
             max: Duration::from_secs(1),
         },
         stamp_ttl: Duration::from_secs(60),
+        erasure_period: Duration::ZERO,
         override_max_minutes: 60,
         principals: Arc::new(roster),
         insecure: true,
@@ -163,7 +164,7 @@ fn principals() -> Principals {
 }
 
 /// The gRPC methods to fuzz.
-const GRPC_METHODS: [&str; 52] = [
+const GRPC_METHODS: [&str; 53] = [
     "DecisionService/Check",
     "DecisionService/BatchCheck",
     "DecisionService/CheckStream",
@@ -216,6 +217,7 @@ const GRPC_METHODS: [&str; 52] = [
     "PreferenceService/ListImports",
     "MonitorService/ListProcessing",
     "AuditService/GetStatistics",
+    "PreferenceService/ErasePerson",
 ];
 
 /// Fuzzes the gRPC API.

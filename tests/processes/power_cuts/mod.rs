@@ -6,6 +6,7 @@
 //! and `cc`. For a long run, use `POWER_CUTS=200 cargo test --test processes power_cuts`.
 
 mod loop_disk;
+mod removal;
 pub mod traffic;
 
 use std::fmt::Write as _;

@@ -51,6 +51,8 @@ pub struct Acknowledged {
     /// write was applied.
     in_doubt: BTreeMap<String, Decision>,
     unsettled: usize,
+    /// The revisions whose events were removed after an erasure.
+    pub removed: Vec<u64>,
 }
 
 impl Acknowledged {
@@ -180,7 +182,7 @@ pub async fn verify_acknowledged(
             ));
         }
     }
-    let events = events(node, known.events.keys().last().copied()).await?;
+    let events = events(node, known.events.keys().last().copied(), &known.removed).await?;
     for (revision, id) in &known.events {
         if events.get(revision) != Some(id) {
             return Err(format!(
@@ -224,7 +226,11 @@ async fn decisions(node: &Node, addresses: &[String]) -> Result<Vec<Decision>, S
 
 /// Returns the event IDs for revisions 1 through `upto`. Fails if the events have gaps or are out
 /// of order.
-async fn events(node: &Node, upto: Option<u64>) -> Result<BTreeMap<u64, String>, String> {
+async fn events(
+    node: &Node,
+    upto: Option<u64>,
+    removed: &[u64],
+) -> Result<BTreeMap<u64, String>, String> {
     let mut events = BTreeMap::new();
     let Some(upto) = upto else {
         return Ok(events);
@@ -238,6 +244,10 @@ async fn events(node: &Node, upto: Option<u64>) -> Result<BTreeMap<u64, String>,
         .map_err(watch_error)?
         .into_inner();
     while (events.len() as u64) < upto {
+        if removed.contains(&(events.len() as u64 + 1)) {
+            events.insert(events.len() as u64 + 1, String::new());
+            continue;
+        }
         let next = tokio::time::timeout(TEST_TIMEOUT, items.message()).await;
         let next = next.map_err(|_| format!("no event after {} of {upto}", events.len()))?;
         let item = next.map_err(watch_error)?.ok_or("the watch ended")?.item;

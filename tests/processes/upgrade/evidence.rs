@@ -5,7 +5,10 @@ use std::process::Command;
 use test_support::{Cluster, Node, binary, eventually, expect, not_denied, refrain};
 
 use super::previous;
-use crate::backup::evidence::{is_readable, opt_in};
+use crate::{
+    backup::evidence::{is_readable, opt_in},
+    erasure::{ADA, erase},
+};
 
 const PEOPLE: [&str; 3] = ["ada", "ben", "cyd"];
 
@@ -43,7 +46,12 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
              {at}/{data}"
         );
         expect(&refrain("", &line.split(' ').collect::<Vec<_>>()), 0);
-        let node = Node::start(&home.join(data), &home.join("token.key"), &[]).await;
+        let node = Node::start(
+            &home.join(data),
+            &home.join("token.key"),
+            &["--erasure-period-minutes=0"],
+        )
+        .await;
         node.until_ready().await;
         assert_eq!(not_denied(&node, &opted_out).await, [""; 0]);
         run(&node, "check --email ada@example.com --purpose profiling");
@@ -56,7 +64,11 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
         old.args(backup.split(' '));
         old.env("REFRAIN_ENDPOINT", &cluster.nodes[0].client);
         expect(&old.output().unwrap(), 0);
-        restore("from-old").await;
+        let restored = restore("from-old").await;
+        erase(&restored).await;
+        expect(&restored.run(&["check", ADA, "--purpose=profiling"]), 3);
+        let receipt = restored.run(&["receipt", &revisions[0].to_string()]);
+        assert!(expect(&receipt, 1).contains("EVENT_REMOVED"));
     }
 
     for node in &mut cluster.nodes {

@@ -1,5 +1,5 @@
 {{- $grants := dict
-  "admin" (list "check" "opt_out" "opt_in" "import" "watch" "audit" "registry" "override" "cluster" "metrics" "report" "erase" "evidence" "backup")
+  "admin" (list "check" "opt_out" "opt_in" "import" "watch" "audit" "registry" "override" "cluster" "metrics" "report" "erase" "erase_person" "evidence" "backup")
   "jobs" (list "cluster" "opt_out") }}
 {{- if .Values.backup.enabled }}{{ $_ := set $grants "backup" (list "backup" "evidence") }}{{ end }}
 {{- if .Values.sync.enabled }}{{ $_ := set $grants "sync" (concat (list "check" "import" "watch") .Values.sync.extraPermissions) }}{{ end }}

@@ -44,9 +44,10 @@ impl Api {
             Ok((
                 person_tokens,
                 violations.map(|violation| violation.revision).collect(),
+                state.erased_subjects(),
             ))
         });
-        let (person_tokens, violations) = found.await?;
+        let (person_tokens, violations, erased) = found.await?;
         // Exclude tokens derived from only the trailing digits of a phone number, because they may
         // also match other people.
         let person_tokens = person_tokens
@@ -58,9 +59,12 @@ impl Api {
                 .feed
                 .violations_of(person_tokens.clone(), violations, limit, deadline);
         let mut violations = violations.await?;
-        for event in &mut violations {
-            responses::redact_other_subjects(event, &person_tokens);
-        }
+        violations.retain_mut(|event| {
+            let mut visible = person_tokens.clone();
+            visible.retain(|token| !erased.hides(event, *token));
+            responses::redact_other_subjects(event, &visible);
+            event.subjects().next().is_some()
+        });
         let retained = self.authority().retained_reports(
             &call.caller,
             &namespace,

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use refrain_base::limits;
+use refrain_proof::path;
 use zeroize::Zeroizing;
 
 use crate::cli::shared::{ClientArgs, Failure, http::HttpEndpoint};
@@ -91,13 +92,33 @@ impl TileClient {
 
     /// Fetches the latest checkpoint. Checkpoints are public, so no access token is sent.
     pub async fn checkpoint(&self) -> Result<Vec<u8>, Failure> {
-        self.fetch("checkpoint", limits::MAX_CHECKPOINT_BYTES, &LogToken::None)
-            .await
+        let fetched = self.fetch("checkpoint", limits::MAX_CHECKPOINT_BYTES, &LogToken::None);
+        fetched.await?.ok_or_else(|| self.not_found("checkpoint"))
     }
 
     /// Fetches `path`, relative to the log's URL. Fails if the response exceeds `max_bytes`.
     pub async fn get(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, Failure> {
-        self.fetch(path, max_bytes, &self.bearer).await
+        self.fetch(path, max_bytes, &self.bearer)
+            .await?
+            .ok_or_else(|| self.not_found(path))
+    }
+
+    /// Fetches an entry bundle, or its redacted form if events were removed from it.
+    pub async fn bundle(&self, path: &str, max_bytes: usize) -> Result<Vec<u8>, Failure> {
+        if let Some(bundle) = self.fetch(path, max_bytes, &self.bearer).await? {
+            return Ok(bundle);
+        }
+        let redacted = path.replacen(path::ENTRIES, path::REDACTED, 1);
+        self.fetch(&redacted, max_bytes, &self.bearer)
+            .await?
+            .ok_or_else(|| self.not_found(path))
+    }
+
+    fn not_found(&self, path: &str) -> Failure {
+        let (host, status) = (&self.server.host, StatusCode::NOT_FOUND);
+        Failure::unavailable(format!(
+            "cannot fetch {path} from {host}: unexpected HTTP status {status}"
+        ))
     }
 
     async fn fetch(
@@ -105,7 +126,7 @@ impl TileClient {
         path: &str,
         max_bytes: usize,
         bearer: &LogToken,
-    ) -> Result<Vec<u8>, Failure> {
+    ) -> Result<Option<Vec<u8>>, Failure> {
         let host = &self.server.host;
         let message = |error: &str| format!("cannot fetch {path} from {host}: {error}");
         let token = match bearer {
@@ -117,7 +138,8 @@ impl TileClient {
             .await
             .map_err(|error| Failure::unavailable(message(&error)))?;
         match status {
-            StatusCode::OK => Ok(body),
+            StatusCode::OK => Ok(Some(body)),
+            StatusCode::NOT_FOUND => Ok(None),
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 Err(Failure::rejected(message("access denied")).advise(bearer.advice(host)))
             }

@@ -1,24 +1,27 @@
 //! Verifies that a journal is an append-only extension of an earlier checkpoint.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::Path,
 };
 
 use refrain::proof::{
     Checkpoint, VerifierKey, VerifierKeys,
     growing::{Growing, Tile},
-    merkle::{Hash, leaf_hash},
+    merkle::Hash,
     path::{Resource, WIDTH},
     tiles,
     tree::{consistency, extends, parts, range_root},
 };
 use refrain_base::atomic_file;
 use refrain_base::limits;
+use refrain_domain::{Detail, Event};
 use serde_json::json;
 
 use super::{VerifyArgs, fetch::TileClient};
-use crate::cli::shared::{ClientArgs, CommandResult, Failure, Good, Output, exit, group_digits};
+use crate::cli::shared::{
+    ClientArgs, CommandResult, Failure, Good, Output, exit, group_digits, pluralize,
+};
 
 /// Maximum size of an entry bundle: 256 entries of the maximum size, each with a two-byte length
 /// prefix.
@@ -43,13 +46,15 @@ pub async fn verify(
     if let Some(older) = &since {
         verify_consistency(&log, older, &newer).await?;
     }
-    if args.all {
-        verify_entries(&log, &newer).await?;
-    }
+    let removed = if args.all {
+        Some(verify_entries(&log, &newer).await?)
+    } else {
+        None
+    };
     if let Some(path) = &args.save {
         save(path, &signed)?;
     }
-    show(&newer, since.as_ref(), &key, args.all, output)
+    show(&newer, since.as_ref(), &key, removed, output)
 }
 
 fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failure> {
@@ -137,8 +142,9 @@ async fn fetch_tile(log: &TileClient, tile: &Resource) -> Result<Vec<Hash>, Fail
 }
 
 /// Downloads every event and tile, and verifies that they match the root in `checkpoint`.
-async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<(), Failure> {
-    let mut tree = Growing::default();
+/// Returns the number of removed events.
+async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<u64, Failure> {
+    let (mut tree, mut removals) = (Growing::default(), RemovalCheck::default());
     for number in 0..checkpoint.size.div_ceil(WIDTH) {
         let width = (checkpoint.size - number * WIDTH).min(WIDTH);
         let width = u16::try_from(width).unwrap_or(256);
@@ -148,11 +154,12 @@ async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<(),
             width,
         };
         let path = bundle.path();
-        let bytes = log.get(&path, MAX_BUNDLE_BYTES).await?;
+        let bytes = log.bundle(&path, MAX_BUNDLE_BYTES).await?;
         let entries = tiles::entries(&bytes, width)
             .ok_or_else(|| tampered(&format!("{path} does not contain {width} complete events")))?;
         for entry in entries {
-            for tile in tree.push(leaf_hash(entry)) {
+            removals.push(entry);
+            for tile in tree.push(tiles::entry_hash(entry)) {
                 verify_tile(log, tile).await?;
             }
         }
@@ -160,12 +167,46 @@ async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<(),
     for tile in tree.edge() {
         verify_tile(log, tile).await?;
     }
-    if tree.root() == checkpoint.root {
-        return Ok(());
+    if tree.root() != checkpoint.root {
+        return Err(tampered(
+            "the downloaded events do not hash to the signed root",
+        ));
     }
-    Err(tampered(
-        "the downloaded events do not hash to the signed root",
-    ))
+    if let Some(revision) = removals.unauthorized.first() {
+        let detail = format!("the event at revision {revision} was removed without authorization");
+        return Err(tampered(&detail).advise(
+            "an erasure that was completed during the verification has the same effect, so \
+             repeat the command first",
+        ));
+    }
+    Ok(removals.removed)
+}
+
+/// Verifies that each removed event is listed in a later event.
+#[derive(Default)]
+struct RemovalCheck {
+    revision: u64,
+    removed: u64,
+    unauthorized: BTreeSet<u64>,
+}
+
+impl RemovalCheck {
+    fn push(&mut self, entry: &[u8]) {
+        self.revision += 1;
+        if tiles::is_marker(entry) {
+            self.removed += 1;
+            self.unauthorized.insert(self.revision);
+        } else if !self.unauthorized.is_empty()
+            && let Ok(Event {
+                detail: Detail::Removal(removal),
+                ..
+            }) = Event::decode(entry)
+        {
+            for revision in &removal.revisions {
+                self.unauthorized.remove(revision);
+            }
+        }
+    }
 }
 
 async fn verify_tile(log: &TileClient, (tile, expected): Tile) -> Result<(), Failure> {
@@ -189,7 +230,7 @@ fn show(
     newer: &Checkpoint,
     since: Option<&Checkpoint>,
     key: &VerifierKey,
-    all: bool,
+    removed: Option<u64>,
     output: &Output,
 ) -> CommandResult {
     let paint = output.paint;
@@ -202,11 +243,18 @@ fn show(
             .to_owned(),
     };
     let mut lines = vec![format!("{}  {summary}", paint.text(Good, "verified"))];
-    if all {
+    if removed.is_some() {
         lines.push(paint.field(
             "events",
             "all events and Merkle tree tiles match the signed root",
         ));
+    }
+    if let Some(removed) = removed.filter(|removed| *removed > 0) {
+        let text = format!(
+            "{} of erased people; each removal is authorized in the journal",
+            pluralize(removed, "event")
+        );
+        lines.push(paint.field("removed", text));
     }
     lines.extend([
         paint.field("journal", &newer.origin),
@@ -221,7 +269,8 @@ fn show(
         "root": hex::encode(newer.root),
         "signed_by": key.to_string(),
         "since": since.map(|older| older.size),
-        "all_events": all,
+        "all_events": removed.is_some(),
+    "removed_events": removed,
     });
     output.show(lines.join("\n"), json)
 }

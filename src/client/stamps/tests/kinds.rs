@@ -24,6 +24,7 @@ fn events_invalidate_earlier_stamps_unless_known_harmless() {
         EventKind::EvidenceErased,
         EventKind::EvidenceRead,
         EventKind::EvidenceKeysExported,
+        EventKind::EventsRemoved,
         EventKind::Linked,
         EventKind::Unlinked,
         EventKind::ImportUndone,

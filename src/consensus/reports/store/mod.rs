@@ -8,6 +8,7 @@
 //! time since which the reports are complete instead. So does a crash, which loses the queue, and
 //! the removal of a member, whose reports leave the cluster with it.
 
+mod erasure;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use fastbloom::BloomFilter;
 use refrain_base::clock::DAY_MS;
-use refrain_domain::{Millis, Principal, ProcessingReport, Proof, ReportVerdict, TokenRole};
+use refrain_domain::{
+    ErasedSubjects, Millis, Principal, ProcessingReport, Proof, ReportVerdict, TokenRole,
+};
 use refrain_proto::peer::{Report, ReportedReply};
 use refrain_proto::persisted::{ReportBatch, StoredReport};
 use refrain_storage::{envelope::Envelope, files::Files};
@@ -349,6 +352,7 @@ impl ReportStore {
         &self,
         namespace: &str,
         tokens: &[[u8; 16]],
+        erased: &ErasedSubjects,
         limit: usize,
         now: Millis,
     ) -> ReportedReply {
@@ -366,7 +370,9 @@ impl ReportStore {
         let batches = batches.flat_map(|batches| batches.into_iter().rev());
         let batches =
             batches.filter(|batch| batch.namespace == namespace && batch.received_at_ms > cutoff);
-        let reports = batches.flat_map(|batch| matching_reports(&batch, tokens));
+        let reports = batches.filter(|batch| !matching_reports(batch, tokens).is_empty());
+        let reports = reports
+            .flat_map(|batch| matching_reports(&erasure::without_erased(batch, erased), tokens));
         let reports = reports.take(limit).collect();
         ReportedReply {
             reports,

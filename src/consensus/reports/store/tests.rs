@@ -44,7 +44,13 @@ fn token(person: u8) -> [u8; 16] {
 
 /// Returns the times of the first person's reports, and the time since which they are complete.
 fn found(store: &ReportStore, now: u64) -> (Vec<u64>, u64) {
-    let reply = store.find("default", &[token(1)], 1_000, Millis(now));
+    let reply = store.find(
+        "default",
+        &[token(1)],
+        &ErasedSubjects::default(),
+        1_000,
+        Millis(now),
+    );
     let times = reply.reports.iter().map(|report| report.at_ms);
     (times.collect(), reply.since_ms)
 }
@@ -55,7 +61,16 @@ fn lookup_matches_any_identifier_once_in_queue_file_and_filter() {
     let assert_found = |store: &ReportStore| {
         let count = |namespace, people: &[u8]| {
             let tokens: Vec<_> = people.iter().copied().map(token).collect();
-            store.find(namespace, &tokens, 10, Millis(9)).reports.len()
+            store
+                .find(
+                    namespace,
+                    &tokens,
+                    &ErasedSubjects::default(),
+                    10,
+                    Millis(9),
+                )
+                .reports
+                .len()
         };
         let people: [&[u8]; 3] = [&[2], &[1, 2], &[3]];
         assert_eq!(people.map(|people| count("default", people)), [1, 1, 0]);
@@ -234,4 +249,28 @@ fn segment_format_is_stable() {
     let expected = "000000405246525000010a0764656661756c74120473686f701a0473616c652207636c7573\
         746572280a32140a1001010101010101010101010101010101100a26df613d";
     assert_eq!(hex::encode(stored), expected);
+}
+
+#[test]
+fn erasure_hides_and_then_deletes_earlier_reports() {
+    let (files, at) = (MemoryFiles::new(), fixtures::START);
+    let store = open(&files, RETENTION, at - 2);
+    insert(&store, &[1], at - 1);
+    insert(&store, &[1, 2], at - 1);
+    insert(&store, &[1], at + DAY_MS / 2);
+    store.flush(|| Millis(at)).unwrap();
+    let mut driven = fixtures::StateHarness::new();
+    driven.erase(&[1]).unwrap();
+    let (erased, none) = (driven.state.erased_subjects(), ErasedSubjects::default());
+    let counts = |erased| {
+        [1, 2].map(|person| {
+            store
+                .find("default", &[token(person)], erased, 9, Millis(at))
+                .reports
+                .len()
+        })
+    };
+    assert_eq!([counts(&none), counts(&erased)], [[3, 1], [1, 1]]);
+    store.remove_erased(&erased, Millis(at)).unwrap();
+    assert_eq!(counts(&none), [1, 1]);
 }

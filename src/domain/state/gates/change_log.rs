@@ -41,6 +41,7 @@ struct ChangeLogEntry {
     command: EventId,
     revision: Revision,
     touched: Box<[Key]>,
+    removed: Box<[Key]>,
 }
 
 impl ChangeLogEntry {
@@ -52,7 +53,7 @@ impl ChangeLogEntry {
     }
 
     fn size(&self) -> usize {
-        self.touched.len() + ENTRY_OVERHEAD
+        self.touched.len() + self.removed.len() + ENTRY_OVERHEAD
     }
 }
 
@@ -67,19 +68,29 @@ impl State {
     /// changes for [`ChangeLog::record`].
     pub fn apply_at(&mut self, index: u64, command: &Command) -> (Applied, Option<GateDelta>) {
         use EventKind::{
-            Anomaly, Linked, OptIn, OptOut, Preferences, Released, Repeated, Violation,
+            Anomaly, EventsRemoved, Linked, OptIn, OptOut, Preferences, Released, Repeated,
+            Violation,
         };
         let assignments = self.namespaces.assignments();
         self.records.touched = self.has_gates().then(Vec::new);
         let applied = self.apply(command);
         let mut touched = self.records.touched.take().unwrap_or_default();
+        let removed = std::mem::take(&mut self.records.removed);
         if !self.has_gates() {
             return (applied, None);
         }
         let keeps_rules = applied.events.iter().all(|(event, _)| {
             matches!(
                 event.kind,
-                OptOut | OptIn | Preferences | Released | Repeated | Linked | Violation | Anomaly
+                OptOut
+                    | OptIn
+                    | Preferences
+                    | Released
+                    | Repeated
+                    | Linked
+                    | Violation
+                    | Anomaly
+                    | EventsRemoved
             )
         });
         touched.sort_unstable();
@@ -90,6 +101,7 @@ impl State {
                 command: command.event_id,
                 revision: self.revision,
                 touched: touched.into(),
+                removed: removed.into(),
             },
             changes_rules: !keeps_rules || assignments != self.namespaces.assignments(),
         };
@@ -158,7 +170,15 @@ impl ChangeLog {
             && changes.records.len() < BATCH_BYTES
             && let Some(entry) = later.next()
         {
-            for key in &entry.touched {
+            let removed = entry
+                .removed
+                .iter()
+                .filter(|key| scope.partitions.contains(&key.namespace()));
+            changes
+                .erased
+                .extend(removed.flat_map(|key| key.to_bytes()));
+            // An earlier update may have delivered rows that were written after the removal.
+            for key in entry.touched.iter().chain(&entry.removed) {
                 scope.add(state, key, &mut changes);
             }
             (last, size) = (entry, size + entry.size());

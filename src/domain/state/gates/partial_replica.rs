@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use refrain_proto::v1::{GateChanges, GatePosition};
 
 use super::super::State;
-use super::super::preferences::{DecisionQuery, Reason, Records, Verdict, region_row};
+use super::super::preferences::{DecisionQuery, Key, Reason, Records, Verdict, region_row};
 use super::super::registry::NamespaceId;
 use super::scope::{Scope, fingerprint, read_records};
 use crate::{
@@ -96,6 +96,11 @@ impl PartialReplica {
         }
         for fingerprint in changes.fingerprints {
             self.insert_fingerprint(fingerprint);
+        }
+        if let Some(exact) = &mut self.exact {
+            for key in changes.erased.as_chunks().0 {
+                exact.records.remove(Key::from_bytes(*key));
+            }
         }
         for row in read_records(&changes.records) {
             let (key, record) = row?;

@@ -205,7 +205,7 @@ impl Evaluation<'_> {
         tokens: &[SubjectToken],
         view: RecordView<'r>,
     ) -> Finding<'r> {
-        if let Some(denial) = self.enforced_denial(&tokens[0], view) {
+        if let Some(denial) = self.enforced_denial(tokens, view) {
             return Finding::Denied(denial);
         }
         let default_denies = self.denies_by_default(tokens);
@@ -229,13 +229,16 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Returns the newest denial that no override suspends.
+    /// Returns the newest denial that no override suspends. Overrides do not apply to erased
+    /// people.
     fn enforced_denial<'r>(
         &self,
-        token: &SubjectToken,
+        tokens: &[SubjectToken],
         view: RecordView<'r>,
     ) -> Option<Denial<'r>> {
-        let is_enforced = |at, record: &Record| self.override_for(token, at, record).is_none();
+        let was_erased = self.has_overrides && self.state.was_erased(self.namespace, tokens);
+        let is_enforced =
+            |at, record: &Record| was_erased || self.override_for(&tokens[0], at, record).is_none();
         let mut newest = None;
         (self.state).for_each_denial(view, self.id, &is_enforced, |found| {
             newest = Some(found.or_newer(newest));

@@ -259,6 +259,12 @@ impl Records {
         person
     }
 
+    /// Returns the identifier that is linked under `key`.
+    pub fn linked(&self, key: Key) -> Option<Identifier> {
+        let type_number = self.link(&key)?.type_number;
+        Some(Identifier { key, type_number })
+    }
+
     /// Merges the rings of two identifiers, which must be in different rings.
     pub fn join(&mut self, one: Identifier, other: Identifier) {
         // Swapping the successors of one element from each ring merges the rings.

@@ -194,7 +194,9 @@ impl Apply<'_> {
         let parent_tokens = row
             .tokens
             .iter()
-            .filter_map(|subject| subject.in_parent(parent.0));
+            .filter(|subject| !self.state.is_forgotten(owner, subject.token))
+            .filter_map(|subject| subject.in_parent(parent.0))
+            .filter(|subject| !self.state.is_forgotten(parent, subject.token));
         let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
         // Rows inherited from the parent are already linked there.
         if parent_tokens.len() < 2 || row.list.name.is_qualified() {

@@ -49,11 +49,25 @@ impl State {
         }
     }
 
+    /// Returns the pairs to link. A list links no token that has been erased.
+    fn linkable_pairs(
+        &self,
+        partition: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Vec<(Identifier, Identifier)> {
+        let mut pairs = pairs(&self.namespaces, partition, tokens);
+        if self.namespaces.list_info(partition).is_some() {
+            let is_forgotten = |one: &Identifier| self.is_forgotten(partition, one.key.token());
+            pairs.retain(|(one, other)| !is_forgotten(one) && !is_forgotten(other));
+        }
+        pairs
+    }
+
     /// Links the given tokens, skipping unlinkable types and links that would exceed the per-person
     /// limit.
     pub fn link(&mut self, namespace: NamespaceId, tokens: &[SubjectToken]) {
         let mut persons = PersonCache::default();
-        for (one, other) in pairs(&self.namespaces, namespace, tokens) {
+        for (one, other) in self.linkable_pairs(namespace, tokens) {
             if self.linkability(one, other, &mut persons) == Linkability::Linkable {
                 persons.note_link(one, other);
                 self.records.join(one, other);
@@ -70,7 +84,7 @@ impl State {
         tokens: &[SubjectToken],
     ) -> (bool, Option<SubjectToken>) {
         let (mut new, mut shared, mut persons) = (false, None, PersonCache::default());
-        for (one, other) in pairs(&self.namespaces, namespace, tokens) {
+        for (one, other) in self.linkable_pairs(namespace, tokens) {
             match self.linkability(one, other, &mut persons) {
                 Linkability::AlreadyLinked => {}
                 Linkability::Linkable => new = true,
@@ -303,8 +317,11 @@ impl Apply<'_> {
         if batch.after == self.state.link_backfill.scanned_to {
             for (namespace, persons) in &batch.persons {
                 let id = self.state.namespaces.id(namespace)?;
-                let new = |tokens: &&Vec<SubjectToken>| self.state.would_link(id, tokens).0;
-                let new: Vec<_> = persons.iter().filter(new).cloned().collect();
+                let (mut new, erased) = (persons.clone(), self.state.erased_subjects());
+                new.retain_mut(|tokens| {
+                    tokens.retain(|subject| erased.get(namespace, subject.token).is_none());
+                    self.state.would_link(id, tokens).0
+                });
                 if !new.is_empty() {
                     self.record_linked(namespace, None, new.clone())?;
                     for tokens in &new {

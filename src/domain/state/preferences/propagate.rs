@@ -76,7 +76,9 @@ impl State {
         let mut existing: BTreeMap<Selector, (&Record, Millis)> = BTreeMap::new();
         for key in sources {
             let records = self.records.get(key).iter();
-            for record in records.filter(|record| record.opts_out()) {
+            for record in
+                records.filter(|record| record.opts_out() && !self.erasures.wrote(key, record))
+            {
                 let (newest, repeated_at) = existing
                     .entry(record.selector())
                     .or_insert((record, Millis(0)));
@@ -138,7 +140,12 @@ impl State {
         let last_stated = |record: &Record| record.stated_at().max(record.repeated_at());
         let mut opt_outs = Vec::new();
         for subject in person {
-            let own = self.records.get(&Key::new(namespace, subject.token)).iter();
+            let key = Key::new(namespace, subject.token);
+            let own = self
+                .records
+                .get(&key)
+                .iter()
+                .filter(|record| !self.erasures.wrote(&key, record));
             let own = own.filter(|record| record.opts_out() && !record.is_signal());
             opt_outs.extend(own.map(|record| (record.purpose(), last_stated(record), subject)));
         }

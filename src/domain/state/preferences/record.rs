@@ -203,6 +203,21 @@ impl Key {
         }
     }
 
+    /// Encodes the big-endian namespace ID, followed by the token.
+    pub fn to_bytes(self) -> [u8; 20] {
+        let mut bytes = [0; 20];
+        bytes[..2].copy_from_slice(&self.namespace.to_be_bytes());
+        bytes[2..].copy_from_slice(&self.token().to_bytes());
+        bytes
+    }
+
+    pub fn from_bytes([high, low, token @ ..]: [u8; 20]) -> Self {
+        Self::new(
+            NamespaceId(u16::from_be_bytes([high, low])),
+            Token::from_bytes(token),
+        )
+    }
+
     /// Returns the first 16 bits of the token. Prefixes sort in the same order as keys. They are
     /// uniformly distributed, because tokens are the output of a keyed hash.
     pub fn prefix(&self) -> usize {
@@ -257,6 +272,17 @@ impl Record {
 
     pub(crate) fn purpose(&self) -> PurposeId {
         PurposeId(u16::from_be_bytes(self.purpose))
+    }
+
+    /// Turns a copy from a linked identifier into an opt-out of this identifier.
+    #[must_use]
+    pub fn into_direct(self) -> Self {
+        let kind = if self.is_signal() {
+            RecordKind::SignalOptOut
+        } else {
+            RecordKind::OptOut
+        };
+        Self { kind, ..self }
     }
 
     pub fn kind(&self) -> RecordKind {

@@ -64,7 +64,13 @@ impl State {
             let view = self.identifier_view(change.namespace_id, token, &merged, at);
             for (purpose, kind) in change.record_kinds() {
                 let record = *self.matching_record(view, purpose, kind, change.import_time())?;
-                if kind == RecordKind::OptIn && self.renews_consent(change, &record) {
+                // Unlike the erasure's opt-out, the person's own one propagates.
+                let is_erasure = self
+                    .erasures
+                    .wrote(&Key::new(change.namespace_id, subject.token), &record);
+                if (kind == RecordKind::OptOut && is_erasure)
+                    || (kind == RecordKind::OptIn && self.renews_consent(change, &record))
+                {
                     return None;
                 }
                 if newest.is_none_or(|newest| newest.revision() < record.revision()) {

@@ -3,9 +3,8 @@
 use sha2::{Digest as _, Sha256};
 
 use super::super::hash::RowTag;
-use super::super::registry::NamespaceId;
 use super::record::Key;
-use crate::{region::Region, token::Token};
+use crate::region::Region;
 
 /// The size of an encoded region row in bytes.
 pub const ROW_BYTES: usize = 26;
@@ -17,19 +16,16 @@ pub const REGION_ROW_BYTES: u64 = ROW_BYTES as u64;
 /// generation (2), token (16), region (6).
 pub fn row(key: &Key, region: Region) -> [u8; ROW_BYTES] {
     let mut row = [0; ROW_BYTES];
-    row[..2].copy_from_slice(&key.namespace().0.to_be_bytes());
-    row[2..20].copy_from_slice(&key.token().to_bytes());
+    row[..20].copy_from_slice(&key.to_bytes());
     row[20..].copy_from_slice(&region.to_bytes());
     row
 }
 
 pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Region)> {
-    let (namespace, rest) = row.split_first_chunk::<2>()?;
-    let (token, region) = rest.split_first_chunk::<18>()?;
-    let namespace = NamespaceId(u16::from_be_bytes(*namespace));
+    let (key, region) = row.split_first_chunk()?;
     let region = std::str::from_utf8(region).ok()?;
     let region = Region::from_stored(region.trim_end_matches('\0'))?;
-    Some((Key::new(namespace, Token::from_bytes(*token)), region))
+    Some((Key::from_bytes(*key), region))
 }
 
 pub fn region_hash(key: &Key, region: Region) -> [u8; 32] {

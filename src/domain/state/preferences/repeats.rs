@@ -58,6 +58,13 @@ impl PendingRepeats {
         .collect()
     }
 
+    /// Drops the deferred repeats of an erased subject.
+    pub fn forget(&mut self, erased: Key) {
+        if self.deferred.keys().any(|(_, key, _)| *key == erased) {
+            Arc::make_mut(&mut self.deferred).retain(|(_, key, _), _| *key != erased);
+        }
+    }
+
     pub fn restore(&mut self, header: &StateHeader) -> Result<(), DecodeError> {
         self.last_opt_in = Millis(header.last_opt_in_ms);
         for row in &header.deferred_repeats {

@@ -24,7 +24,7 @@ use crate::{
 pub struct Rewind {
     restored: State,
     /// The original cluster's state, which keeps advancing past the restore point as each event is
-    /// applied. `None` if the restore discards all later events except evidence erasures.
+    /// applied. `None` if the restore discards all later events except erasures.
     original: Option<State>,
     /// Revision of the restore point.
     until: Revision,
@@ -32,11 +32,13 @@ pub struct Rewind {
     changed: BTreeSet<(Namespace, SubjectToken)>,
     /// Events that have been applied to `restored` but not yet returned to the caller.
     events: Vec<Event>,
+    /// Whether no event of the current erasure has been replayed yet.
+    erasure_is_uncounted: bool,
 }
 
 impl Rewind {
     /// Starts a point-in-time restore. `state` is the state at the restore point. If `forget_later`
-    /// is set, all events after that point are dropped, except for evidence erasures, which must
+    /// is set, all events after that point are dropped, except for erasures, which must
     /// never be undone.
     pub fn new(state: State, forget_later: bool) -> Self {
         Self {
@@ -45,6 +47,7 @@ impl Rewind {
             restored: state,
             changed: BTreeSet::new(),
             events: Vec::new(),
+            erasure_is_uncounted: false,
         }
     }
 
@@ -68,6 +71,9 @@ impl Rewind {
                 })?;
             }
         }
+        if event.is_erasure() {
+            return self.replay_erasure(event);
+        }
         if let Some(original) = &mut self.original {
             original.fold_from_backup(&event)?;
             if !event.tokens.is_empty() || event.kind == EventKind::Linked {
@@ -76,6 +82,32 @@ impl Rewind {
                 self.append(Event { detail, ..event })?;
             }
         }
+        Ok(mem::take(&mut self.events))
+    }
+
+    /// Repeats an erasure, even if all other later events are dropped.
+    fn replay_erasure(&mut self, mut event: Event) -> Result<Vec<Event>, Rejection> {
+        self.original
+            .iter_mut()
+            .try_for_each(|original| original.fold_from_backup(&event))?;
+        // Only an erasure's first event schedules the removal, and its namespace may not be
+        // restored.
+        if let Detail::Erasure(erasure) = &mut event.detail {
+            self.erasure_is_uncounted |= erasure.is_first;
+            erasure.is_first = self.erasure_is_uncounted;
+        }
+        let is_known = |name: &&Namespace| self.restored.namespaces.id(name).is_ok();
+        let Some(namespace) = event.namespace.as_ref().filter(is_known) else {
+            return Ok(Vec::new());
+        };
+        self.erasure_is_uncounted = false;
+        if !event.from_parent {
+            let is_erased =
+                |subject: &SubjectToken| event.subjects().any(|own| own.token == subject.token);
+            self.changed
+                .retain(|(name, subject)| name != namespace || !is_erased(subject));
+        }
+        self.append(event)?;
         Ok(mem::take(&mut self.events))
     }
 
@@ -100,7 +132,8 @@ impl Rewind {
         event.decisions = Vec::new();
         let tokens = event.tokens.iter().map(|token| token.subject.clone());
         let tokens: Vec<SubjectToken> = tokens.collect();
-        if let Some(namespace) = &event.namespace {
+        let starts_history = event.is_erasure() && !event.from_parent;
+        if let Some(namespace) = event.namespace.as_ref().filter(|_| !starts_history) {
             for token in &mut event.tokens {
                 token.previous = state.last_revision(namespace, &token.subject.token);
             }

@@ -7,6 +7,7 @@ mod census;
 mod channels;
 mod consent;
 mod decisions;
+mod erasure;
 mod evaluate;
 mod evidence;
 mod floors;

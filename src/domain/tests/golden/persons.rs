@@ -166,3 +166,58 @@ fn partially_accepted_request_reply_matches_golden() {
         decode_reply,
     );
 }
+
+#[test]
+fn erasure_encodings_are_stable() {
+    let mut driven = StateHarness::at_level(15);
+    driven.opt_out(&[1], &["sale"]).unwrap();
+    let erase = ErasePerson {
+        counts: Some(EventCounts {
+            removed: 1,
+            kept: 2,
+        }),
+        scope_digest: 0,
+        ..driven.erasure(&[1])
+    };
+    let tally = Tally {
+        revision: 2,
+        namespace: Namespace::default_namespace(),
+        opt_outs: names(&["sale"]),
+        opt_ins: names(&["analytics"]),
+        signal: Signal::Operator,
+        channel: Some(Channel::Letter),
+        day: START / DAY,
+        delay_ms: 3,
+        list: None,
+        principal: Some(principal()),
+        imported_at: Millis(START),
+        violated_id: Some(driven.events[1].id),
+        violated: names(&["sale"]),
+    };
+    let removal = Removal {
+        revisions: vec![2],
+        tallies: vec![tally],
+        completes: 1,
+        scanned_at: Millis(START),
+    };
+    for (name, body) in [
+        ("erasure", Body::ErasePerson(erase)),
+        ("removal", Body::RemoveEvents(removal)),
+    ] {
+        let command = driven.command(body);
+        assert_round_trip(
+            &format!("command-{name}"),
+            &command,
+            &command.encode(),
+            Command::decode,
+        );
+        driven.apply(&command).unwrap();
+        let event = driven.events.last().unwrap();
+        assert_round_trip(
+            &format!("leaf-{name}"),
+            event,
+            &event.encode(),
+            Event::decode,
+        );
+    }
+}

@@ -11,10 +11,10 @@ use proptest::sample::{select, subsequence};
 
 use crate::{fixtures::*, *};
 
-const NAMESPACES: [&str; 3] = ["co", "b1", "b2"];
-const PEOPLE: [u8; 3] = [0, 1, 2];
+pub const NAMESPACES: [&str; 3] = ["co", "b1", "b2"];
+pub const PEOPLE: [u8; 3] = [0, 1, 2];
 /// Purposes used in histories. `marketing.push` is initially unregistered.
-const PURPOSES: [&str; 6] = [
+pub const PURPOSES: [&str; 6] = [
     "marketing",
     "marketing.email",
     "marketing.sms",
@@ -149,11 +149,11 @@ pub fn histories() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 1..50)
 }
 
-fn namespace(text: &str) -> Namespace {
+pub fn namespace(text: &str) -> Namespace {
     Namespace::parse(text).unwrap()
 }
 
-fn token(namespace: &Namespace, person: u8) -> SubjectToken {
+pub fn token(namespace: &Namespace, person: u8) -> SubjectToken {
     let index = NAMESPACES
         .iter()
         .position(|text| *text == namespace.as_str());
@@ -162,7 +162,7 @@ fn token(namespace: &Namespace, person: u8) -> SubjectToken {
 
 /// Returns a person's subject token as a node would compute it, including their token in the parent
 /// namespace.
-fn token_in(state: &State, namespace: &Namespace, person: u8) -> SubjectToken {
+pub fn token_in(state: &State, namespace: &Namespace, person: u8) -> SubjectToken {
     let parent_token = state.parent(namespace).map(|(index, parent)| {
         let bytes = [
             &index.to_be_bytes()[..],
@@ -197,7 +197,7 @@ pub fn verdicts(state: &State, at: u64) -> BTreeMap<Check, Verdict> {
                 namespace: &namespace,
                 tokens: &tokens,
                 purpose: &name(purpose),
-                service: &ServiceName::none(),
+                service: &service("shop"),
                 schema_version: 0,
                 min_revision: 0,
                 at: Millis(at),

@@ -7,7 +7,7 @@ use super::player::Player;
 use super::script::{NAMESPACES, PURPOSES, SUBJECTS, scripts};
 use crate::{fixtures::*, *};
 
-fn snapshot(
+pub fn snapshot(
     state: &State,
     change_log: &ChangeLog,
     subscription: &Subscription,
@@ -40,7 +40,7 @@ fn apply(
     applied.reply
 }
 
-fn register(driven: &mut StateHarness, change_log: &mut ChangeLog) -> State {
+pub fn register(driven: &mut StateHarness, change_log: &mut ChangeLog) -> State {
     let register = driven.command(Body::ChangeGates(ChangeGates {
         register: Some(1),
         ..Default::default()

@@ -5,6 +5,7 @@ mod against_model;
 mod company;
 mod determinism;
 mod encodings;
+mod erasure;
 mod gates;
 mod model;
 mod never_lost;

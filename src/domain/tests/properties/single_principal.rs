@@ -56,6 +56,8 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::ReportViolations(_)
         | Body::ConfigureAnomalies(_)
         | Body::EraseEvidence(_)
+        | Body::ErasePerson(_)
+        | Body::RemoveEvents(_)
         | Body::ReadEvidence(_)
         | Body::ExportEvidenceKeys(_)
         | Body::RewrapEvidence(_)

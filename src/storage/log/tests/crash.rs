@@ -22,7 +22,7 @@ fn is_intermediate_state(before: &Model, change: &Change, found: &Model) -> bool
     let (longer, shorter) = match change {
         Change::Append(_) => (&after, before),
         Change::TruncateAfter(_) => (before, &after),
-        Change::Purge(_) | Change::Vote(_) => return false,
+        Change::Purge(_) | Change::Vote(_) | Change::Scrub => return false,
     };
     found.purged == longer.purged
         && found.vote == longer.vote

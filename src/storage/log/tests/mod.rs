@@ -9,5 +9,6 @@ mod memory;
 mod model;
 mod order;
 mod rollback;
+mod scrub;
 mod store;
 mod support;

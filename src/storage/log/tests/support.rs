@@ -192,6 +192,7 @@ impl Model {
                 self.purged = Some(*upto);
             }
             Change::Vote(vote) => self.vote = Some(vote.clone()),
+            Change::Scrub => {}
         }
     }
 }

@@ -184,7 +184,8 @@ pub fn erase_form(person: &PersonQuery) -> Markup {
             summary { "Permanently erase evidence" }
             p { "This erases consent evidence and ticket references, and cannot be undone. If you \
                 have the audit permission, it covers all of this person's linked identifiers. The \
-                person's preferences and history are not affected." }
+                person's opt-ins stay in force without their proof, so this does not satisfy a \
+                deletion request." }
             form method="post" action="/console/person/erase" {
                 (person.hidden_inputs())
                 button.stop type="submit" { "Erase evidence" }
@@ -366,6 +367,7 @@ pub async fn erase_evidence(visitor: Visitor, fields: Fields) -> Response {
         0 => html! { p { "No evidence to erase." } },
         count => html! {
             p { "Permanently erased the evidence for " (labels::pluralize(count, "request")) "." }
+            p { "The person's opt-ins stay in force, and can no longer be proven." }
         },
     });
     render(&visitor, &fields, notice).await

@@ -4,6 +4,7 @@
 mod actions;
 mod decisions;
 mod documents;
+mod erasure;
 mod lookup;
 mod reports;
 mod timeline;
@@ -19,7 +20,7 @@ use refrain_api::{
     status::Failure,
 };
 use refrain_auth::{
-    Permission::{Check, Erase},
+    Permission::{Check, Erase, ErasePerson},
     Requirement,
 };
 use refrain_domain::SubjectToken;
@@ -48,6 +49,7 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain history --email ada@example.com",
         "refrain processing --email ada@example.com",
         "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
+        "refrain erase --email ada@example.com --linked",
         "POST /v1/{namespace}/preferences:query",
         "POST /v1/{namespace}/processing:query",
         "PATCH /v1/{namespace}/preferences",
@@ -81,6 +83,7 @@ pub fn routes() -> Router<WebState> {
             documents::CONFIRMATION_PATH,
             get(show).post(documents::confirmation),
         )
+        .route(erasure::PATH, get(show).post(erasure::submit))
         .route(documents::DOSSIER_PATH, get(show).post(documents::dossier))
 }
 
@@ -154,6 +157,7 @@ async fn lookup_result(
     let has_record = preferences.last_revision > 0 || !preferences.preferences.is_empty();
     let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
     let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
+    let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
     Ok(html! {
         (warnings(person, has_record))
         section aria-labelledby="summary" {
@@ -166,11 +170,12 @@ async fn lookup_result(
             @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
         (decisions::render(&preferences, &purposes, can(OPT_OUT)))
-        @if can(OPT_IN) || can_erase {
+        @if can(OPT_IN) || can_erase || can_erase_person {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
                 @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
                 @if can_erase { (erase_form(person)) }
+                @if can_erase_person { (erasure::form(person)) }
             }
         }
     })

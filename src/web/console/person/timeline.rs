@@ -36,7 +36,20 @@ pub async fn list_events(
     before: u64,
     limit: usize,
 ) -> Result<ListEventsResponse, Failure> {
-    let request = ListEventsRequest {
+    let request = request(visitor, person, before, limit).await?;
+    visitor
+        .web
+        .list_events(visitor.call(EVENTS)?, request)
+        .await
+}
+
+async fn request(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    before: u64,
+    limit: usize,
+) -> Result<ListEventsRequest, Failure> {
+    Ok(ListEventsRequest {
         namespace: person.namespace.clone(),
         identifiers: person.identifiers(),
         page_size: u32::try_from(limit).unwrap_or(u32::MAX),
@@ -45,15 +58,13 @@ pub async fn list_events(
         schema_version: visitor.schema_version().await?,
         service: SERVICE.to_owned(),
         ..Default::default()
-    };
-    visitor
-        .web
-        .list_events(visitor.call(EVENTS)?, request)
-        .await
+    })
 }
 
 pub struct Timeline {
     history: ListEventsResponse,
+    /// Whether the node could not search its journal for erasures of evidence.
+    lacks_erasures: bool,
     /// `None` on later pages, which list only older events.
     processing: Option<Result<ListProcessingResponse, Failure>>,
 }
@@ -71,13 +82,25 @@ impl Timeline {
         person: &PersonQuery,
         before: u64,
     ) -> Result<Self, Failure> {
-        let history = list_events(visitor, person, before, PAGE_SIZE).await?;
+        let mut history = list_events(visitor, person, before, PAGE_SIZE).await?;
+        let request = request(visitor, person, before, PAGE_SIZE).await?;
+        let erasures = (visitor.web).list_evidence_erasures(
+            visitor.call(EVENTS)?,
+            request,
+            history.next_before_revision,
+        );
+        let lacks_erasures = erasures
+            .await
+            .map(|erasures| history.events.extend(erasures))
+            .is_err();
+        history.events.sort_by_key(|event| Reverse(event.revision));
         let mut processing = None;
         if before == 0 {
             processing = Some(reports::load(visitor, person, limits::MAX_LISTED_REPORTS).await);
         }
         Ok(Self {
             history,
+            lacks_erasures,
             processing,
         })
     }
@@ -175,6 +198,9 @@ impl Timeline {
                             (Icon::DOWNLOAD) "Export CSV"
                         }
                     }
+                }
+                @if self.lacks_erasures {
+                    p.footnote { small { "Erasures of evidence cannot be listed at the moment." } }
                 }
                 @match &self.processing {
                     Some(Ok(response)) => p.footnote {

@@ -123,6 +123,10 @@ impl Report {
             @if !statistics.sources.is_empty() {
                 section.numbers { h2 { "Sources" } (sources_table(statistics)) }
             }
+            section {
+                h2 { "Erasures" }
+                p { "People erased in this period: " (labels::group_digits(statistics.erasures)) }
+            }
             (self.violations())
             (self.overrides())
             (self.imports())
@@ -132,7 +136,8 @@ impl Report {
                     "This report is based on the first "
                     (labels::pluralize(statistics.revision, "event")) " of the journal. An auditor \
                      can confirm with " code { "refrain verify --log URL --since FILE --all" }
-                    " that those events are unchanged, and recount them."
+                    " that those events are unchanged, and recount them. The events of erased \
+                     people are represented by their hashes and tallies."
                 }
                 pre { (statistics.checkpoint) }
             }

@@ -4,12 +4,12 @@ use refrain::proto::v1::import_opt_outs_request::Part;
 use refrain::proto::v1::watch_response::Item;
 use refrain::proto::v1::{
     BatchCheckRequest, CreateLinkRequest, CreatePageLinkRequest, Decision, EraseEvidenceRequest,
-    Event, EventKind, GetImportRequest, GetPreferencesRequest, GetTokensRequest, Identifier,
-    ImportHeader, ImportOptOutsRequest, ImportRows, LinkIdentifiersRequest, ListEventsRequest,
-    ListImportsRequest, ListStampKeysRequest, ReadEvidenceRequest, Reason, ReportSignalRequest,
-    SetOptInRequest, SetOptOutRequest, SetPreferencesRequest, Signal, VerifyStampRequest,
-    WatchRequest, batch_check_item, check_stream_response,
-    decision_service_client::DecisionServiceClient, identifier::Form,
+    ErasePersonRequest, Event, EventKind, GetImportRequest, GetPreferencesRequest,
+    GetTokensRequest, Identifier, ImportHeader, ImportOptOutsRequest, ImportRows,
+    LinkIdentifiersRequest, ListEventsRequest, ListImportsRequest, ListStampKeysRequest,
+    ReadEvidenceRequest, Reason, ReportSignalRequest, SetOptInRequest, SetOptOutRequest,
+    SetPreferencesRequest, Signal, VerifyStampRequest, WatchRequest, batch_check_item,
+    check_stream_response, decision_service_client::DecisionServiceClient, identifier::Form,
     preference_service_client::PreferenceServiceClient, stamp_service_client::StampServiceClient,
     watch_service_client::WatchServiceClient,
 };
@@ -170,6 +170,16 @@ pub async fn linked_identifiers(fixture: &Fixture) {
     let mut request = check_request("", "marketing.email");
     request.identifiers = vec![account];
     let all = [fixture.far, fixture.near, fixture.leader];
+    trio.assert_reason(&all, &request, Reason::OptedOut).await;
+
+    let erase = ErasePersonRequest {
+        identifiers: email_identifiers("lea@example.com"),
+        linked: true,
+        ..ErasePersonRequest::default()
+    };
+    let erased = near.erase_person(erase).await.unwrap().into_inner();
+    assert_eq!(erased.identifier_types, ["email", "account"]);
+    "analytics".clone_into(&mut request.purpose);
     trio.assert_reason(&all, &request, Reason::OptedOut).await;
 }
 

@@ -198,6 +198,13 @@ pub async fn evidence_erasure(fixture: &Fixture) {
     fixture.assert_forbidden(far, MAILER, read, &which).await;
     let read = fixture.request(far, ADA, read, &which).await.ok();
     assert_eq!(read["evidence"]["statement"], "ticked the box");
+    let erase = ("POST", "/v1/default/people:erase");
+    let query = json!({ "identifiers": [email(eva)], "preview": true });
+    fixture.assert_forbidden(far, MAILER, erase, &query).await;
+    let preview = fixture
+        .unchanged(fixture.request(near, ADA, erase, &query))
+        .await;
+    assert_eq!(preview.ok()["namespaces"], json!(["default"]));
     let erase = ("POST", "/v1/default/evidence:erase");
     let query = json!({ "identifiers": [email(eva)] });
     fixture.assert_forbidden(far, MAILER, erase, &query).await;

@@ -591,3 +591,49 @@ class CreatePageLinkResponse(_message.Message):
     path: str
     expires_at: _timestamp_pb2.Timestamp
     def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
+class ErasePersonRequest(_message.Message):
+    __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope")
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    LINKED_FIELD_NUMBER: _ClassVar[int]
+    RELATED_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    PREVIEW_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_FIELD_NUMBER: _ClassVar[int]
+    request_id: str
+    namespace: str
+    identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
+    linked: bool
+    related_namespaces: bool
+    preview: bool
+    scope: str
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ...) -> None: ...
+
+class ErasePersonResponse(_message.Message):
+    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces")
+    NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIER_TYPES_FIELD_NUMBER: _ClassVar[int]
+    OTHER_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
+    OTHER_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    SCOPE_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_BY_FIELD_NUMBER: _ClassVar[int]
+    EVENT_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    namespaces: _containers.RepeatedScalarFieldContainer[str]
+    identifier_types: _containers.RepeatedScalarFieldContainer[str]
+    other_identifiers: int
+    other_namespaces: int
+    events: _types_pb2.ErasedEventCounts
+    scope: str
+    removed_by: _timestamp_pb2.Timestamp
+    event_id: str
+    revision: int
+    confirmation: str
+    request_id: str
+    incomplete_namespaces: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -88,6 +88,7 @@ class EventKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EVENT_KIND_REPEATED: _ClassVar[EventKind]
     EVENT_KIND_EVIDENCE_KEYS_EXPORTED: _ClassVar[EventKind]
     EVENT_KIND_REGION: _ClassVar[EventKind]
+    EVENT_KIND_EVENTS_REMOVED: _ClassVar[EventKind]
 
 class MembershipAct(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -181,6 +182,7 @@ EVENT_KIND_EVIDENCE_READ: EventKind
 EVENT_KIND_REPEATED: EventKind
 EVENT_KIND_EVIDENCE_KEYS_EXPORTED: EventKind
 EVENT_KIND_REGION: EventKind
+EVENT_KIND_EVENTS_REMOVED: EventKind
 MEMBERSHIP_ACT_UNSPECIFIED: MembershipAct
 MEMBERSHIP_ACT_LEARNER: MembershipAct
 MEMBERSHIP_ACT_VOTER: MembershipAct
@@ -225,7 +227,7 @@ class EventToken(_message.Message):
     def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., previous_revision: _Optional[int] = ...) -> None: ...
 
 class Event(_message.Message):
-    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace")
+    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -264,6 +266,8 @@ class Event(_message.Message):
     REASON_FIELD_NUMBER: _ClassVar[int]
     CHANNEL_FIELD_NUMBER: _ClassVar[int]
     PARENT_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ERASURE_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_EVENTS_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     kind: EventKind
@@ -302,7 +306,25 @@ class Event(_message.Message):
     reason: str
     channel: Channel
     parent_namespace: str
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ...) -> None: ...
+    erasure: Erasure
+    removed_events: int
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ...) -> None: ...
+
+class Erasure(_message.Message):
+    __slots__ = ("is_first", "counts")
+    IS_FIRST_FIELD_NUMBER: _ClassVar[int]
+    COUNTS_FIELD_NUMBER: _ClassVar[int]
+    is_first: bool
+    counts: ErasedEventCounts
+    def __init__(self, is_first: bool = ..., counts: _Optional[_Union[ErasedEventCounts, _Mapping]] = ...) -> None: ...
+
+class ErasedEventCounts(_message.Message):
+    __slots__ = ("removed", "kept")
+    REMOVED_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    removed: int
+    kept: int
+    def __init__(self, removed: _Optional[int] = ..., kept: _Optional[int] = ...) -> None: ...
 
 class EvidenceRead(_message.Message):
     __slots__ = ("tokens", "revision", "reason")

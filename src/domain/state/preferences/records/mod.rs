@@ -42,6 +42,8 @@ pub struct Records {
     occupancy: Arc<Vec<u64>>,
     /// If `Some`, collects the key of every subject that is modified.
     pub touched: Option<Vec<Key>>,
+    /// While `touched` is `Some`, collects the key of every subject that is removed.
+    pub removed: Vec<Key>,
 }
 
 /// Record counts for one namespace and purpose, in this order: opt-outs, opt-ins, signal opt-outs,
@@ -103,6 +105,7 @@ impl Records {
             region_counts: Arc::default(),
             occupancy: Arc::default(),
             touched: None,
+            removed: Vec::new(),
         }
     }
 
@@ -154,6 +157,44 @@ impl Records {
         shard.extra_count += u64::from(has_extra(&record));
         shard.extra_count -= u64::from(before.as_ref().is_some_and(has_extra));
         self.update_totals(key, record, before);
+    }
+
+    /// Deletes all records of a subject, including tombstones, and its region.
+    pub fn remove(&mut self, key: Key) {
+        let records: Vec<Record> = self.get(&key).all().copied().collect();
+        let shard = self.shard_mut(&key);
+        shard.first.remove(&key);
+        shard.more.remove(&key);
+        shard.records -= records.len() as u64;
+        shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
+        let region = shard.regions.remove(&key);
+        for record in &records {
+            let (counts, count_key) = (
+                Arc::make_mut(&mut self.counts),
+                (key.namespace(), record.purpose()),
+            );
+            let count = counts.entry(count_key).or_default();
+            count[count_index(record)] -= 1;
+            // A snapshot restores no empty counts.
+            if *count == Counts::default() {
+                counts.remove(&count_key);
+            }
+            self.update_occupancy(key.namespace(), record.is_active(), false);
+            self.sum
+                .iter_mut()
+                .for_each(|sum| sum.sub(hash(&key, record)));
+        }
+        if let Some(region) = region {
+            *Arc::make_mut(&mut self.region_counts)
+                .entry(key.namespace())
+                .or_default() -= 1;
+            self.sum
+                .iter_mut()
+                .for_each(|sum| sum.sub(region_hash(&key, region)));
+        }
+        if self.touched.is_some() {
+            self.removed.push(key);
+        }
     }
 
     /// Updates the counts and the hash sum after `record` has replaced `before`.

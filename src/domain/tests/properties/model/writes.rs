@@ -206,6 +206,8 @@ impl Model {
             | Body::RewrapEvidence(_)
             | Body::ExportEvidenceKeys(_)
             | Body::AppendRows(_)
+            | Body::ErasePerson(_)
+            | Body::RemoveEvents(_)
             | Body::RotateWrappingKey(_)
             | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)

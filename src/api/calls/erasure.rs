@@ -1,0 +1,381 @@
+//! `ErasePerson`: previews or performs the erasure of a person.
+
+use maud::{DOCTYPE, html};
+use refrain_auth::{AccessScope, Permission, Requirement};
+use refrain_domain::{
+    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Millis, Namespace,
+    Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings, TokensByNamespace, escaped,
+};
+use refrain_feed::{FeedError, Head};
+use refrain_formats::labels;
+use refrain_proto::v1::{
+    self, ErasePersonRequest, ErasePersonResponse, Identifier, ListEventsRequest, identifier::Form,
+};
+use tokio::time::Instant;
+
+use super::preferences::resolve_tokens;
+use crate::{
+    Api, Call,
+    convert::{self, RawIdentifiers, responses},
+    status::Failure,
+};
+
+fn need(namespace: &Namespace) -> Requirement<'_> {
+    Requirement::within(Permission::ErasePerson, namespace, AccessScope::All)
+}
+
+/// Returns the settings of a namespace's parent, siblings and children.
+fn related(state: &State, namespace: &Namespace) -> Vec<TokenSettings> {
+    let parent = state.parent(namespace).map(|(_, name)| name);
+    let children = state.children(parent.as_ref().unwrap_or(namespace));
+    let others = parent
+        .into_iter()
+        .chain(children)
+        .filter(|name| name != namespace);
+    let mut others: Vec<_> = others.collect();
+    others.sort_unstable();
+    others
+        .iter()
+        .map(|name| state.token_settings(name))
+        .collect()
+}
+
+/// Returns the type of each identifier.
+fn types<'a>(tokens: impl IntoIterator<Item = &'a SubjectToken>) -> Vec<String> {
+    let primary = tokens
+        .into_iter()
+        .filter(|subject| subject.role == TokenRole::Primary);
+    primary
+        .map(|subject| subject.identifier_type.to_string())
+        .collect()
+}
+
+/// Sets the fields that describe the covered tokens. The request's namespace comes first.
+fn with_scope(response: ErasePersonResponse, scope: &TokensByNamespace) -> ErasePersonResponse {
+    let found: Vec<_> = scope
+        .iter()
+        .map(|(name, tokens)| (name.to_string(), types(tokens)))
+        .collect();
+    let occurrences =
+        |types: &[String], kind: &String| types.iter().filter(|one| *one == kind).count();
+    let lacks = |own: &[String], other: &[String]| {
+        other
+            .iter()
+            .any(|kind| occurrences(own, kind) < occurrences(other, kind))
+    };
+    let incomplete = found
+        .iter()
+        .filter(|(_, own)| found.iter().any(|(_, other)| lacks(own, other)));
+    ErasePersonResponse {
+        incomplete_namespaces: incomplete.map(|(name, _)| name.clone()).collect(),
+        identifier_types: found
+            .first()
+            .map(|(_, types)| types.clone())
+            .unwrap_or_default(),
+        namespaces: found.into_iter().map(|(name, _)| name).collect(),
+        ..response
+    }
+}
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+fn event_counts(counts: EventCounts) -> v1::ErasedEventCounts {
+    v1::ErasedEventCounts {
+        removed: counts.removed,
+        kept: counts.kept,
+    }
+}
+
+impl Api {
+    pub async fn erase_person(
+        &self,
+        call: Call,
+        request: ErasePersonRequest,
+    ) -> Result<ErasePersonResponse, Failure> {
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
+        let request_id = self.request_id(&request.request_id)?;
+        let scope_digest = match request.scope.as_str() {
+            "" => 0,
+            scope => u64::from_str_radix(scope, 16)
+                .ok()
+                .filter(|digest| *digest > 0)
+                .ok_or(Rejection::ErasureScopeChanged)?,
+        };
+        let deadline = call.deadline.step();
+        let settings = self.read_with_deadline(&call, deadline, need(&namespace), |state, _| {
+            super::check_namespace(state, &namespace)?;
+            state.check_erasure_support()?;
+            Ok((state.token_settings(&namespace), related(state, &namespace)))
+        });
+        let (settings, mut others) = settings.await?;
+        let converter = self.converter(settings);
+        let covered = if request.related_namespaces {
+            std::mem::take(&mut others)
+        } else {
+            Vec::new()
+        };
+        let mut erase = ErasePerson {
+            request_id,
+            namespace: namespace.clone(),
+            tokens: converter.write_tokens(&identifiers)?,
+            linked: request.linked,
+            related: self.related_tokens(&call, covered, &identifiers)?,
+            children: Vec::new(),
+            scope_digest,
+            counts: None,
+        };
+        if erase.related.is_empty() {
+            erase.children = converter.child_tokens(&identifiers).await;
+        }
+        let preview = self.preview_erasure(&call, &mut erase, deadline).await?;
+        let preview = ErasePersonResponse {
+            other_namespaces: count(others.len()),
+            request_id: request_id.to_string(),
+            ..preview
+        };
+        if request.preview {
+            return Ok(preview);
+        }
+        let written = self.write_converted(&call, &converter, Body::ErasePerson(erase), deadline);
+        let CommandOutcome::Preference(recorded) = written.await? else {
+            return Err(Failure::Panicked);
+        };
+        let response = ErasePersonResponse {
+            event_id: recorded.event_id.to_string(),
+            revision: recorded.revision,
+            removed_by: Some(responses::timestamp(
+                self.removal_due_at(recorded.received_at),
+            )),
+            ..preview
+        };
+        self.confirm_erasure(response, &identifiers, deadline)
+            .await
+            .map_err(|cause| {
+                Failure::Partial(
+                    Box::new(cause),
+                    "the person was erased; repeat the request with the same request ID to get the \
+                 confirmation",
+                )
+            })
+    }
+
+    /// Returns the time by which the events of an erasure must be removed.
+    pub(super) fn removal_due_at(&self, erased_at: Millis) -> Millis {
+        let period = u64::try_from(self.parts().erasure_period.as_millis()).unwrap_or(u64::MAX);
+        Millis(erased_at.0.saturating_add(period))
+    }
+
+    fn related_tokens(
+        &self,
+        call: &Call,
+        namespaces: Vec<TokenSettings>,
+        identifiers: &[Identifier],
+    ) -> Result<TokensByNamespace, Failure> {
+        let is_token = |identifier: &Identifier| matches!(identifier.form, Some(Form::Token(_)));
+        if !namespaces.is_empty() && identifiers.iter().any(is_token) {
+            let why = "a subject token is valid in one namespace only; use the identifier itself \
+                       or its SHA-256 to cover related namespaces";
+            return Err(Rejection::IdentifierInvalid { why }.into());
+        }
+        let tokens = namespaces.into_iter().map(|settings| {
+            let namespace = settings.namespace.clone();
+            self.authority()
+                .authorize(&call.caller, &need(&namespace).into())?;
+            let tokens = self.converter(settings).write_tokens(identifiers)?;
+            Ok((
+                namespace,
+                tokens.iter().map(SubjectToken::without_parent).collect(),
+            ))
+        });
+        tokens.collect()
+    }
+
+    /// Describes an erasure, and sets its event counts.
+    async fn preview_erasure(
+        &self,
+        call: &Call,
+        erase: &mut ErasePerson,
+        deadline: Instant,
+    ) -> Result<ErasePersonResponse, Failure> {
+        let read = self.read_with_deadline(call, deadline, need(&erase.namespace), |state, at| {
+            let scope = state.erasure_scope(erase)?;
+            let whole = state.erasure_scope(&ErasePerson {
+                linked: true,
+                ..erase.clone()
+            })?;
+            let others = scope
+                .0
+                .iter()
+                .zip(&whole.0)
+                .map(|((_, covered), (_, all))| types(all).len() - types(covered).len());
+            let heads = scope.0.iter().map(|(namespace, tokens)| {
+                let heads = tokens.iter().map(|subject| Head {
+                    token: subject.token,
+                    revision: state.last_revision(namespace, &subject.token),
+                });
+                heads.collect()
+            });
+            let preview = ErasePersonResponse {
+                other_identifiers: count(others.max().unwrap_or(0)),
+                scope: format!("{:016x}", scope.digest()),
+                removed_by: Some(responses::timestamp(self.removal_due_at(at))),
+                ..with_scope(ErasePersonResponse::default(), &scope.0)
+            };
+            Ok((preview, heads.collect(), state.erased_subjects()))
+        });
+        let (preview, heads, erased) = read.await?;
+        // The counts are informative, so they must leave time for the erasure.
+        let until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
+        erase.counts = match self.parts().feed.count_events(heads, &erased, until).await {
+            Ok(counts) => Some(counts),
+            Err(
+                FeedError::StatisticsNotReady { .. }
+                | FeedError::Compacted { .. }
+                | FeedError::Deadline,
+            ) => None,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(ErasePersonResponse {
+            events: erase.counts.map(event_counts),
+            ..preview
+        })
+    }
+
+    /// Completes a response from the recorded events, so that a retry describes the same erasure.
+    async fn confirm_erasure(
+        &self,
+        mut response: ErasePersonResponse,
+        identifiers: &[Identifier],
+        deadline: Instant,
+    ) -> Result<ErasePersonResponse, Failure> {
+        self.authority().catch_up(deadline).await?;
+        let events = self.parts().feed.erasure(response.revision).await?;
+        let Some(
+            first @ Event {
+                detail: Detail::Erasure(erasure),
+                ..
+            },
+        ) = events.first()
+        else {
+            return Err(FeedError::Unreadable.into());
+        };
+        let own: Vec<_> = events.iter().filter(|event| !event.from_parent).collect();
+        let scope = own
+            .chunk_by(|one, other| one.namespace == other.namespace)
+            .filter_map(|events| {
+                let tokens = events.iter().flat_map(|event| event.subjects()).cloned();
+                Some((events.first()?.namespace.clone()?, tokens.collect()))
+            });
+        response = with_scope(response, &scope.collect());
+        response.events = erasure.counts.map(event_counts);
+        let (page, summary) = confirmation(&response, first, identifiers);
+        let summary: Vec<_> = summary
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        response.confirmation = self.sign_document(&page, &summary, deadline).await?;
+        Ok(response)
+    }
+
+    /// Returns the erasures of a person's evidence from revision `from` that precede
+    /// `request.before_revision`. They are not part of the history that `ListEvents` returns.
+    pub async fn list_evidence_erasures(
+        &self,
+        call: Call,
+        request: ListEventsRequest,
+        from: Revision,
+    ) -> Result<Vec<v1::Event>, Failure> {
+        let identifiers = RawIdentifiers(request.identifiers);
+        let namespace = convert::namespace(&request.namespace)?;
+        let deadline = call.deadline.step();
+        let need = Requirement::within(Permission::Audit, &namespace, AccessScope::All);
+        let read = self.read_with_deadline(&call, deadline, need, |state, _| {
+            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            let (tokens, _) = resolve_tokens(state, &namespace, &tokens, request.linked)?;
+            let tokens: Vec<_> = tokens.iter().map(|subject| subject.token).collect();
+            Ok((tokens, state.erased_subjects()))
+        });
+        let (tokens, erased) = read.await?;
+        let mut events = self.parts().feed.mentions(tokens.clone(), deadline).await?;
+        let page = from..Some(request.before_revision)
+            .filter(|before| *before > 0)
+            .unwrap_or(Revision::MAX);
+        events.retain(|event| {
+            let is_visible = |token| tokens.contains(&token) && !erased.hides(event, token);
+            event.kind == EventKind::EvidenceErased
+                && page.contains(&event.revision)
+                && event.mentions().any(is_visible)
+        });
+        Ok(events.into_iter().map(responses::event).collect())
+    }
+}
+
+/// Returns the HTML of a confirmation, and the summary for its signature.
+fn confirmation(
+    response: &ErasePersonResponse,
+    event: &Event,
+    identifiers: &[Identifier],
+) -> (String, Vec<(&'static str, String)>) {
+    const TITLE: &str = "Confirmation of erasure";
+    let named = identifiers.iter().map(|identifier| match &identifier.form {
+        Some(Form::Value(value) | Form::Token(value)) => {
+            format!("{} \"{}\"", identifier.r#type, escaped(value))
+        }
+        Some(Form::Sha256(hash)) => {
+            format!("{} with SHA-256 {}", identifier.r#type, hex::encode(hash))
+        }
+        None => String::new(),
+    });
+    let mut summary = vec![
+        ("Document", TITLE.to_owned()),
+        ("Concerns", named.collect::<Vec<_>>().join(", ")),
+        (
+            "Erased",
+            labels::utc_minute(&responses::timestamp(event.received_at)),
+        ),
+        ("Erased by", event.principal.to_string()),
+        ("Revision", event.revision.to_string()),
+    ];
+    let details = labels::erasure(response);
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (TITLE) }
+                style {
+                    "body{font:1rem/1.5 system-ui,sans-serif;max-width:42rem;margin:2rem auto;\
+                     padding:0 1rem;overflow-wrap:anywhere}dt{font-weight:600}dd{margin:0 0 .6rem}"
+                }
+            }
+            body {
+                main {
+                    h1 { (TITLE) }
+                    p {
+                        "The consents, consent evidence, links, region, list memberships and \
+                         processing reports for these identifiers were erased from Refrain, the \
+                         system that records privacy choices. A keyed hash of each identifier \
+                         remains with an opt-out of all non-essential purposes, so that the \
+                         identifier is not used again. Other systems and earlier backups are not \
+                         covered."
+                    }
+                    dl { @for (name, value) in summary[1..].iter().chain(&details) { dt { (name) } dd { (value) } } }
+                }
+                footer {
+                    "This file is digitally signed. To verify it, keep the original and run "
+                    code { "refrain verify FILE --keys KEYS" } "."
+                }
+            }
+        }
+    };
+    summary.push((
+        "Namespace",
+        event.namespace.iter().map(ToString::to_string).collect(),
+    ));
+    (page.into_string(), summary)
+}

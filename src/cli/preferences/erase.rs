@@ -1,0 +1,154 @@
+//! `refrain erase`: erases a person.
+
+use std::{io::Write as _, path::PathBuf};
+
+use clap::Args;
+use refrain::proto::v1::{ErasePersonRequest, ErasePersonResponse};
+use refrain_cli_support::target::{self, Target};
+use refrain_formats::labels;
+
+use crate::cli::shared::{
+    CommandResult, Failure, Good, RequestArgs, Session, SubjectArgs, group_digits, json,
+};
+
+/// Permanently erase a person, and keep only an opt-out of all purposes
+///
+/// Removes the person's opt-ins, links, region, evidence, list memberships and processing reports.
+/// Their earlier events are hidden at once, and are deleted from every node within the erasure
+/// period. The command shows what the erasure covers, and asks for confirmation.
+#[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
+pub struct EraseArgs {
+    /// Also erase the linked identifiers
+    #[arg(long)]
+    linked: bool,
+
+    /// Also erase the person in the namespace's parent, siblings and children
+    #[arg(long)]
+    related_namespaces: bool,
+
+    /// Only show what the erasure would cover
+    #[arg(long, conflicts_with_all = ["yes", "confirmation"])]
+    dry_run: bool,
+
+    /// Do not ask for confirmation; required in scripts
+    #[arg(long)]
+    yes: bool,
+
+    /// Write the signed confirmation, an HTML document, to this new file
+    #[arg(long, value_name = "FILE")]
+    confirmation: Option<PathBuf>,
+
+    #[command(flatten)]
+    request: RequestArgs,
+
+    #[command(flatten)]
+    subject: SubjectArgs,
+}
+
+fn describe(erasure: &ErasePersonResponse) -> String {
+    let fields = labels::erasure(erasure).into_iter();
+    let mut lines: Vec<_> = fields
+        .map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase()))
+        .collect();
+    if erasure.other_identifiers > 0 {
+        lines.push(
+            "--linked also covers the linked identifiers; an erasure deletes the links".to_owned(),
+        );
+    }
+    if erasure.other_namespaces > 0 {
+        lines.push("--related-namespaces also covers the related namespaces".to_owned());
+    }
+    if !erasure.incomplete_namespaces.is_empty() {
+        lines.push(
+            "warning: name all of the person's identifiers to erase them in every namespace"
+                .to_owned(),
+        );
+    }
+    if erasure
+        .events
+        .is_some_and(|counts| counts.removed + counts.kept == 0)
+    {
+        lines.push(
+            "warning: no earlier events were found; check the spelling and the namespace"
+                .to_owned(),
+        );
+    }
+    lines.join("\n")
+}
+
+impl EraseArgs {
+    pub async fn run(self, session: &Session) -> CommandResult {
+        let (client, output) = (&session.client, &session.output);
+        let mut request = ErasePersonRequest {
+            identifiers: self.subject.identifiers()?,
+            linked: self.linked,
+            related_namespaces: self.related_namespaces,
+            ..Default::default()
+        };
+        let path = self.confirmation.as_deref();
+        if path.is_some_and(std::path::Path::is_file) {
+            return Err(Failure::usage("the --confirmation file already exists")
+                .advise("choose another path"));
+        }
+        let file = path
+            .map(|path| Target::create(path, false, 0o600))
+            .transpose()?;
+        if !self.yes {
+            let preview = client
+                .erase_person(ErasePersonRequest {
+                    preview: true,
+                    ..request.clone()
+                })
+                .await?;
+            let text = format!("the erasure would cover:\n{}", describe(&preview));
+            if self.dry_run {
+                return output.show(text, json(&preview));
+            }
+            if !output.is_interactive() {
+                return Err(Failure::usage(
+                    "nothing was erased: an erasure cannot be undone, and needs confirmation",
+                )
+                .advise("preview it with --dry-run, and then pass --yes"));
+            }
+            if !output.confirm(&format!(
+                "{text}\nErase this person? This cannot be undone."
+            )) {
+                return Err(Failure::other("nothing was erased"));
+            }
+            request.scope = preview.scope;
+        }
+        request.request_id = self.request.id(session);
+        let erased = client.erase_person(request).await?;
+        let again = format!("--request-id {} --confirmation FILE", erased.request_id);
+        let mut text = format!(
+            "{}, revision {}: only an opt-out of all purposes remains\n{}",
+            output.paint.text(Good, "erased"),
+            group_digits(erased.revision),
+            describe(&erased),
+        );
+        match file {
+            Some(file) => {
+                let written = (&*file.file).write_all(erased.confirmation.as_bytes());
+                written
+                    .map_err(Failure::from)
+                    .and_then(|()| target::finish(vec![file]))
+                    .map_err(|failure| {
+                        failure.advise(format!(
+                            "the person was erased; repeat the command with {again}"
+                        ))
+                    })?;
+            }
+            None => {
+                text = format!(
+                    "{text}\nto save the signed confirmation, repeat the command now with {again}"
+                );
+            }
+        }
+        if path.is_some_and(target::is_pipe) {
+            output.note(text);
+            return Ok(refrain_cli_support::exit::OK);
+        }
+        output.show(text, json(&erased))
+    }
+}

@@ -1,0 +1,139 @@
+//! Erasure of a person.
+
+use crate::{fixtures::*, *};
+
+fn rows(people: &[u8]) -> Body {
+    Body::AppendRows(AppendRows {
+        namespace: Namespace::default_namespace(),
+        list: ListName::parse("crm").unwrap(),
+        rows: vec![ImportRow::OptOut {
+            tokens: subjects(people),
+            purposes: names(&["sale"]),
+            expressed_at: None,
+            children: Vec::new(),
+        }],
+        keep_times: false,
+    })
+}
+
+fn is_linked(driven: &StateHarness, person: u8) -> bool {
+    let persons = driven
+        .state
+        .identifiers(&Namespace::default_namespace(), &subjects(&[person]));
+    persons.unwrap().iter().any(|person| person.len() > 1)
+}
+
+#[test]
+fn delayed_opt_in_does_not_revoke_erasure() {
+    let mut driven = StateHarness::new();
+    let delayed = driven.preference(Change::OptIn, &[1], &["sale"]);
+    driven.now += 10;
+    driven.erase(&[1]).unwrap();
+    driven.now += 10;
+    assert_eq!(
+        rejection_reason(&driven.send(Body::SetPreference(delayed))),
+        "OPTED_OUT_SINCE"
+    );
+    driven.opt_in(&[1], &["sale"]).unwrap();
+    assert_eq!(driven.reason(&[1], "sale"), Reason::OptedIn);
+}
+
+#[test]
+fn lists_link_an_erased_person_only_after_an_opt_in() {
+    let mut driven = StateHarness::new();
+    driven.erase(&[1]).unwrap();
+    driven.send(rows(&[1, 2])).unwrap();
+    assert!(!is_linked(&driven, 1));
+    assert_eq!(driven.reason(&[2], "analytics"), Reason::DefaultAllow);
+    driven.now += 10;
+    driven.opt_in(&[1], &["analytics"]).unwrap();
+    driven.send(rows(&[1, 3])).unwrap();
+    assert!(is_linked(&driven, 1));
+    assert_eq!(
+        driven.reason(&[3], "profiling"),
+        driven.reason(&[4], "profiling")
+    );
+}
+
+#[test]
+fn inherited_opt_out_survives_unlinking_another_identifier() {
+    let mut driven = StateHarness::new();
+    driven.opt_out(&[1, 2, 3], &["analytics"]).unwrap();
+    driven.opt_out(&[1], &["sale"]).unwrap();
+    driven.now += 10;
+    driven.opt_in(&[3], &["sale"]).unwrap();
+    driven.erase(&[1]).unwrap();
+    let unlink = Unlink {
+        namespace: Namespace::default_namespace(),
+        tokens: subjects(&[3]),
+    };
+    let id = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
+    driven.approve("bob", id, ChangeKind::Registry).unwrap();
+    assert_eq!(driven.reason(&[2], "sale"), Reason::OptedOut);
+}
+
+#[test]
+fn changed_scope_rejects_the_erasure() {
+    let mut driven = StateHarness::new();
+    let mut erase = ErasePerson {
+        linked: true,
+        ..driven.erasure(&[1])
+    };
+    erase.scope_digest = driven.state.erasure_scope(&erase).unwrap().digest();
+    driven.opt_out(&[1, 2], &["sale"]).unwrap();
+    assert_eq!(
+        rejection_reason(&driven.send(Body::ErasePerson(erase))),
+        "ERASURE_SCOPE_CHANGED"
+    );
+    assert!(is_linked(&driven, 1));
+}
+
+#[test]
+fn saved_command_loses_only_the_erased_tokens() {
+    let mut driven = StateHarness::new();
+    let opt_out = |driven: &mut StateHarness, people: &[u8]| {
+        let set = driven.preference(Change::OptOut, people, &["sale"]);
+        driven.command(Body::SetPreference(set))
+    };
+    let (alone, shared) = (opt_out(&mut driven, &[1]), opt_out(&mut driven, &[1, 2]));
+    let row = driven.command(rows(&[1]));
+    driven.erase(&[1]).unwrap();
+    driven.now += 10;
+    let (later, erased) = (opt_out(&mut driven, &[1]), driven.state.erased_subjects());
+    assert_eq!(
+        [alone, row].map(|command| command.without_erased(&erased)),
+        [None, None]
+    );
+    assert_eq!(later.clone().without_erased(&erased), Some(later));
+    let Body::SetPreference(set) = shared.without_erased(&erased).unwrap().body else {
+        panic!("the kind of command changed");
+    };
+    assert_eq!(set.tokens, subjects(&[2]));
+}
+
+#[test]
+fn only_the_persons_own_opt_out_reaches_a_later_link() {
+    let mut driven = StateHarness::new();
+    driven.opt_out(&[1], &["*"]).unwrap();
+    for (person, other, reason) in [(1, 2, Reason::OptedOut), (3, 4, Reason::DefaultAllow)] {
+        driven.erase(&[person]).unwrap();
+        driven.opt_out(&[person, other], &["sale"]).unwrap();
+        assert_eq!(driven.reason(&[other], "analytics"), reason);
+    }
+}
+
+#[test]
+fn removed_request_is_neither_confirmed_nor_applied_again() {
+    let mut driven = StateHarness::new();
+    let opt_in = Body::SetPreference(driven.preference(Change::OptIn, &[1], &["sale"]));
+    let (_, revision, _) = preference_outcome(&driven.send(opt_in.clone()));
+    driven.erase(&[1]).unwrap();
+    let removal = Removal {
+        revisions: vec![revision],
+        completes: 1,
+        ..Removal::default()
+    };
+    driven.send(Body::RemoveEvents(removal)).unwrap();
+    driven.state = restored(&driven.state);
+    assert_eq!(rejection_reason(&driven.send(opt_in)), "REQUEST_ID_REUSED");
+}

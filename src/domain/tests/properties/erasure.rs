@@ -1,0 +1,304 @@
+//! Erasures in random histories with links, lists, parents and overrides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proptest::{
+    collection::vec,
+    prelude::*,
+    sample::{Index, select},
+};
+
+use super::{
+    company::{
+        Check, Company, NAMESPACES, PEOPLE, PURPOSES, Step, histories, namespace, token, token_in,
+        verdicts,
+    },
+    gates,
+};
+use crate::{fixtures::*, *};
+
+#[derive(Debug, Clone)]
+enum Action {
+    Step(Step),
+    Erase {
+        name: &'static str,
+        person: u8,
+        linked: bool,
+        related: bool,
+    },
+    Override(&'static str),
+}
+
+fn actions() -> impl Strategy<Value = Vec<Action>> {
+    let erase = (
+        select(&NAMESPACES),
+        select(&PEOPLE),
+        any::<bool>(),
+        any::<bool>(),
+    );
+    let added = prop_oneof![
+        3 => erase.prop_map(|(name, person, linked, related)| Action::Erase { name, person, linked, related }),
+        1 => select(&NAMESPACES).prop_map(Action::Override),
+    ];
+    (histories(), vec((any::<Index>(), added), 1..6)).prop_map(|(history, added)| {
+        let mut actions: Vec<_> = history.into_iter().map(Action::Step).collect();
+        for (at, action) in added {
+            actions.insert(at.index(actions.len() + 1), action);
+        }
+        actions
+    })
+}
+
+/// Builds the command as a node does.
+fn erase_command(
+    driven: &mut StateHarness,
+    name: &str,
+    person: u8,
+    linked: bool,
+    related: bool,
+) -> ErasePerson {
+    let (request_id, state, name) = (driven.next_request_id(), &driven.state, namespace(name));
+    let parent = state.parent(&name).map(|(_, parent)| parent);
+    let children = state.children(parent.as_ref().unwrap_or(&name));
+    let others = parent
+        .into_iter()
+        .chain(children)
+        .filter(|other| *other != name);
+    let with_token = |other: Namespace| (other.clone(), vec![token(&other, person)]);
+    ErasePerson {
+        request_id,
+        tokens: vec![token_in(state, &name, person)],
+        linked,
+        related: others.filter(|_| related).map(with_token).collect(),
+        children: state
+            .children(&name)
+            .into_iter()
+            .filter(|_| !related)
+            .map(with_token)
+            .collect(),
+        namespace: name,
+        scope_digest: 0,
+        counts: None,
+    }
+}
+
+/// Returns whether a check names one of the tokens, in its namespace or in the parent.
+fn names_any(state: &State, (name, person, ..): Check, tokens: &BTreeSet<Token>) -> bool {
+    let parent = state.parent(&namespace(name)).map(|(_, parent)| parent);
+    let mut names = parent.into_iter().chain([namespace(name)]);
+    names.any(|name| tokens.contains(&token(&name, person).token))
+}
+
+/// Returns the latest change for each token and purpose, as a simple watcher tracks it.
+fn watch<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<(Token, &'static str), Change> {
+    let mut latest = BTreeMap::new();
+    for event in events {
+        for ((changed, change), own) in event
+            .changes()
+            .into_iter()
+            .flat_map(|change| event.tokens.iter().map(move |own| (change, own)))
+        {
+            let covered = PURPOSES
+                .into_iter()
+                .filter(|purpose| name(purpose).is_within(changed));
+            latest.extend(covered.map(|purpose| ((own.subject.token, purpose), change)));
+        }
+    }
+    latest
+}
+
+/// A node with a registered gate, which follows the commands of a company.
+struct Follower {
+    state: State,
+    change_log: ChangeLog,
+    index: u64,
+    subscription: Subscription,
+    gate: PartialReplica,
+}
+
+impl Follower {
+    fn new(driven: &mut StateHarness) -> Self {
+        let mut change_log = ChangeLog::default();
+        let state = gates::register(driven, &mut change_log);
+        let subscription = Subscription {
+            namespaces: NAMESPACES.map(namespace).to_vec(),
+            purposes: names(&["*"]),
+        };
+        driven.log = Some(Vec::new());
+        let gate = gates::snapshot(&state, &change_log, &subscription, 1_000);
+        Self {
+            state,
+            change_log,
+            index: 1,
+            subscription,
+            gate,
+        }
+    }
+
+    fn follow(&mut self, driven: &mut StateHarness) {
+        for command in driven.log.replace(Vec::new()).unwrap() {
+            self.index += 1;
+            let (_, delta) = self.state.apply_at(self.index, &command);
+            self.change_log.record(delta);
+        }
+        let (state, position) = (&self.state, self.gate.position().unwrap());
+        let changes = self
+            .change_log
+            .changes_since(state, &self.subscription, position);
+        if changes
+            .and_then(|changes| self.gate.apply(changes))
+            .is_none()
+        {
+            self.gate = gates::snapshot(state, &self.change_log, &self.subscription, 1_000);
+        }
+        for (check @ (text, person, purpose, region), expected) in verdicts(state, driven.now) {
+            let verdict = self.gate.decide(&DecisionQuery {
+                namespace: &namespace(text),
+                tokens: &[token_in(state, &namespace(text), person)],
+                purpose: &name(purpose),
+                service: &service("shop"),
+                schema_version: 0,
+                min_revision: 0,
+                at: Millis(driven.now),
+                region: region.map(|region| Region::parse(region).unwrap()),
+            });
+            assert!(
+                verdict.is_none_or(|verdict| verdict.reason == expected.reason),
+                "the gate disagrees about {check:?}"
+            );
+        }
+    }
+}
+
+/// Erases a person, checks the immediate effects, and returns the erased tokens.
+fn erase(driven: &mut StateHarness, command: ErasePerson) -> BTreeSet<Token> {
+    let scope = driven.state.erasure_scope(&command).unwrap().0;
+    let tokens = scope
+        .iter()
+        .flat_map(|(_, tokens)| tokens)
+        .map(|subject| subject.token)
+        .collect();
+    let before = verdicts(&driven.state, driven.now);
+    let (start, linked) = (driven.events.len(), command.linked);
+    driven.send(Body::ErasePerson(command)).unwrap();
+    let state = &driven.state;
+    // With linked identifiers, a child also denies those that it has linked to the person.
+    let written = driven.events[start..]
+        .iter()
+        .filter(|event| linked && event.is_erasure());
+    let denied = written
+        .flat_map(Event::subjects)
+        .map(|subject| subject.token)
+        .collect();
+    for (check, verdict) in verdicts(state, driven.now) {
+        if names_any(state, check, &tokens) || names_any(state, check, &denied) {
+            assert_eq!(
+                verdict.reason,
+                Reason::OptedOut,
+                "an erased person is allowed: {check:?}"
+            );
+        } else {
+            assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
+        }
+    }
+    for (name, subjects) in &scope {
+        assert!(
+            state
+                .identifiers(name, subjects)
+                .unwrap()
+                .iter()
+                .all(|person| person.len() == 1)
+        );
+    }
+    let records = state
+        .active_records()
+        .filter(|record| tokens.contains(&record.token));
+    assert_eq!(records.count(), tokens.len());
+    tokens
+}
+
+fn play(company: &mut Company, action: &Action, unrevoked: &mut BTreeSet<Token>) {
+    company.driven.now += 10;
+    let driven = &mut company.driven;
+    match action {
+        Action::Step(step) => {
+            if let Step::OptIn { target, .. } = step {
+                let own = target
+                    .people
+                    .iter()
+                    .flat_map(|person| NAMESPACES.map(|name| token(&namespace(name), *person)));
+                for subject in own {
+                    unrevoked.remove(&subject.token);
+                }
+            }
+            company.play(step);
+        }
+        Action::Erase {
+            name,
+            person,
+            linked,
+            related,
+        } => {
+            let command = erase_command(driven, name, *person, *linked, *related);
+            unrevoked.extend(erase(driven, command));
+        }
+        Action::Override(text) => {
+            let terms = OverrideTerms {
+                namespace: namespace(text),
+                ..terms(driven.now, 600, &["marketing"])
+            };
+            if let Ok(proposed) = driven.propose("ann", ProposedChange::Override(terms)) {
+                driven
+                    .approve("bob", proposed.event_id().unwrap(), ChangeKind::Override)
+                    .unwrap();
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(super::cases(128))]
+
+    #[test]
+    fn erasure_denies_only_the_erased_everywhere(actions in actions(), cut: Index) {
+        let mut company = Company::at_level(FEATURE_LEVEL);
+        let mut follower = Follower::new(&mut company.driven);
+        let (mut unrevoked, mut ends) = (BTreeSet::new(), vec![company.driven.events.len()]);
+        for action in &actions {
+            play(&mut company, action, &mut unrevoked);
+            follower.follow(&mut company.driven);
+            let (state, now) = (&company.driven.state, company.driven.now);
+            for (check, verdict) in verdicts(state, now) {
+                let is_erased = names_any(state, check, &unrevoked);
+                prop_assert!(!is_erased || verdict.decision == Decision::Deny,
+                    "an erased person is allowed: {:?}", check);
+            }
+            ends.push(company.driven.events.len());
+        }
+        let StateHarness { state, events, now, .. } = &company.driven;
+
+        let erased = state.erased_subjects();
+        let remaining = events.iter().filter(|event| !erased.is_removable(event));
+        prop_assert!(watch(remaining) == watch(events.iter()), "a replaying watcher disagrees");
+
+        let mut folded = State::default();
+        for event in events {
+            folded.fold_from_backup(&Event::decode(&event.encode()).unwrap()).unwrap();
+        }
+        prop_assert_eq!([folded.hash(), restored(state).hash()], [state.hash(); 2]);
+        prop_assert_eq!(restored(state).removal_progress(), state.removal_progress());
+
+        let (rewound, _) = rewound(&company.driven, *cut.get(&ends)).unwrap();
+        prop_assert_eq!(rewound.removal_progress().pending(), state.removal_progress().pending());
+        let latest = verdicts(state, *now);
+        for (check, verdict) in verdicts(&rewound, *now) {
+            // A restore ends the overrides, which `rewound` leaves to its caller.
+            let is_denied = latest.get(&check).is_some_and(|own| own.decision == Decision::Deny);
+            let is_allowed = verdict.decision == Decision::Allow && verdict.override_id.is_none();
+            prop_assert!(!(is_denied && is_allowed), "{:?}", check);
+        }
+        let mut records = rewound.active_records();
+        let is_consent = |record: &StoredPreference| unrevoked.contains(&record.token) && record.change == Change::OptIn;
+        prop_assert!(!records.any(|record| is_consent(&record)));
+    }
+}

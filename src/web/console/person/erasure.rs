@@ -1,0 +1,107 @@
+//! Erasure of a person: the preview, and the erasure itself.
+
+use axum::response::Response;
+use maud::{Markup, html};
+use refrain_api::middleware::access::CallPolicy;
+use refrain_formats::labels;
+use refrain_proto::v1::{ErasePersonRequest, ErasePersonResponse};
+
+use super::{PersonQuery, render};
+use crate::{
+    console::{components::Notice, visitor::Visitor},
+    download::download,
+    fields::Fields,
+};
+
+pub const PATH: &str = "/console/person/erasure";
+const ERASE: CallPolicy = CallPolicy::of("PreferenceService/ErasePerson");
+
+/// The names and labels of the checkboxes that widen an erasure.
+const OPTIONS: [(&str, &str); 2] = [
+    ("linked", "Include linked identifiers"),
+    (
+        "related",
+        "Include related namespaces (parent, siblings and children)",
+    ),
+];
+
+pub fn form(person: &PersonQuery) -> Markup {
+    html! {
+        details {
+            summary { "Erase this person" }
+            p { "Use this for a deletion request. It removes the person's consents, evidence, links \
+                and history, and keeps only an opt-out of all purposes. A preview comes first." }
+            form method="post" action=(PATH) {
+                (person.hidden_inputs())
+                @for (name, label) in OPTIONS {
+                    label.tick { input type="checkbox" name=(name) value="yes"; (label) }
+                }
+                button.quiet type="submit" { "Preview erasure" }
+            }
+        }
+    }
+}
+
+fn details(erasure: &ErasePersonResponse) -> Markup {
+    html! { dl { @for (name, value) in labels::erasure(erasure) { dt { (name) } dd { (value) } } } }
+}
+
+fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse) -> Markup {
+    let others = [erasure.other_identifiers, erasure.other_namespaces];
+    let chosen = html! {
+        (person.hidden_inputs())
+        @for (name, _) in OPTIONS {
+            @if fields.has(name) { input type="hidden" name=(name) value="yes"; }
+        }
+    };
+    html! {
+        p { strong { "Nothing has been erased yet." } " The erasure cannot be undone. It would cover:" }
+        (details(erasure))
+        form.acts method="post" action=(PATH) {
+            (chosen)
+            input type="hidden" name="request" value=(erasure.request_id);
+            @for ((name, label), others) in OPTIONS.into_iter().zip(others) {
+                @if others > 0 { button.quiet type="submit" name=(name) value="yes" { (label) } }
+            }
+            button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
+        }
+    }
+}
+
+/// Previews the erasure, or performs it if the form contains the scope of a preview.
+pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
+    let (person, is_preview) = (PersonQuery::from_fields(&fields), !fields.has("scope"));
+    let request = ErasePersonRequest {
+        // With the preview's ID, a reload shows the same confirmation.
+        request_id: if is_preview {
+            String::new()
+        } else {
+            fields.get("request").to_owned()
+        },
+        namespace: person.namespace.clone(),
+        identifiers: person.identifiers(),
+        linked: fields.has("linked"),
+        related_namespaces: fields.has("related"),
+        preview: is_preview,
+        scope: fields.get("scope").to_owned(),
+    };
+    let erased = async {
+        visitor
+            .web
+            .erase_person(visitor.call(ERASE)?, request)
+            .await
+    };
+    let notice = match erased.await {
+        Ok(erasure) if is_preview => Notice::Preview(preview(&person, &fields, &erasure)),
+        Ok(erasure) => Notice::Success(html! {
+            p { strong { "The person was erased." } " Only an opt-out of all purposes remains." }
+            (details(&erasure))
+            p {
+                (download("erasure.html", erasure.confirmation.as_bytes(), "Download the signed confirmation"))
+                " now. It is not stored."
+            }
+        }),
+        Err(failure) => Notice::Failed(failure),
+    };
+    render(&visitor, &fields, notice).await
+}

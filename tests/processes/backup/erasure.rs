@@ -1,0 +1,88 @@
+//! Backups and restores of a cluster that has erased people.
+
+use serde_json::Value;
+use test_support::{Node, assert_contains, expect, not_denied};
+
+use super::Drill;
+use crate::erasure::{ADA, Traces, erase, statistics, wait_for_removal};
+
+async fn assert_restored(
+    drill: &Drill,
+    from: &str,
+    options: &[&str],
+    traces: &Traces,
+    others: &[String],
+) -> Node {
+    let data = format!("restored-{from}{}", options.concat());
+    drill.restore(from, &data, options, 0);
+    let node = Node::start(
+        &drill.path(&data),
+        &drill.path("token.key"),
+        &["--erasure-period-minutes=0"],
+    )
+    .await;
+    node.until_ready().await;
+    expect(&node.run(&["check", ADA, "--purpose=analytics"]), 3);
+    assert_eq!(not_denied(&node, others).await, [""; 0]);
+    wait_for_removal(&node).await;
+    traces.assert_absent(&node);
+    node
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_and_new_backups_restore_the_erasure() {
+    let drill = Drill::of(1).await;
+    let node = &drill.cluster.nodes[0];
+    let traces = Traces::record(node).await;
+    let (mut others, before) = drill.opt_out(0..300).await;
+    drill.back_up(0, "backup");
+    erase(node).await;
+    drill.back_up(0, "new");
+    let base =
+        serde_json::from_slice::<Value>(&std::fs::read(drill.path("new/manifest.json")).unwrap());
+    let base = base.unwrap()["base"]["revision"].as_u64().unwrap();
+    for people in [300..310, 310..320] {
+        others.extend(drill.opt_out(people).await.0);
+        for destination in ["backup", "new"] {
+            drill.back_up(0, destination);
+            drill.verify(destination, &[], 0);
+        }
+    }
+
+    let (early, at_base) = (format!("--until={before}"), format!("--until={base}"));
+    let error = drill.restore("new", "unreachable", &[&early], 64);
+    assert_contains(
+        &error,
+        &[&format!("earliest possible point is revision {base}")],
+    );
+    assert!(!drill.path("unreachable").exists());
+    for from in ["backup", "new"] {
+        let restored = assert_restored(&drill, from, &[], &traces, &others).await;
+        assert_eq!(statistics(&restored), statistics(node));
+    }
+    assert_restored(&drill, "new", &[&at_base], &traces, &others).await;
+    assert_restored(&drill, "backup", &[&early], &traces, &others).await;
+    assert_restored(
+        &drill,
+        "backup",
+        &[&early, "--forget-later"],
+        &traces,
+        &others[..300],
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repair_after_a_removal_adds_a_base_state() {
+    let drill = Drill::of(1).await;
+    let node = &drill.cluster.nodes[0];
+    let traces = Traces::record(node).await;
+    drill.back_up(0, "backup");
+    erase(node).await;
+    for directory in ["journal", "state"] {
+        std::fs::remove_file(&drill.objects_in(directory)[0]).unwrap();
+        drill.back_up(0, "backup");
+        drill.verify("backup", &[], 0);
+    }
+    assert_restored(&drill, "backup", &[], &traces, &[]).await;
+}
