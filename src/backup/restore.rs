@@ -101,6 +101,8 @@ struct StateRebuilder {
     rewind: Option<(u64, Rewind)>,
     replayed_opt_outs: u64,
     replayed_erasures: u64,
+    /// The time of the last replayed event, if it erased evidence.
+    evidence_erased_at: Option<Millis>,
 }
 
 /// Creates a data directory from a backup, without contacting a cluster.
@@ -126,6 +128,7 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         rewind: None,
         replayed_opt_outs: 0,
         replayed_erasures: 0,
+        evidence_erased_at: None,
     };
     let read = reader.events(snapshot_revision, |stored, event| match event {
         Some(event) if options.until.is_some_and(|until| !until.includes(&event)) => {
@@ -219,9 +222,12 @@ impl StateRebuilder {
             appended.map_err(|error| restore_error(&error))?;
             self.replayed_opt_outs +=
                 u64::from(event.kind == EventKind::OptOut && !event.is_erasure());
-            self.replayed_erasures +=
-                u64::from(matches!(&event.detail, Detail::Erasure(erasure) if erasure.is_first));
-            self.replayed_erasures += u64::from(event.kind == EventKind::EvidenceErased);
+            // An erasure can start with several events for the evidence.
+            let is_evidence = event.kind == EventKind::EvidenceErased;
+            let is_person = matches!(&event.detail, Detail::Erasure(erasure) if erasure.is_first);
+            let continues = self.evidence_erased_at == Some(event.received_at);
+            self.replayed_erasures += u64::from((is_evidence || is_person) && !continues);
+            self.evidence_erased_at = is_evidence.then_some(event.received_at);
         }
         Ok(())
     }

@@ -122,13 +122,8 @@ impl RemovalScan {
         let batch = found.await?;
         let mut complete = Vec::new();
         if !batch.events.is_empty() {
-            let tallies = feed.with_index(Instant::now() + limits::TALLY_TIMEOUT, |index, _| {
-                let events = batch.events.into_iter();
-                events
-                    .map(|event| (index.tally_with_violations(&event), event))
-                    .collect::<Vec<_>>()
-            });
-            for (tally, event) in tallies.await? {
+            let deadline = Instant::now() + limits::TALLY_TIMEOUT;
+            for (event, tally) in feed.tallies(batch.events, deadline).await? {
                 complete.extend(self.add(&event, tally));
             }
         }
@@ -148,7 +143,8 @@ impl RemovalScan {
     fn add(&mut self, event: &Event, tally: Option<Tally>) -> Option<Removal> {
         let revision = self.erased.is_removable(event).then_some(event.revision);
         // A request that stays may be traceable from its violation only through removed events.
-        let tally = tally.filter(|tally| revision.is_some() || tally.violated_id.is_some());
+        let tally =
+            tally.filter(|tally| revision == Some(tally.revision) || tally.violated_id.is_some());
         let bytes = tally.as_ref().map_or(0, Tally::bytes);
         let fits = Removal::fits(self.pending.0.revisions.len() + 1, self.pending.1 + bytes);
         let full = (!fits).then(|| mem::take(&mut self.pending).0);
@@ -194,7 +190,7 @@ impl Feed {
         deadline: Instant,
     ) -> Result<Vec<Event>, FeedError> {
         let revisions = self
-            .with_index(deadline, move |index, _| index.mentions.find(&keys))
+            .with_index(deadline, move |index, _, _| Ok(index.mentions.find(&keys)))
             .await?;
         if revisions.len() > limits::MAX_COUNTED_EVENTS {
             return Err(FeedError::Deadline);

@@ -172,6 +172,12 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
             format!("linked identifiers in {names}, where their link is not recorded"),
         ));
     }
+    let accounts = erasure.identifier_types.iter();
+    let accounts = accounts.filter(|name| *name == "account").count();
+    if accounts > 1 && erasure.revision == 0 {
+        let warning = format!("these {accounts} accounts may belong to different people");
+        fields.push(("Warning", warning));
+    }
     fields
 }
 

@@ -211,8 +211,32 @@ async fn removal_skips_events_and_keeps_statistics() {
     }
     assert!(seen.contains(&kept) && !removed.iter().any(|revision| seen.contains(revision)));
 
-    // Without its saved statistics, the node counts the journal as a new member does.
     drop(watch);
+    assert_same_after_recount(shop).await;
+}
+
+#[tokio::test]
+async fn request_stays_violated_if_its_copy_is_removed() {
+    for erased in [vec![account()], vec![account(), email(ADA)]] {
+        let shop = Shop::start().await;
+        shop.set("default", ADA, "sale", "out").await;
+        let link = json!({ "identifiers": [email(ADA), account()] });
+        post(&shop.node, "default/identifiers:link", &link).await;
+        shop.clock.0.fetch_add(DAY_MS, Relaxed);
+        shop.sell("default", account()).await;
+        for identifier in erased {
+            let request = json!({ "identifiers": [identifier] });
+            post(&shop.node, "default/people:erase", &request).await;
+            remove(&shop).await;
+        }
+        assert_eq!(shop.counts("").await, (json!(1), json!(1)));
+        assert_same_after_recount(shop).await;
+    }
+}
+
+/// Deletes the saved statistics, so that the node counts the journal as a new member does.
+async fn assert_same_after_recount(shop: Shop) {
+    let after = get(&shop.node, "/admin/v1/statistics").await.ok();
     let Shop {
         node,
         clock,
@@ -329,6 +353,7 @@ async fn console_previews_before_it_erases() {
     page.assert_contains("Evidence erased");
     let preview = browser.post("/console/person/erasure", &person).await;
     preview.assert_contains("not covered: 1 linked identifier");
+    assert!(!preview.body.contains("different people"));
     assert_eq!(status(&shop.node).await.pending_erasures, 0);
     let value = |name: &str| {
         let (_, rest) = preview
@@ -475,4 +500,18 @@ async fn hash_of_a_phone_number_covers_its_other_tokens() {
         "deny"
     );
     assert_eq!(node.check(ADA, "sale").await.decision(), Decision::Allow);
+}
+
+#[tokio::test]
+async fn preview_warns_about_several_accounts() {
+    let node = Node::start().await;
+    for value in ["1", "2"] {
+        let link = json!({ "identifiers": [email(ADA), { "type": "account", "value": value }] });
+        post(&node, "default/identifiers:link", &link).await;
+    }
+    let form = format!("who={ADA}&type=email&linked=on");
+    let preview = Browser::new(&node)
+        .post("/console/person/erasure", &form)
+        .await;
+    preview.assert_contains("these 2 accounts may belong to different people");
 }

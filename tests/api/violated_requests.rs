@@ -50,7 +50,7 @@ impl Shop {
     }
 
     /// Returns the number of requests and the number of violated requests.
-    async fn counts(&self, query: &str) -> (Value, Value) {
+    pub async fn counts(&self, query: &str) -> (Value, Value) {
         let path = format!("/admin/v1/statistics?{query}");
         let statistics = get(&self.node, &path).await.ok();
         assert_eq!(statistics["truncated"], false);

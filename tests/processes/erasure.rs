@@ -1,8 +1,17 @@
 //! Tests that evidence and people are erased on all nodes, including a node that is down when the
 //! erasure is requested.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
+use axum::Router;
+use bytes::Bytes;
+use http::{StatusCode, Uri};
 use refrain::proto::v1::{
     GetReceiptRequest, journal_service_client::JournalServiceClient,
     preference_service_client::PreferenceServiceClient,
@@ -284,4 +293,38 @@ async fn erased_person_leaves_every_file_of_every_node() {
         "--all",
     ];
     assert_contains(&run_ok(&cluster, 0, &args), &["1 event of erased people"]);
+
+    // The removal happens after the verifier has fetched its checkpoint. If the log then keeps
+    // serving that checkpoint, nothing authorizes the removal.
+    for (stale_responses, status) in [(1, 0), (2, 1)] {
+        let earlier = std::fs::read_to_string(&checkpoint).unwrap();
+        let url = delay_checkpoint(&cluster.nodes[new], earlier, stale_responses).await;
+        let args = ["verify", "--log", &url, "--keys", &keys, "--all"];
+        let printed = expect(&cluster.nodes[new].run(&args), status);
+        assert_eq!(
+            printed.contains("removed without authorization"),
+            status == 1
+        );
+    }
+}
+
+/// Starts a proxy that answers the first `count` requests for the checkpoint with `earlier`.
+async fn delay_checkpoint(node: &Node, earlier: String, count: usize) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (origin, requests) = (node.client.clone(), Arc::new(AtomicUsize::new(0)));
+    let proxy = Router::new().fallback(async move |uri: Uri| {
+        if uri.path() == "/checkpoint" && requests.fetch_add(1, Relaxed) < count {
+            return (StatusCode::OK, Bytes::from(earlier));
+        }
+        let client = test_support::http_client();
+        let response = client
+            .get(format!("http://{origin}{uri}"))
+            .send()
+            .await
+            .unwrap();
+        (response.status(), response.bytes().await.unwrap())
+    });
+    tokio::spawn(axum::serve(listener, proxy).into_future());
+    url
 }

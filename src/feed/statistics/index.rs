@@ -306,7 +306,9 @@ impl Index {
     /// Counts the removed requests that this index has skipped.
     fn add_removal(&mut self, removal: &Removal) {
         for request in &removal.tallies {
-            if self.skipped.contains(&request.revision) {
+            // The tally of a violated request that stays is repeated if it is removed later.
+            let is_removed = removal.revisions.binary_search(&request.revision).is_ok();
+            if is_removed && self.skipped.remove(&request.revision) {
                 self.add_request(request);
             }
             self.add_violated(request);

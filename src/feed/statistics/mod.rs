@@ -16,7 +16,7 @@ use std::{io, sync::Arc};
 
 use refrain_base::clock::DAY_MS;
 use refrain_domain::{
-    Detail, Event, EventKind, Millis, Namespace, PurposeName, Registry, Revision, Signal,
+    Detail, Event, EventKind, Millis, Namespace, PurposeName, Registry, Revision, Signal, Tally,
 };
 use refrain_proof::{merkle::Hash, tiles::entry_hash};
 use refrain_proto::v1::GetStatisticsResponse;
@@ -109,16 +109,50 @@ impl Feed {
         query: StatisticsQuery,
         deadline: Instant,
     ) -> Result<(GetStatisticsResponse, Hash), FeedError> {
-        self.with_index(deadline, move |index, root| (index.summarize(&query), root))
-            .await
+        self.with_index(deadline, move |index, _, root| {
+            Ok((index.summarize(&query), root))
+        })
+        .await
+    }
+
+    /// Pairs each event with the tally of its request, which for a copied opt-out is the original.
+    pub(crate) async fn tallies(
+        &self,
+        events: Vec<Event>,
+        deadline: Instant,
+    ) -> Result<Vec<(Event, Option<Tally>)>, FeedError> {
+        self.with_index(deadline, move |index, journal, _| {
+            // The original of a copy matters only if it was violated.
+            let has_violated = index.days.values().any(|day| !day.violated.is_empty());
+            let mut revisions = RevisionCache::new();
+            let with_tally = |event: Event| {
+                let mut trace = Trace {
+                    journal,
+                    ranges: &index.id_ranges,
+                    revisions: &mut revisions,
+                    until: event.revision,
+                    expects_tallies: false,
+                    reads: 0,
+                };
+                let request = if has_violated {
+                    trace.original(event.clone())?
+                } else {
+                    None
+                };
+                let tally = index.tally_with_violations(request.as_ref().unwrap_or(&event));
+                Ok((event, tally))
+            };
+            events.into_iter().map(with_tally).collect()
+        })
+        .await
     }
 
     /// Counts the events that the background task has not reached, and then calls `query` with the
-    /// index and the Merkle root of all events.
+    /// index, the journal and the Merkle root of all events.
     pub(crate) async fn with_index<T: Send + 'static>(
         &self,
         deadline: Instant,
-        query: impl FnOnce(&Index, Hash) -> T + Send + 'static,
+        query: impl FnOnce(&Index, &Journal, Hash) -> Result<T, FeedError> + Send + 'static,
     ) -> Result<T, FeedError> {
         let shared = timeout_at(deadline, Arc::clone(&self.statistics).lock_owned()).await;
         let mut shared = shared.map_err(|_| FeedError::Deadline)?;
@@ -135,7 +169,7 @@ impl Feed {
                 }
                 count_batch(journal, index, size)?;
             }
-            Ok(query(index, root))
+            query(index, journal, root)
         })
         .await
     }

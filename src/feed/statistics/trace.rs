@@ -115,7 +115,7 @@ impl Trace<'_> {
     }
 
     /// Follows a copied opt-out back to its source.
-    fn original(&mut self, mut event: Event) -> Result<Option<Event>, FeedError> {
+    pub fn original(&mut self, mut event: Event) -> Result<Option<Event>, FeedError> {
         while let Some(source) = event.follows {
             match self.find(source)? {
                 Some(source) => event = source,

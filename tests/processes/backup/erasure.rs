@@ -14,7 +14,10 @@ async fn assert_restored(
     others: &[String],
 ) -> Node {
     let data = format!("restored-{from}{}", options.concat());
-    drill.restore(from, &data, options, 0);
+    let printed = drill.restore(from, &data, options, 0);
+    if from == "backup" && !options.is_empty() {
+        assert_contains(&printed, &["and 1 erasure that"]);
+    }
     let node = Node::start(
         &drill.path(&data),
         &drill.path("token.key"),

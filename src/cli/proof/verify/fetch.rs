@@ -11,7 +11,7 @@ use crate::cli::shared::{ClientArgs, Failure, http::HttpEndpoint};
 
 /// Client for a tile log served by a node or a mirror.
 pub struct TileClient {
-    server: HttpEndpoint,
+    pub server: HttpEndpoint,
     bearer: LogToken,
     timeout: Duration,
 }

@@ -37,17 +37,12 @@ pub async fn verify(
     let log = TileClient::new(url, client)?;
     let since = args.since.as_deref();
     let since = since.map(|path| read_checkpoint(path, keys)).transpose()?;
-    let signed = log.checkpoint().await?;
-    let signed = String::from_utf8(signed)
-        .map_err(|_| Failure::other("the checkpoint is not valid UTF-8"))?;
-    let (newer, key) = Checkpoint::verify(&signed, keys).map_err(|error| {
-        Failure::other(format!("cannot verify the checkpoint from {url}: {error}"))
-    })?;
+    let (signed, newer, key) = fetch_checkpoint(&log, keys).await?;
     if let Some(older) = &since {
         verify_consistency(&log, older, &newer).await?;
     }
     let removed = if args.all {
-        Some(verify_entries(&log, &newer).await?)
+        Some(verify_entries(&log, &newer, keys).await?)
     } else {
         None
     };
@@ -55,6 +50,20 @@ pub async fn verify(
         save(path, &signed)?;
     }
     show(&newer, since.as_ref(), &key, removed, output)
+}
+
+/// Returns the log's current checkpoint, both signed and parsed, and the key that signed it.
+async fn fetch_checkpoint(
+    log: &TileClient,
+    keys: &VerifierKeys,
+) -> Result<(String, Checkpoint, VerifierKey), Failure> {
+    let signed = String::from_utf8(log.checkpoint().await?)
+        .map_err(|_| Failure::other("the checkpoint is not valid UTF-8"))?;
+    let (checkpoint, key) = Checkpoint::verify(&signed, keys).map_err(|error| {
+        let host = &log.server.host;
+        Failure::other(format!("cannot verify the checkpoint from {host}: {error}"))
+    })?;
+    Ok((signed, checkpoint, key))
 }
 
 fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failure> {
@@ -143,9 +152,37 @@ async fn fetch_tile(log: &TileClient, tile: &Resource) -> Result<Vec<Hash>, Fail
 
 /// Downloads every event and tile, and verifies that they match the root in `checkpoint`.
 /// Returns the number of removed events.
-async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<u64, Failure> {
+async fn verify_entries(
+    log: &TileClient,
+    checkpoint: &Checkpoint,
+    keys: &VerifierKeys,
+) -> Result<u64, Failure> {
     let (mut tree, mut removals) = (Growing::default(), RemovalCheck::default());
-    for number in 0..checkpoint.size.div_ceil(WIDTH) {
+    extend(log, checkpoint, &mut tree, &mut removals).await?;
+    let removed = removals.removed;
+    // The authorization of a removal that happened during the download follows the checkpoint.
+    if !removals.unauthorized.is_empty() {
+        let (_, later, _) = fetch_checkpoint(log, keys).await?;
+        if later.size > checkpoint.size {
+            extend(log, &later, &mut tree, &mut removals).await?;
+        }
+    }
+    if let Some(revision) = removals.unauthorized.range(..=checkpoint.size).next() {
+        let detail = format!("the event at revision {revision} was removed without authorization");
+        return Err(tampered(&detail));
+    }
+    Ok(removed)
+}
+
+/// Adds the events up to `checkpoint` that `tree` lacks, and verifies its tiles and its root.
+async fn extend(
+    log: &TileClient,
+    checkpoint: &Checkpoint,
+    tree: &mut Growing,
+    removals: &mut RemovalCheck,
+) -> Result<(), Failure> {
+    let known = removals.revision;
+    for number in known / WIDTH..checkpoint.size.div_ceil(WIDTH) {
         let width = (checkpoint.size - number * WIDTH).min(WIDTH);
         let width = u16::try_from(width).unwrap_or(256);
         let bundle = Resource {
@@ -157,7 +194,10 @@ async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<u64
         let bytes = log.bundle(&path, MAX_BUNDLE_BYTES).await?;
         let entries = tiles::entries(&bytes, width)
             .ok_or_else(|| tampered(&format!("{path} does not contain {width} complete events")))?;
-        for entry in entries {
+        for (_, entry) in (number * WIDTH..)
+            .zip(entries)
+            .filter(|(index, _)| *index >= known)
+        {
             removals.push(entry);
             for tile in tree.push(tiles::entry_hash(entry)) {
                 verify_tile(log, tile).await?;
@@ -172,14 +212,7 @@ async fn verify_entries(log: &TileClient, checkpoint: &Checkpoint) -> Result<u64
             "the downloaded events do not hash to the signed root",
         ));
     }
-    if let Some(revision) = removals.unauthorized.first() {
-        let detail = format!("the event at revision {revision} was removed without authorization");
-        return Err(tampered(&detail).advise(
-            "an erasure that was completed during the verification has the same effect, so \
-             repeat the command first",
-        ));
-    }
-    Ok(removals.removed)
+    Ok(())
 }
 
 /// Verifies that each removed event is listed in a later event.
@@ -270,7 +303,7 @@ fn show(
         "signed_by": key.to_string(),
         "since": since.map(|older| older.size),
         "all_events": removed.is_some(),
-    "removed_events": removed,
+        "removed_events": removed,
     });
     output.show(lines.join("\n"), json)
 }

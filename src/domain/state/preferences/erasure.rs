@@ -273,7 +273,7 @@ impl Apply<'_> {
         for (namespace, tokens) in &scope.0 {
             tokens
                 .iter()
-                .try_for_each(|subject| self.destroy_evidence(namespace, subject))?;
+                .try_for_each(|subject| self.destroy_evidence(namespace, subject, tokens))?;
         }
         let mut first = None;
         for ((namespace, tokens), from_parent) in scope
@@ -322,14 +322,24 @@ impl Apply<'_> {
             .ok_or(Rejection::IdentifiersRequired)
     }
 
-    /// Destroys a token's evidence keys. The events tell backups to drop their copies.
+    /// Destroys the evidence keys of one of the `covered` tokens. The events tell backups to drop
+    /// their copies.
     fn destroy_evidence(
         &mut self,
         namespace: &Namespace,
         subject: &SubjectToken,
+        covered: &[SubjectToken],
     ) -> Result<(), Rejection> {
         let (id, tokens) = (self.state.namespaces.id(namespace)?, vec![subject.clone()]);
-        let revisions = self.state.evidence.revisions_of(id, &tokens);
+        let mut revisions = self.state.evidence.revisions_of(id, &tokens);
+        // People share devices, so evidence that names another identifier may be someone else's.
+        if matches!(subject.identifier_type.as_str(), "device" | "ctv") {
+            let is_covered = |token: &Token| covered.iter().any(|one| one.token == *token);
+            revisions.retain(|revision| {
+                let entry = self.state.evidence.get(*revision);
+                entry.is_some_and(|entry| entry.tokens.iter().all(is_covered))
+            });
+        }
         if std::mem::take(&mut self.state.evidence.stray) || !revisions.is_empty() {
             self.state.evidence.stale += 1;
         }

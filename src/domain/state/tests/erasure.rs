@@ -137,3 +137,22 @@ fn removed_request_is_neither_confirmed_nor_applied_again() {
     driven.state = restored(&driven.state);
     assert_eq!(rejection_reason(&driven.send(opt_in)), "REQUEST_ID_REUSED");
 }
+
+#[test]
+fn shared_device_keeps_the_evidence_of_other_people() {
+    let mut driven = StateHarness::new();
+    let device = SubjectToken::new(IdentifierType::parse("device").unwrap(), subject(9).token);
+    let revisions =
+        [(&[1][..], "sale"), (&[2], "sale"), (&[], "analytics")].map(|(people, purpose)| {
+            let mut opt_in = driven.preference(Change::OptIn, people, &[purpose]);
+            opt_in.tokens.push(device.clone());
+            preference_outcome(&driven.send(Body::SetPreference(opt_in))).1
+        });
+    let mut erase = driven.erasure(&[1]);
+    erase.tokens.push(device);
+    driven.send(Body::ErasePerson(erase)).unwrap();
+    assert_eq!(
+        revisions.map(|revision| driven.state.evidence_key(revision).is_some()),
+        [false, true, false]
+    );
+}
