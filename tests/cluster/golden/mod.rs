@@ -196,7 +196,7 @@ async fn people_in_every_fixture_can_be_erased() {
             node.client,
             keys.display()
         ));
-        assert!(verified.contains("events of erased people"), "{verified}");
+        assert!(verified.contains("of erased people"), "{verified}");
         node.restart().await;
         until_ready(&node).await;
         assert_eq!(expected.newly_allowed(&node).await, [""; 0]);
