@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use refrain::{
-    clock::DAY_MS,
+    clock::{Clock as _, DAY_MS},
     node::{auth::Permission, storage::files::Files as _},
     proto::v1::{
         Decision, ErasePersonRequest, EventKind, ListEventsRequest, SetOptInRequest,
@@ -464,8 +464,9 @@ async fn namespace_without_the_link_is_reported_as_incomplete() {
     .ok();
     let request =
         json!({ "identifiers": [email(ADA)], "linked": true, "related_namespaces": true });
-    let erased = post(&node, "company/people:erase", &request).await;
+    let erased = post(&node, "brand/people:erase", &request).await;
     assert_eq!(erased["incomplete_namespaces"], json!(["brand"]));
+    assert_eq!(erased["identifier_types"], json!(["email", "account"]));
     assert!(
         erased["confirmation"]
             .as_str()
@@ -514,4 +515,44 @@ async fn preview_warns_about_several_accounts() {
         .post("/console/person/erasure", &form)
         .await;
     preview.assert_contains("these 2 accounts may belong to different people");
+}
+
+#[tokio::test]
+async fn national_phone_number_is_rejected_if_countries_differ() {
+    let node = Node::start().await;
+    let company = json!({ "phone_country": "US" });
+    let brand = json!({ "phone_country": "GB", "parent": "company" });
+    for (name, body) in [("company", company), ("brand", brand)] {
+        let path = format!("/admin/v1/namespaces/{name}");
+        call(&node, "PUT", &path, &body).await.ok();
+    }
+    for (namespace, related, number, status) in [
+        ("company", false, "2079460958", 400),
+        ("brand", true, "2079460958", 400),
+        ("brand", false, "2079460958", 200),
+        ("company", true, "+12079460958", 200),
+    ] {
+        let identifiers = [json!({ "type": "phone", "value": number })];
+        let request = json!({ "identifiers": identifiers, "related_namespaces": related });
+        let path = format!("/v1/{namespace}/people:erase");
+        let response = call(&node, "POST", &path, &request).await;
+        response.assert_status(status);
+    }
+}
+
+#[tokio::test]
+async fn report_from_before_the_erasure_is_rejected() {
+    let shop = Shop::start().await;
+    shop.set("default", ADA, "sale", "out").await;
+    let before = shop.clock.now().timestamp().to_string();
+    shop.clock.0.fetch_add(DAY_MS, Relaxed);
+    let person = json!({ "identifiers": [email(ADA)] });
+    post(&shop.node, "default/people:erase", &person).await;
+    let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": before });
+    let body = json!({ "service": "shop", "reports": [report] });
+    let response = post(&shop.node, "default/processing", &body).await;
+    assert!(
+        response.to_string().contains("HISTORY_ERASED"),
+        "{response}"
+    );
 }

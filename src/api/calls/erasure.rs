@@ -40,6 +40,22 @@ fn related(state: &State, namespace: &Namespace) -> Vec<TokenSettings> {
         .collect()
 }
 
+/// Rejects a phone number that would identify different people in the namespaces that it reaches.
+fn check_country(
+    identifiers: &RawIdentifiers,
+    settings: &TokenSettings,
+    covered: &[TokenSettings],
+) -> Result<(), Rejection> {
+    let children = settings.children.iter().map(|(_, country)| *country);
+    let mut countries = children.chain(covered.iter().map(|other| other.country));
+    if identifiers.depend_on_country() && countries.any(|country| country != settings.country) {
+        let why = "the phone number must start with `+` and the country code, because a related \
+                   namespace has another default country";
+        return Err(Rejection::IdentifierInvalid { why });
+    }
+    Ok(())
+}
+
 /// Returns the type of each identifier.
 fn types<'a>(tokens: impl IntoIterator<Item = &'a SubjectToken>) -> Vec<String> {
     let primary = tokens
@@ -66,12 +82,17 @@ fn with_scope(response: ErasePersonResponse, scope: &TokensByNamespace) -> Erase
     let incomplete = found
         .iter()
         .filter(|(_, own)| found.iter().any(|(_, other)| lacks(own, other)));
+    let mut identifier_types = Vec::new();
+    for (_, types) in &found {
+        for kind in types {
+            if occurrences(&identifier_types, kind) < occurrences(types, kind) {
+                identifier_types.push(kind.clone());
+            }
+        }
+    }
     ErasePersonResponse {
         incomplete_namespaces: incomplete.map(|(name, _)| name.clone()).collect(),
-        identifier_types: found
-            .first()
-            .map(|(_, types)| types.clone())
-            .unwrap_or_default(),
+        identifier_types,
         namespaces: found.into_iter().map(|(name, _)| name).collect(),
         ..response
     }
@@ -111,12 +132,13 @@ impl Api {
             Ok((state.token_settings(&namespace), related(state, &namespace)))
         });
         let (settings, mut others) = settings.await?;
-        let converter = self.converter(settings);
         let covered = if request.related_namespaces {
             std::mem::take(&mut others)
         } else {
             Vec::new()
         };
+        check_country(&identifiers, &settings, &covered)?;
+        let converter = self.converter(settings);
         let mut erase = ErasePerson {
             request_id,
             namespace: namespace.clone(),

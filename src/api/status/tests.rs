@@ -23,7 +23,7 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 50] = [
+const INPUTS: [Input; 51] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,
@@ -65,6 +65,7 @@ const INPUTS: [Input; 50] = [
     Input::RevisionInvalid,
     Input::ServiceRequired,
     Input::HistoryTooLong,
+    Input::HistoryErased,
     Input::StampKeyForgotten,
     Input::SpanInvalid,
     Input::AnomalyKindUnknown,

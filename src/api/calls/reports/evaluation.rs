@@ -218,7 +218,13 @@ impl BatchEvaluation {
                 .history(heads, 0, limits::MAX_EVALUATED_EVENTS, until)
                 .await;
             self.slot.busy_for(started_at.elapsed());
+            let erases = |event: &Event| {
+                event.is_erasure() && !event.from_parent && event.received_at > report.at
+            };
             match page {
+                Ok(page) if page.events.iter().any(erases) => {
+                    self.rejected.push((index, Input::HistoryErased.into()));
+                }
                 Ok(page) if page.next_before == 0 => {
                     let mut events = page.events;
                     events.reverse();
