@@ -40,7 +40,7 @@ async fn main() -> anyhow::Result<()> {
     let events = events.map_or(Ok(10_000_000), |one| one.parse());
     let events: u64 = events.context("expected a number of events")?;
     let dir = tempfile::tempdir()?;
-    let node = Node::start_single(&dir).await;
+    let mut node = Node::start_single(&dir).await;
     let client = Client::builder().endpoint(&node.client).build()?;
     let year_ago = Millis(SystemClock.now().0 - 365 * DAY_MS);
     let started = Instant::now();
@@ -49,19 +49,31 @@ async fn main() -> anyhow::Result<()> {
     writes.try_for_each(async |_| Ok(())).await?;
     println!("recorded {events} opt-outs in {:.0?}", started.elapsed());
 
+    node.terminate().await;
+    let saved = node.data.join("statistics");
+    if saved.exists() {
+        std::fs::remove_file(saved)?;
+    }
+    node.restart().await;
+    node.until_ready().await;
     let started = Instant::now();
+    let mut rebuilding = Vec::new();
+    for _ in 0..ROUNDS {
+        rebuilding.push(check_rate(&client).await?);
+    }
     let query = v1::GetStatisticsRequest {
         since: Some(year_ago.timestamp()),
         ..Default::default()
     };
     let mut total = client.statistics(query.clone()).await;
+    let was_rebuilding = total.is_err();
     while total.is_err() && started.elapsed() < Duration::from_secs(3_600) {
         sleep(Duration::from_secs(1)).await;
         total = client.statistics(query.clone()).await;
     }
     let total = total?.total.unwrap_or_default();
     ensure!(total.opt_outs == events, "counted {total:?}");
-    println!("caught up {:.0?} after the last write", started.elapsed());
+    println!("caught up {:.0?} after a restart", started.elapsed());
 
     let since = &year_ago.timestamp().to_string()[..10];
     let url = |page: &str| format!("http://{}/console/{page}?since={since}", node.client);
@@ -96,6 +108,10 @@ async fn main() -> anyhow::Result<()> {
     }
     let baseline = median(&mut idle);
     println!("checks per second when idle: {idle:.0?}");
+    if was_rebuilding {
+        let relative = median(&mut rebuilding) / baseline;
+        println!("relative, while catching up: {relative:.2}");
+    }
     let relative = median(&mut reading) / baseline;
     println!("relative, with one report per second: {relative:.2}");
     Ok(())

@@ -68,7 +68,7 @@ async fn upgrade_replicates_evidence_and_continues_backup() {
         erase(&restored).await;
         expect(&restored.run(&["check", ADA, "--purpose=profiling"]), 3);
         let receipt = restored.run(&["receipt", &revisions[0].to_string()]);
-        assert!(expect(&receipt, 1).contains("EVENT_REMOVED"));
+        assert!(expect(&receipt, 65).contains("EVENT_REMOVED"));
     }
 
     for node in &mut cluster.nodes {
