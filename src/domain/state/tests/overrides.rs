@@ -396,3 +396,13 @@ fn subject_override_does_not_cover_later_opt_outs() {
     harness.opt_out(&[1], &["marketing"]).unwrap();
     assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
 }
+
+#[test]
+fn override_does_not_apply_to_an_erased_person() {
+    let (mut harness, _) = overridden();
+    assert_eq!(harness.reason(&[1], "marketing"), Reason::Overridden);
+    harness.erase(&[1]).unwrap();
+    assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
+    harness.opt_out(&[1], &["*"]).unwrap();
+    assert_eq!(harness.reason(&[1], "marketing"), Reason::OptedOut);
+}

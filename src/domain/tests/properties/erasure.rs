@@ -38,7 +38,7 @@ fn actions() -> impl Strategy<Value = Vec<Action>> {
     );
     let added = prop_oneof![
         3 => erase.prop_map(|(name, person, linked, related)| Action::Erase { name, person, linked, related }),
-        1 => select(&NAMESPACES).prop_map(Action::Override),
+        2 => select(&NAMESPACES).prop_map(Action::Override),
     ];
     (histories(), vec((any::<Index>(), added), 1..6)).prop_map(|(history, added)| {
         let mut actions: Vec<_> = history.into_iter().map(Action::Step).collect();
@@ -245,13 +245,10 @@ fn play(company: &mut Company, action: &Action, unrevoked: &mut BTreeSet<Token>)
         Action::Override(text) => {
             let terms = OverrideTerms {
                 namespace: namespace(text),
-                ..terms(driven.now, 600, &["marketing"])
+                ..terms(driven.now, 30, &["marketing"])
             };
-            if let Ok(proposed) = driven.propose("ann", ProposedChange::Override(terms)) {
-                driven
-                    .approve("bob", proposed.event_id().unwrap(), ChangeKind::Override)
-                    .unwrap();
-            }
+            let id = registry_event_id(&driven.propose("ann", ProposedChange::Override(terms)));
+            driven.approve("bob", id, ChangeKind::Override).unwrap();
         }
     }
 }
