@@ -8,6 +8,7 @@ configuration and receives a receipt. PICTURES receives screenshots for the manu
 """
 
 import contextlib
+import faulthandler
 import json
 import os
 import shutil
@@ -46,6 +47,8 @@ PAGES = [
 # In milliseconds. The timeout is generous because other tests may be loading the machine.
 TIMEOUT = 60_000
 expect.set_options(timeout=TIMEOUT)
+# Some Playwright calls have no timeout.
+faulthandler.dump_traceback_later(900, exit=True)
 # XSS payload for every free-text field.
 XSS_PAYLOAD = "<img src=x onerror=window.ran=1><script>window.ran=1</script>"
 # Lists the leaf elements that overflow the right edge of the viewport.

@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import re
+import signal
 import time
 import urllib.request
 from http.server import BaseHTTPRequestHandler
@@ -122,6 +123,22 @@ def until(condition, description):
         time.sleep(0.02)
 
 
+def close(context, seconds=20):
+    """Closes a browser context. Chromium occasionally never confirms that, so the wait is bounded."""
+
+    def give_up(*_):
+        raise TimeoutError
+
+    signal.signal(signal.SIGALRM, give_up)
+    signal.alarm(seconds)
+    try:
+        context.close()
+    except TimeoutError:
+        print("the browser did not close a context", flush=True)
+    finally:
+        signal.alarm(0)
+
+
 class Device:
     """A browser profile that visits the site."""
 
@@ -136,7 +153,7 @@ class Device:
         return self
 
     def __exit__(self, failure, *_):
-        self.context.close()
+        close(self.context)
         # Firefox also reports each failed connection to the node.
         assert failure or all(URL in error for error in self.errors), self.errors
 
