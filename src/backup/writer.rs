@@ -62,7 +62,7 @@ pub enum Progress {
         repaired: Vec<String>,
         missing_keys: Option<MissingKeys>,
     },
-    /// Events were removed before they were copied, so earlier revisions can no longer be restored.
+    /// Events were removed before they were copied, so earlier revisions cannot be restored.
     EarliestRestorePoint(u64),
     /// A continuous backup rewrote these missing or damaged objects.
     Repaired(Vec<String>),

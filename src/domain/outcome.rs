@@ -25,6 +25,19 @@ pub struct Recorded {
     pub joined_accounts: bool,
 }
 
+impl Recorded {
+    /// Returns the outcome of a request that recorded `event`.
+    pub(crate) fn changed_by(event: &crate::Event) -> Self {
+        Self {
+            event_id: event.id,
+            revision: event.revision,
+            changed: true,
+            received_at: event.received_at,
+            joined_accounts: false,
+        }
+    }
+}
+
 /// The result of an accepted command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandOutcome {

@@ -136,13 +136,7 @@ impl Apply<'_> {
         if let Some(sealed) = change.evidence {
             (self.state).insert_evidence_key(&event, change.namespace_id, sealed.key);
         }
-        let recorded = Recorded {
-            event_id: event.id,
-            revision: event.revision,
-            changed: true,
-            received_at: event.received_at,
-            joined_accounts: false,
-        };
+        let recorded = Recorded::changed_by(&event);
         self.events.push((event, change.evidence.cloned()));
         // Anomaly detection ignores probe traffic, and evaluates an import as a whole.
         if change.signal != Signal::Import && !change.namespace.is_probe() {

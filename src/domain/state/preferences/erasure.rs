@@ -306,13 +306,7 @@ impl Apply<'_> {
                         Detail::Erasure(Erasure { is_first, counts }),
                     )
                 };
-                let recorded = Recorded {
-                    event_id: event.id,
-                    revision: event.revision,
-                    changed: true,
-                    received_at: event.received_at,
-                    joined_accounts: false,
-                };
+                let recorded = Recorded::changed_by(&event);
                 self.record(event)?;
                 first = first.or(Some(recorded));
             }
