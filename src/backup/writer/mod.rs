@@ -1,7 +1,10 @@
 //! Creates and updates a backup. Data from the cluster is verified, encrypted and written to the
 //! destination. Writing the manifest then commits the backup.
 
-use std::{collections::BTreeSet, mem, time::Duration};
+mod checks;
+mod repair;
+
+use std::{mem, time::Duration};
 
 use futures::StreamExt as _;
 use refrain_base::clock::{Clock as _, SystemClock};
@@ -9,7 +12,7 @@ use refrain_cli_support::{Failure, exit};
 use refrain_client::Client;
 use refrain_domain::Event;
 use refrain_formats::labels::group_digits;
-use refrain_proof::{Checkpoint, KnownKey, VerifierKeys, tiles::is_marker};
+use refrain_proof::tiles::is_marker;
 use refrain_proto::v1::{StateHead, StoredEvent};
 use tokio::time::{Instant, sleep};
 
@@ -19,7 +22,7 @@ use super::{
     journal::JournalWriter,
     keys::{EvidenceKeyWriter, MissingKeys},
     location::BackupLocation,
-    manifest::{JOURNAL, JournalInfo, Manifest, STATES, StateInfo, segment},
+    manifest::{JournalInfo, Manifest, StateInfo},
     state::StateWriter,
 };
 
@@ -233,27 +236,6 @@ impl<'a> BackupWriter<'a> {
         }
     }
 
-    /// Finds missing and damaged objects, so that the next pass rewrites them.
-    async fn check(&mut self, verify_hashes: bool) -> Result<(), Failure> {
-        // The saved index can be stale, because `--follow` merges and deletes small segments
-        // without saving the index. A missing small segment therefore counts as damage only if the
-        // index is up to date.
-        let current =
-            self.attempted.is_some() || self.archive.index.revision == self.backed_up_revision();
-        let full = self.journal.closed_revision;
-        for (name, object) in self.archive.check(verify_hashes).await? {
-            if current
-                || name.starts_with(STATES)
-                || name.starts_with(JOURNAL) && object.last <= full
-            {
-                self.damaged.push(name);
-            }
-        }
-        self.needs_base |= self.base.as_ref().is_some_and(|base| !self.has_state(base));
-        (self.needs_repair, self.save_index, self.keys.outdated) = (true, true, true);
-        Ok(())
-    }
-
     fn has_state(&self, state: &StateInfo) -> bool {
         state
             .names()
@@ -297,23 +279,6 @@ impl<'a> BackupWriter<'a> {
         Err(Failure::other(
             "the stream ended before the node had sent the complete state snapshot",
         ))
-    }
-
-    /// Fails if the destination contains the backup of a different cluster.
-    fn check_same_cluster(&self, head: &StateHead) -> Result<(), Failure> {
-        match &self.existing {
-            Some(existing) if existing.cluster_id != hex::encode(&head.cluster_id) => {
-                let message = format!(
-                    "the destination contains another cluster's backup (cluster ID {})",
-                    existing.cluster_id
-                );
-                Err(Failure::rejected(message).advise(
-                    "choose a new destination; a restored cluster has a new ID and needs its own \
-                     backup",
-                ))
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Backs up the new events and their evidence keys, writes the manifest, and deletes obsolete
@@ -442,21 +407,6 @@ impl<'a> BackupWriter<'a> {
         Ok(())
     }
 
-    /// Fails if another process has changed the manifest.
-    ///
-    /// Directories are protected by a lock, but object stores are not. A second backup process
-    /// could therefore overwrite or delete objects that this process relies on.
-    async fn check_sole_writer(&self) -> Result<(), Failure> {
-        let found = Manifest::read(&self.archive.location).await?;
-        if found == self.existing || found.is_some() && found == self.attempted {
-            return Ok(());
-        }
-        Err(
-            Failure::rejected("another backup process is writing to this destination")
-                .advise("run only one backup at a time, or choose a different destination"),
-        )
-    }
-
     async fn write_manifest(
         &mut self,
         head: &StateHead,
@@ -494,118 +444,10 @@ impl<'a> BackupWriter<'a> {
         Ok(())
     }
 
-    /// Rewrites any full journal segments that are missing, damaged or absent from the index.
-    ///
-    /// The caller must first verify that the backed-up journal is a prefix of the cluster's
-    /// journal. Returns false if the repair has to wait for a new base state.
-    async fn repair(&mut self, has_new_base: bool) -> Result<bool, Failure> {
-        let full = self.journal.closed_revision;
-        let chain = self.archive.chain(JOURNAL, 1);
-        if chain.last().map_or(0, |(_, object)| object.last) >= full {
-            return Ok(true);
-        }
-        let mut journal = JournalWriter::default();
-        let mut batches = self.client.stored_events(1);
-        while journal.revision < full
-            && let Some(batch) = batches.next().await
-        {
-            for event in batch?.events {
-                if journal.revision < full {
-                    self.needs_base |= is_marker(&event.leaf);
-                    if self.needs_base && !has_new_base {
-                        return Ok(false);
-                    }
-                    journal.push(event);
-                    if journal.is_full() || journal.revision == full {
-                        journal.close(&mut self.archive).await?;
-                    }
-                }
-            }
-        }
-        if journal.tree.hashes() == self.journal.closed_tree.hashes() {
-            return Ok(true);
-        }
-        // The Merkle hashes do not match, so the rewritten segments contain the wrong events.
-        // Remove all journal segments from the index, so that later runs do not treat them as
-        // intact.
-        self.archive
-            .index
-            .objects
-            .retain(|name, _| !name.starts_with(JOURNAL));
-        Err(Failure::other(
-            "cannot repair the backup: the events received from the node do not match the backup's \
-             journal",
-        )
-        .advise("run the backup again with --endpoint set to another node"))
-    }
-
-    /// Deletes older state snapshots and any segments that have been merged into others.
-    async fn sweep(&mut self, state: &StateInfo) -> Result<(), Failure> {
-        let chain = self.archive.chain(JOURNAL, 1);
-        if chain
-            .last()
-            .is_some_and(|(_, object)| object.last >= self.journal.revision)
-        {
-            let names = chain.iter().map(|(first, _)| segment(JOURNAL, *first));
-            self.archive.sweep(JOURNAL, &names.collect()).await?;
-        }
-        self.archive
-            .sweep(
-                STATES,
-                &[state]
-                    .into_iter()
-                    .chain(&self.base)
-                    .flat_map(StateInfo::names)
-                    .collect::<BTreeSet<_>>(),
-            )
-            .await
-    }
-
     /// Returns the last revision in the destination's manifest, or 0 if there is no manifest.
     fn backed_up_revision(&self) -> u64 {
         self.existing
             .as_ref()
             .map_or(0, |existing| existing.journal.revision)
-    }
-
-    /// Verifies that the cluster's journal extends the journal in the backup, by comparing Merkle
-    /// roots at the manifest's revision. This must run before any existing segment is overwritten.
-    fn check_append_only(&self) -> Result<(), Failure> {
-        match &self.existing {
-            Some(existing)
-                if existing.journal.revision == self.journal.revision
-                    && existing.journal.root != hex::encode(self.journal.tree.root()) =>
-            {
-                Err(Failure::rejected(format!(
-                    "the cluster's journal and the backup's journal differ at or before revision \
-                     {}; one of the two journals has been modified",
-                    group_digits(self.journal.revision)
-                ))
-                .advise("keep the existing backup for investigation, and choose a new destination"))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Verifies that the checkpoint is signed by a node and matches the received events.
-    async fn verify(&self, signed_checkpoint: &str) -> Result<(), Failure> {
-        let listed = self.client.journal_keys().await?.keys;
-        let keys = listed.iter().filter_map(|listed| {
-            let retired_at = Some(listed.retired_at).filter(|at| *at > 0);
-            let key = listed.verifier_key.parse().ok()?;
-            Some(KnownKey { key, retired_at })
-        });
-        let verified = Checkpoint::verify(signed_checkpoint, &VerifierKeys::new(keys));
-        let (checkpoint, _) = verified.map_err(|error| {
-            Failure::other(format!("cannot verify the node's checkpoint: {error}"))
-        })?;
-        let received = (self.journal.revision, self.journal.tree.root());
-        if (checkpoint.size, checkpoint.root) != received {
-            return Err(Failure::other(
-                "the events received from the node do not match the Merkle root in the node's \
-                 signed checkpoint",
-            ));
-        }
-        Ok(())
     }
 }

@@ -1,0 +1,84 @@
+//! The checks that must pass before a backup is changed.
+
+use refrain_cli_support::Failure;
+use refrain_formats::labels::group_digits;
+use refrain_proof::{Checkpoint, KnownKey, VerifierKeys};
+use refrain_proto::v1::StateHead;
+
+use super::BackupWriter;
+use crate::manifest::Manifest;
+
+impl BackupWriter<'_> {
+    /// Fails if the destination contains the backup of a different cluster.
+    pub(super) fn check_same_cluster(&self, head: &StateHead) -> Result<(), Failure> {
+        match &self.existing {
+            Some(existing) if existing.cluster_id != hex::encode(&head.cluster_id) => {
+                let message = format!(
+                    "the destination contains another cluster's backup (cluster ID {})",
+                    existing.cluster_id
+                );
+                Err(Failure::rejected(message).advise(
+                    "choose a new destination; a restored cluster has a new ID and needs its own \
+                     backup",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails if another process has changed the manifest.
+    ///
+    /// Directories are protected by a lock, but object stores are not. A second backup process
+    /// could therefore overwrite or delete objects that this process relies on.
+    pub(super) async fn check_sole_writer(&self) -> Result<(), Failure> {
+        let found = Manifest::read(&self.archive.location).await?;
+        if found == self.existing || found.is_some() && found == self.attempted {
+            return Ok(());
+        }
+        Err(
+            Failure::rejected("another backup process is writing to this destination")
+                .advise("run only one backup at a time, or choose a different destination"),
+        )
+    }
+
+    /// Verifies that the cluster's journal extends the journal in the backup, by comparing Merkle
+    /// roots at the manifest's revision. This must run before any existing segment is overwritten.
+    pub(super) fn check_append_only(&self) -> Result<(), Failure> {
+        match &self.existing {
+            Some(existing)
+                if existing.journal.revision == self.journal.revision
+                    && existing.journal.root != hex::encode(self.journal.tree.root()) =>
+            {
+                Err(Failure::rejected(format!(
+                    "the cluster's journal and the backup's journal differ at or before revision \
+                     {}; one of the two journals has been modified",
+                    group_digits(self.journal.revision)
+                ))
+                .advise("keep the existing backup for investigation, and choose a new destination"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Verifies that the checkpoint is signed by a node and matches the received events.
+    pub(super) async fn verify(&self, signed_checkpoint: &str) -> Result<(), Failure> {
+        let listed = self.client.journal_keys().await?.keys;
+        let keys = listed.iter().filter_map(|listed| {
+            let retired_at = Some(listed.retired_at).filter(|at| *at > 0);
+            let key = listed.verifier_key.parse().ok()?;
+            Some(KnownKey { key, retired_at })
+        });
+        let verified = Checkpoint::verify(signed_checkpoint, &VerifierKeys::new(keys));
+        let (checkpoint, _) = verified.map_err(|error| {
+            Failure::other(format!("cannot verify the node's checkpoint: {error}"))
+        })?;
+        let received = (self.journal.revision, self.journal.tree.root());
+        if (checkpoint.size, checkpoint.root) != received {
+            return Err(Failure::other(
+                "the events received from the node do not match the Merkle root in the node's \
+                 signed checkpoint",
+            ));
+        }
+        Ok(())
+    }
+}
