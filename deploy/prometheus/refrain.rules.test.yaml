@@ -221,7 +221,7 @@ tests:
           - {labels: '{alertname="RefrainCertificateExpires",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainOverrideActive"}', value: 1}
 
-  - name: lagging node with an incomplete journal and failing calls
+  - name: lagging node with an incomplete journal, a stalled removal and failing calls
     interval: 15s
     input_series:
       - {series: 'up{job="refrain",instance="a"}', values: '1x300'}
@@ -230,6 +230,7 @@ tests:
       - {series: 'refrain_log_applied_index{job="refrain",instance="a"}', values: '10x300'}
       - {series: 'refrain_revision{job="refrain",instance="a"}', values: '900x300'}
       - {series: 'refrain_journal_events{job="refrain",instance="a"}', values: '100x300'}
+      - {series: 'refrain_removal_pending{job="refrain",instance="a"}', values: '1x300'}
       - {series: 'refrain_calls_total{job="refrain",instance="a",code="OK"}', values: '0+90x300'}
       - {series: 'refrain_calls_total{job="refrain",instance="a",code="UNAVAILABLE"}', values: '0+10x300'}
     promql_expr_test:
@@ -238,6 +239,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RefrainLagging",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainJournalIncomplete",instance="a"}', value: 1}
+          - {labels: '{alertname="RefrainRemovalStalled",instance="a"}', value: 1}
           - {labels: '{alertname="RefrainCallsFailing",instance="a"}', value: 1}
 
   - name: a service ignores opt-outs

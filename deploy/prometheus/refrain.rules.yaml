@@ -189,6 +189,16 @@ groups:
             The node has not finished backfilling the events before its snapshot from its peers.
             Check its log for errors.
 
+      - alert: RefrainRemovalStalled
+        expr: refrain_removal_pending{job="refrain"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} still stores data of erased people'
+          description: >-
+            The node has not finished removing the events of erased people from its files. Check
+            its log for errors, and its free disk space.
+
       - alert: RefrainCallsFailing
         expr: >-
           sum by (job, instance) (rate(refrain_calls_total{job="refrain",code=~"UNAVAILABLE|INTERNAL|RESOURCE_EXHAUSTED|DEADLINE_EXCEEDED|429|5.."}[5m]))

@@ -18,8 +18,8 @@ use refrain::proto::v1::{
 };
 use serde_json::Value;
 use test_support::{
-    Cluster, Node, assert_contains, builders::request_id, channel, eventually, expect, not_denied,
-    opt_out_through,
+    Cluster, Node, assert_contains, builders::request_id, channel, eventually, expect, http::get,
+    not_denied, opt_out_through,
 };
 
 pub const ADA: &str = "--email=ada@example.com";
@@ -327,4 +327,30 @@ async fn delay_checkpoint(node: &Node, earlier: String, count: usize) -> String 
     });
     tokio::spawn(axum::serve(listener, proxy).into_future());
     url
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_removal_stays_pending_in_the_metrics() {
+    let mut cluster = Cluster::start(1, &["--erasure-period-minutes=0"]).await;
+    let node = &mut cluster.nodes[0];
+    let traces = Traces::record(node).await;
+    // The last step of a removal writes this file.
+    let obstacle = node.data.join("removal");
+    std::fs::create_dir(&obstacle).unwrap();
+    expect(&node.run(&["erase", ADA, "--yes"]), 0);
+    eventually("the removal fails", || async {
+        let log = node.log();
+        log.contains("cannot remove the events").then_some(())
+    })
+    .await;
+    let page = get(&*node, "/metrics").await;
+    page.assert_contains("refrain_removal_pending 1");
+
+    std::fs::remove_dir(obstacle).unwrap();
+    node.restart().await;
+    node.until_ready().await;
+    wait_for_removal(node).await;
+    traces.assert_absent(node);
+    let page = get(&*node, "/metrics").await;
+    page.assert_contains("refrain_removal_pending 0");
 }

@@ -58,6 +58,10 @@ fn add_gauges(page: &mut MetricsPage, readings: &NodeStats) {
             "Number of journal events readable on this node. After installing a snapshot, the node \
              must backfill older events, so this value can temporarily lag behind the revision"
             count(readings.journal_events);
+        "removal_pending"
+            "Whether the node has yet to delete events of erased people after the leader authorized \
+             their removal"
+            flag(readings.removal_pending);
         "disk_free_bytes" "Free space on the data directory's disk, in bytes"
             count(readings.disk_free_bytes);
         "disk_reserve_bytes" "Minimum free disk space required to accept writes, in bytes"

@@ -28,6 +28,8 @@ pub struct NodeStats {
     pub snapshot_bytes: u64,
     /// Number of journal events that are readable on this node.
     pub journal_events: u64,
+    /// Whether the node has yet to finish an authorized removal of erased people's events.
+    pub removal_pending: bool,
     /// Free space on the disk that holds the data directory.
     pub disk_free_bytes: u64,
     /// Minimum free space required to accept writes.
@@ -105,6 +107,7 @@ impl Core {
             log_bytes: self.parts.log.bytes(),
             snapshot_bytes: self.snapshots.bytes(),
             journal_events: (journal.size() + 1).saturating_sub(journal.earliest()),
+            removal_pending: self.pending_removal().is_some(),
             // Report no free space if the query fails.
             disk_free_bytes: self.parts.files.free_bytes().unwrap_or(0),
             disk_reserve_bytes: ACCEPT_FROM,

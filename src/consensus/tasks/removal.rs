@@ -50,17 +50,22 @@ impl Core {
         let written = self.write_internal(Body::RemoveEvents(removal), REMOVAL_TIMEOUT);
         written.await.map(drop)
     }
+
+    /// Returns the revision of the last authorization, unless this node has finished its removal.
+    pub fn pending_removal(&self) -> Option<Revision> {
+        let authorized = self.with_state(State::removal_progress).completed_at;
+        (authorized > self.removed_through.load(Ordering::Relaxed)).then_some(authorized)
+    }
 }
 
 pub async fn run(core: Arc<Core>) {
     let (mut ticks, mut scrubbed) = (ticks(TASK_INTERVAL), 0);
     loop {
         ticks.tick().await;
-        let authorized = core.with_state(State::removal_progress).completed_at;
         let journal = core.replica.journal();
         let result = if core.ensure_state_valid().is_err() {
             Ok(())
-        } else if authorized > core.removed_through.load(Ordering::Relaxed) {
+        } else if let Some(authorized) = core.pending_removal() {
             remove(&core, authorized, &mut scrubbed).await
         } else if journal.earliest() > 1 && !journal.removals_are_durable() {
             // The backfill accepts a peer's markers only after a snapshot has authorized them.
