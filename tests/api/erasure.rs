@@ -548,11 +548,15 @@ async fn report_from_before_the_erasure_is_rejected() {
     shop.clock.0.fetch_add(DAY_MS, Relaxed);
     let person = json!({ "identifiers": [email(ADA)] });
     post(&shop.node, "default/people:erase", &person).await;
-    let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": before });
-    let body = json!({ "service": "shop", "reports": [report] });
-    let response = post(&shop.node, "default/processing", &body).await;
-    assert!(
-        response.to_string().contains("HISTORY_ERASED"),
-        "{response}"
-    );
+    shop.clock.0.fetch_add(1_000, Relaxed);
+    let in_grace_period = shop.clock.now().timestamp().to_string();
+    for at in [before, in_grace_period] {
+        let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": at });
+        let body = json!({ "service": "shop", "reports": [report] });
+        let response = post(&shop.node, "default/processing", &body).await;
+        assert!(
+            response.to_string().contains("HISTORY_ERASED"),
+            "{response}"
+        );
+    }
 }

@@ -50,7 +50,7 @@ fn check_country(
     let mut countries = children.chain(covered.iter().map(|other| other.country));
     if identifiers.depend_on_country() && countries.any(|country| country != settings.country) {
         let why = "the phone number must start with `+` and the country code, because a related \
-                   namespace has another default country";
+                   namespace has a different default country";
         return Err(Rejection::IdentifierInvalid { why });
     }
     Ok(())
@@ -384,7 +384,8 @@ fn confirmation(
                          system that records privacy choices. A keyed hash of each identifier \
                          remains with an opt-out of all non-essential purposes, so that the \
                          identifier is not used again. Other systems and earlier backups are not \
-                         covered."
+                         covered, nor is evidence that an erased device shares with an identifier \
+                         that was not erased."
                     }
                     dl { @for (name, value) in summary[1..].iter().chain(&details) { dt { (name) } dd { (value) } } }
                 }

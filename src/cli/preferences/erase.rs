@@ -46,15 +46,18 @@ pub struct EraseArgs {
     subject: SubjectArgs,
 }
 
-fn describe(erasure: &ErasePersonResponse) -> String {
+fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();
     let mut lines: Vec<_> = fields
         .map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase()))
         .collect();
     if erasure.other_identifiers > 0 {
-        lines.push(
-            "--linked also covers the linked identifiers; an erasure deletes the links".to_owned(),
-        );
+        let advice = if is_preview {
+            "--linked also covers the linked identifiers; an erasure deletes the links"
+        } else {
+            "the linked identifiers were not erased; name them in a separate erasure"
+        };
+        lines.push(advice.to_owned());
     }
     if erasure.other_namespaces > 0 {
         lines.push("--related-namespaces also covers the related namespaces".to_owned());
@@ -101,7 +104,7 @@ impl EraseArgs {
                     ..request.clone()
                 })
                 .await?;
-            let text = format!("the erasure would cover:\n{}", describe(&preview));
+            let text = format!("the erasure would cover:\n{}", describe(&preview, true));
             if self.dry_run {
                 return output.show(text, json(&preview));
             }
@@ -125,7 +128,7 @@ impl EraseArgs {
             "{}, revision {}: only an opt-out of all purposes remains\n{}",
             output.paint.text(Good, "erased"),
             group_digits(erased.revision),
-            describe(&erased),
+            describe(&erased, false),
         );
         match file {
             Some(file) => {

@@ -218,8 +218,10 @@ impl BatchEvaluation {
                 .history(heads, 0, limits::MAX_EVALUATED_EVENTS, until)
                 .await;
             self.slot.busy_for(started_at.elapsed());
+            // The verdict depends on the opt-outs from before the grace period.
+            let since = Millis(report.at.0.saturating_sub(limits::VIOLATION_GRACE_MS));
             let erases = |event: &Event| {
-                event.is_erasure() && !event.from_parent && event.received_at > report.at
+                event.is_erasure() && !event.from_parent && event.received_at > since
             };
             match page {
                 Ok(page) if page.events.iter().any(erases) => {

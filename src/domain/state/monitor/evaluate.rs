@@ -193,7 +193,12 @@ impl State {
                         && minus_grace(at) < candidate.ends_at())
                     && self.suspends(candidate, opt_out)
             });
-        if overridden && report.acts_for_service {
+        let was_erased = |namespace| {
+            let mut identifiers = SubjectToken::identifiers(&report.tokens);
+            identifiers.any(|tokens| tokens[0] == *token && self.was_erased(namespace, tokens))
+        };
+        let namespace = self.namespaces.id(&report.namespace);
+        if overridden && report.acts_for_service && !namespace.is_ok_and(was_erased) {
             return false;
         }
         // Returns whether a decision was made after the opt-out. Both the revision and the time are

@@ -42,7 +42,7 @@ impl State {
     }
 
     /// Returns whether an identifier was ever erased in a namespace or in its parent.
-    pub(super) fn was_erased(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> bool {
+    pub(crate) fn was_erased(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let parent = self.namespaces.parent(namespace);
         let keys = tokens.iter().flat_map(|subject| {
             let above = parent.and_then(|id| Some(Key::new(id, subject.in_parent(id.0)?.token)));
@@ -148,11 +148,14 @@ impl State {
         // If the person has opted out of `*` themselves, that still propagates to new links.
         let key = Key::new(id, token);
         let is_own = |record: &Record| record.opts_out() && !self.erasures.wrote(&key, record);
-        let opt_out = if self.records.get(&key).at(root).is_some_and(is_own) {
-            0
-        } else {
-            revision
+        // A child keeps its links, and the record's new date must not cancel their consents.
+        let has_consent = |other: &Identifier| {
+            let records = self.records.get(&other.in_partition(id).key);
+            records.iter().any(Record::opts_in)
         };
+        let propagates = self.records.get(&key).at(root).is_some_and(is_own)
+            && !(event.from_parent && self.linked_to(id, token).iter().any(has_consent));
+        let opt_out = if propagates { 0 } else { revision };
         if !event.from_parent {
             self.forget(id, token);
         }
@@ -194,18 +197,19 @@ impl State {
         let mut adopted = Vec::new();
         for other in &others {
             let person = self.linked_to(id, other.key.token());
+            let person: Vec<Token> = person.iter().map(|one| one.key.token()).collect();
+            // The source of a copy may also have been linked only through the erased token.
+            let before = others.iter().map(|one| one.key.token()).chain([token]);
+            let separated: Vec<Token> = before.filter(|one| !person.contains(one)).collect();
             for (partition, records) in self.records_by_partition(id, other.key.token()) {
                 let is_source = |source: Token, copy: &Record| {
                     let records = self.records.get(&Key::new(partition, source));
                     let record = records.selected(copy.selector());
                     record.is_some_and(|record| !record.kind().is_linked())
                 };
-                // The source of a copy may also have been linked only through the erased token.
                 let loses_source = |copy: &&Record| {
-                    is_source(token, copy)
-                        || !person
-                            .iter()
-                            .any(|source| is_source(source.key.token(), copy))
+                    separated.iter().any(|source| is_source(*source, copy))
+                        || !person.iter().any(|source| is_source(*source, copy))
                 };
                 let copies = records.iter().filter(|record| record.kind().is_linked());
                 let key = other.in_partition(partition).key;
@@ -328,8 +332,12 @@ impl Apply<'_> {
         let mut revisions = self.state.evidence.revisions_of(id, &tokens);
         // People share devices, so evidence that names another identifier may be someone else's.
         if matches!(subject.identifier_type.as_str(), "device" | "ctv") {
-            let is_covered = |token: &Token| covered.iter().any(|one| one.token == *token);
             revisions.retain(|revision| {
+                let is_covered = |token: &Token| {
+                    let erased = self.state.erasures.get(&Key::new(id, *token));
+                    covered.iter().any(|one| one.token == *token)
+                        || erased.is_some_and(|erased| erased.revision > *revision)
+                };
                 let entry = self.state.evidence.get(*revision);
                 entry.is_some_and(|entry| entry.tokens.iter().all(is_covered))
             });

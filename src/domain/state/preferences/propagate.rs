@@ -104,8 +104,17 @@ impl State {
                     *repeated_at,
                     self.supports(Feature::RepeatOrdering),
                 );
+                // An erasure's opt-out does not propagate, so a later one from the parent replaces it.
+                let is_erased_before = |own: &Record| {
+                    let is_later =
+                        own.revision() < record.revision() && own.stated_at() <= record.stated_at();
+                    self.erasures.wrote(key, own)
+                        && !sources.contains(key)
+                        && (is_later || own.stated_at() <= *repeated_at)
+                };
+                let own = records.selected(record.selector());
                 records.lacks(&self.registry, record, since)
-                    || is_listed && records.selected(record.selector()).is_some_and(older)
+                    || own.is_some_and(|own| is_listed && older(own) || is_erased_before(own))
             };
             let mut by_event: BTreeMap<(Revision, bool), (EventId, Millis, Vec<PurposeId>)> =
                 BTreeMap::new();

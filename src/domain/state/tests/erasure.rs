@@ -23,6 +23,22 @@ fn is_linked(driven: &StateHarness, person: u8) -> bool {
     persons.unwrap().iter().any(|person| person.len() > 1)
 }
 
+fn unlink(driven: &mut StateHarness, person: u8) {
+    let unlink = Unlink {
+        namespace: Namespace::default_namespace(),
+        tokens: subjects(&[person]),
+    };
+    let id = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
+    driven.approve("bob", id, ChangeKind::Registry).unwrap();
+}
+
+fn device(number: u8) -> SubjectToken {
+    SubjectToken::new(
+        IdentifierType::parse("device").unwrap(),
+        subject(number).token,
+    )
+}
+
 #[test]
 fn delayed_opt_in_does_not_revoke_erasure() {
     let mut driven = StateHarness::new();
@@ -63,13 +79,21 @@ fn inherited_opt_out_survives_unlinking_another_identifier() {
     driven.now += 10;
     driven.opt_in(&[3], &["sale"]).unwrap();
     driven.erase(&[1]).unwrap();
-    let unlink = Unlink {
-        namespace: Namespace::default_namespace(),
-        tokens: subjects(&[3]),
-    };
-    let id = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
-    driven.approve("bob", id, ChangeKind::Registry).unwrap();
+    unlink(&mut driven, 3);
     assert_eq!(driven.reason(&[2], "sale"), Reason::OptedOut);
+}
+
+#[test]
+fn opt_out_inherited_through_the_erased_survives_unlinking() {
+    let mut driven = StateHarness::new();
+    driven.opt_out(&[1, 2, 3], &["analytics"]).unwrap();
+    driven.send(rows(&[1, 4])).unwrap();
+    driven.opt_out(&[4], &["profiling"]).unwrap();
+    driven.now += 10;
+    driven.opt_in(&[3], &["profiling"]).unwrap();
+    driven.erase(&[1]).unwrap();
+    unlink(&mut driven, 3);
+    assert_eq!(driven.reason(&[2], "profiling"), Reason::OptedOut);
 }
 
 #[test]
@@ -141,7 +165,7 @@ fn removed_request_is_neither_confirmed_nor_applied_again() {
 #[test]
 fn shared_device_keeps_the_evidence_of_other_people() {
     let mut driven = StateHarness::new();
-    let device = SubjectToken::new(IdentifierType::parse("device").unwrap(), subject(9).token);
+    let device = device(9);
     let revisions =
         [(&[1][..], "sale"), (&[2], "sale"), (&[], "analytics")].map(|(people, purpose)| {
             let mut opt_in = driven.preference(Change::OptIn, people, &[purpose]);
@@ -155,4 +179,18 @@ fn shared_device_keeps_the_evidence_of_other_people() {
         revisions.map(|revision| driven.state.evidence_key(revision).is_some()),
         [false, true, false]
     );
+}
+
+#[test]
+fn evidence_is_destroyed_with_its_last_device() {
+    let mut driven = StateHarness::new();
+    let mut opt_in = driven.preference(Change::OptIn, &[], &["sale"]);
+    opt_in.tokens = vec![device(8), device(9)];
+    let (_, revision, _) = preference_outcome(&driven.send(Body::SetPreference(opt_in)));
+    for (number, is_kept) in [(8, true), (9, false)] {
+        let mut erase = driven.erasure(&[]);
+        erase.tokens.push(device(number));
+        driven.send(Body::ErasePerson(erase)).unwrap();
+        assert_eq!(driven.state.evidence_key(revision).is_some(), is_kept);
+    }
 }

@@ -183,6 +183,20 @@ fn processing_during_override_is_compliant() {
 }
 
 #[test]
+fn override_does_not_excuse_processing_after_erasure() {
+    let mut harness = StateHarness::new();
+    harness.opt_out(&[1], &["sale"]).unwrap();
+    harness.now += MINUTE;
+    let terms = terms(harness.now, 30, &["sale"]);
+    let id = registry_event_id(&harness.propose("ann", ProposedChange::Override(terms)));
+    registry_event_id(&harness.approve("bob", id, ChangeKind::Override));
+    let checked = allowed(&harness);
+    harness.now += MINUTE;
+    harness.erase(&[1]).unwrap();
+    assert!(kind(&harness, harness.now + MINUTE, checked).is_some());
+}
+
+#[test]
 fn floor_does_not_apply_retroactively() {
     let mut harness = StateHarness::new();
     harness.now += MINUTE;

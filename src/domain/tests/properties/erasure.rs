@@ -10,8 +10,8 @@ use proptest::{
 
 use super::{
     company::{
-        Check, Company, NAMESPACES, PEOPLE, PURPOSES, Step, histories, namespace, token, token_in,
-        verdicts,
+        Check, Company, NAMESPACES, PEOPLE, PURPOSES, Step, Target, histories, namespace, token,
+        token_in, verdicts,
     },
     gates,
 };
@@ -297,5 +297,63 @@ proptest! {
         let mut records = rewound.active_records();
         let is_consent = |record: &StoredPreference| unrevoked.contains(&record.token) && record.change == Change::OptIn;
         prop_assert!(!records.any(|record| is_consent(&record)));
+    }
+}
+
+fn target(namespace: &'static str, people: &[u8]) -> Target {
+    Target {
+        namespace,
+        people: people.to_vec(),
+        by_value: true,
+    }
+}
+
+fn opt_out_of_everything() -> Step {
+    Step::OptOut(target("co", &[0]), "*", None)
+}
+
+fn opt_in_to(purpose: &'static str) -> Step {
+    Step::OptIn {
+        target: target("b1", &[1]),
+        purpose,
+        region: None,
+        valid_for_days: 0,
+        backdated_ms: None,
+        unconfirmed: false,
+    }
+}
+
+/// Links two identifiers and erases one of them in the parent only, between two lists of steps.
+/// Returns the reason for the other identifier in the child.
+fn reason_in_child(before: &[Step], after: &[Step]) -> Reason {
+    let mut company = Company::at_level(FEATURE_LEVEL);
+    for step in [Step::Link(target("co", &[0, 1]))].iter().chain(before) {
+        company.play(step);
+    }
+    company.driven.now += 10;
+    let command = erase_command(&mut company.driven, "co", 0, false, false);
+    erase(&mut company.driven, command);
+    for step in after {
+        company.play(step);
+    }
+    let StateHarness { state, now, .. } = &company.driven;
+    verdicts(state, *now)[&("b1", 1, "profiling", None)].reason
+}
+
+#[test]
+fn opt_out_after_erasure_in_parent_reaches_links_in_child() {
+    assert_eq!(reason_in_child(&[], &[]), Reason::DefaultDeny);
+    let reason = reason_in_child(&[], &[opt_out_of_everything()]);
+    assert_eq!(reason, Reason::OptedOut);
+}
+
+#[test]
+fn erasure_in_parent_keeps_consent_of_links_in_child() {
+    let before = [opt_out_of_everything(), opt_in_to("profiling")];
+    for (after, reason) in [
+        (opt_in_to("sale"), Reason::OptedIn),
+        (opt_out_of_everything(), Reason::OptedOut),
+    ] {
+        assert_eq!(reason_in_child(&before, &[after]), reason);
     }
 }
