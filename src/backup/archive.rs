@@ -14,28 +14,10 @@ use zeroize::Zeroizing;
 use super::{
     encryption::Recipients,
     location::BackupLocation,
-    manifest::{JOURNAL, KEYS, STATES, first_revision, segment},
+    manifest::{JOURNAL, KEYS, ObjectInfo, STATES, first_revision, segment},
 };
 
 const INDEX: &str = "index.json";
-
-/// Index entry for one encrypted object.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ObjectInfo {
-    pub size: u64,
-    pub sha256: String,
-    /// Last revision covered by a journal or key segment.
-    pub last: u64,
-    /// Number of evidence keys in the segment.
-    pub keys: u64,
-    /// Number of evidence keys in the segment's revision range that are missing because the cluster
-    /// could not export them.
-    pub unavailable: u64,
-    /// Whether the segment may still contain a key for evidence that has been erased. Such a
-    /// segment must be rewritten or deleted.
-    pub erased: bool,
-}
 
 /// Size and hash of each object at the destination.
 ///

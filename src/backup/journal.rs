@@ -12,8 +12,8 @@ use refrain_proof::{
 use refrain_proto::v1::{BackupPart, StoredEvent};
 
 use super::{
-    archive::{Archive, ObjectInfo},
-    manifest::{JOURNAL, segment},
+    archive::Archive,
+    manifest::{JOURNAL, ObjectInfo, segment},
 };
 
 /// Size at which a segment is closed. Repairing a backup reproduces the original segment

@@ -13,8 +13,8 @@ use refrain_proto::v1::{BackupPart, ExportEvidenceKeysRequest};
 use tonic::Code;
 
 use super::{
-    archive::{Archive, ObjectInfo},
-    manifest::{KEYS, first_revision, segment},
+    archive::Archive,
+    manifest::{KEYS, ObjectInfo, first_revision, segment},
 };
 
 /// Maximum number of keys in a merged segment.

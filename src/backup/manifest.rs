@@ -4,7 +4,7 @@
 //! is incomplete. The manifest is not encrypted, so the next run can resume the backup without the
 //! decryption key.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use refrain_cli_support::Failure;
 use refrain_proof::merkle::{Hash, Peaks};
@@ -72,6 +72,28 @@ pub struct JournalInfo {
     pub full: u64,
     /// Merkle frontier at revision `full`, as hashes of 64 hex digits.
     pub peaks: Vec<String>,
+    /// The index entries of the segments after `full`. They change with every manifest, but the
+    /// index is saved less often.
+    #[serde(default)]
+    pub tail: BTreeMap<String, ObjectInfo>,
+}
+
+/// Index entry for one encrypted object.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ObjectInfo {
+    pub size: u64,
+    pub sha256: String,
+    /// Last revision covered by a journal or key segment.
+    pub last: u64,
+    /// Number of evidence keys in the segment.
+    pub keys: u64,
+    /// Number of evidence keys in the segment's revision range that are missing because the cluster
+    /// could not export them.
+    pub unavailable: u64,
+    /// Whether the segment may still contain a key for evidence that has been erased. Such a
+    /// segment must be rewritten or deleted.
+    pub erased: bool,
 }
 
 impl Manifest {

@@ -40,7 +40,6 @@ pub struct RestoreSummary {
     pub replayed_opt_outs: u64,
     /// Number of erasures of evidence or people that were replayed from after the restore point.
     pub replayed_erasures: u64,
-
     /// Number of opt-ins whose evidence cannot be decrypted because its key is missing from the
     /// backup. Excludes erased evidence.
     pub missing_keys: u64,
@@ -156,7 +155,6 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         node_id: cluster.node_id,
         replayed_opt_outs: rebuilder.replayed_opt_outs,
         replayed_erasures: rebuilder.replayed_erasures,
-
         missing_keys: cluster.missing_keys,
         damaged_keys,
     })

@@ -10,8 +10,8 @@ use refrain_proto::v1::{BackupPart, StateHead};
 use refrain_server::StoredState;
 
 use super::{
-    archive::{Archive, ObjectInfo},
-    manifest::{StateInfo, state_part},
+    archive::Archive,
+    manifest::{ObjectInfo, StateInfo, state_part},
 };
 
 /// Number of buffered bytes at which a part is written.

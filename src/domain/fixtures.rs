@@ -235,6 +235,7 @@ impl StateHarness {
             children: Vec::new(),
             scope_digest: 0,
             counts: None,
+            other_identifiers: 0,
         }
     }
 

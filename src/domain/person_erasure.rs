@@ -25,6 +25,8 @@ pub struct ErasePerson {
     /// The digest of the scope that the caller has previewed, or 0.
     pub scope_digest: u64,
     pub counts: Option<EventCounts>,
+    /// The number of linked identifiers that are not covered.
+    pub other_identifiers: u32,
 }
 
 /// The numbers of a person's earlier events.
@@ -38,9 +40,10 @@ pub struct EventCounts {
 /// The payload of an erasure's opt-out. There is one such event per token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Erasure {
-    /// Whether this is the first event of the erasure. Only that event has `counts`.
+    /// Whether this is the first event of the erasure. Only that event has the other fields.
     pub is_first: bool,
     pub counts: Option<EventCounts>,
+    pub other_identifiers: u32,
 }
 
 /// Authorizes the removal of journal leaves. It is both a command and the payload of its event.

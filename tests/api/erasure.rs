@@ -560,3 +560,16 @@ async fn report_from_before_the_erasure_is_rejected() {
         );
     }
 }
+
+#[tokio::test]
+async fn repeated_request_still_counts_the_identifiers_that_were_not_erased() {
+    let shop = shop_with_ada().await;
+    let mut request = json!({ "identifiers": [email(ADA)] });
+    let first = post(&shop.node, "default/people:erase", &request).await;
+    request["request_id"] = first["request_id"].clone();
+    let second = post(&shop.node, "default/people:erase", &request).await;
+    assert_eq!(second["revision"], first["revision"]);
+    for response in [first, second] {
+        assert_eq!(response["other_identifiers"], 1);
+    }
+}

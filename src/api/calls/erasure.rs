@@ -148,6 +148,7 @@ impl Api {
             children: Vec::new(),
             scope_digest,
             counts: None,
+            other_identifiers: 0,
         };
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;
@@ -215,7 +216,7 @@ impl Api {
         tokens.collect()
     }
 
-    /// Describes an erasure, and sets its event counts.
+    /// Describes an erasure, and sets its counts.
     async fn preview_erasure(
         &self,
         call: &Call,
@@ -249,6 +250,7 @@ impl Api {
             Ok((preview, heads.collect(), state.erased_subjects()))
         });
         let (preview, heads, erased) = read.await?;
+        erase.other_identifiers = preview.other_identifiers;
         // The counts are informative, so they must leave time for the erasure.
         let until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         erase.counts = match self.parts().feed.count_events(heads, &erased, until).await {
@@ -293,6 +295,7 @@ impl Api {
             });
         response = with_scope(response, &scope.collect());
         response.events = erasure.counts.map(event_counts);
+        response.other_identifiers = erasure.other_identifiers;
         let (page, summary) = confirmation(&response, first, identifiers);
         let summary: Vec<_> = summary
             .iter()

@@ -117,8 +117,8 @@ failures! {
               the subject since the reported processing time",
              limits::MAX_EVALUATED_EVENTS);
         HistoryErased "HISTORY_ERASED"
-            ("cannot evaluate the processing report: the person was erased shortly before or \
-              after the reported processing time");
+            ("cannot evaluate the processing report: the person was erased after the reported \
+              processing time, or shortly before it");
         StampKeyForgotten "STAMP_KEY_FORGOTTEN"
             ("cannot evaluate the processing report: the stamp was signed with a key that was \
                 retired more than {} days ago or that belongs to another cluster",

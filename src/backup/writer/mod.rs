@@ -22,7 +22,7 @@ use super::{
     journal::JournalWriter,
     keys::{EvidenceKeyWriter, MissingKeys},
     location::BackupLocation,
-    manifest::{JournalInfo, Manifest, StateInfo},
+    manifest::{JOURNAL, JournalInfo, Manifest, StateInfo, segment},
     state::StateWriter,
 };
 
@@ -137,10 +137,13 @@ impl<'a> BackupWriter<'a> {
         // Ignore the index if there is no manifest, because the objects may belong to another
         // cluster.
         let (journal, index) = match &existing {
-            Some(existing) => (
-                JournalWriter::after(existing.journal.full, existing.journal.tree()?),
-                Index::read(&location).await?,
-            ),
+            Some(Manifest { journal, .. }) => {
+                let mut index = Index::read(&location).await?;
+                if index.revision < journal.revision {
+                    index.objects.extend(journal.tail.clone());
+                }
+                (JournalWriter::after(journal.full, journal.tree()?), index)
+            }
             None => Default::default(),
         };
         Ok(Self {
@@ -413,7 +416,14 @@ impl<'a> BackupWriter<'a> {
         state: &StateInfo,
         checkpoint: String,
     ) -> Result<(), Failure> {
+        let tail = self
+            .archive
+            .chain(JOURNAL, self.journal.closed_revision + 1);
+        let tail = tail
+            .into_iter()
+            .map(|(first, object)| (segment(JOURNAL, first), object));
         let journal = JournalInfo {
+            tail: tail.collect(),
             revision: self.journal.revision,
             root: hex::encode(self.journal.tree.root()),
             checkpoint,

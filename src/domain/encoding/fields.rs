@@ -98,7 +98,7 @@ messages! {
     Sample = leaf::ViolationSample { token, opt_out; at = at_ms }
     ErasedEvidence = leaf::ErasedEvidence { tokens, revisions }
     EvidenceRead = leaf::EvidenceRead { tokens, revision, reason }
-    Erasure = v1::Erasure { is_first, counts }
+    Erasure = v1::Erasure { is_first, counts, other_identifiers }
     EventCounts = v1::ErasedEventCounts { removed, kept }
     Removal = leaf::Removal { revisions, tallies, completes; scanned_at = scanned_at_ms }
     Tally = leaf::Tally {
@@ -158,7 +158,8 @@ messages! {
     Withdraw = persisted::ChangeReference { request_id, change_id; kind = is_override }
     EraseEvidence = persisted::EraseEvidence { request_id, namespace, tokens }
     ErasePerson = persisted::ErasePerson {
-        request_id, namespace, tokens, linked, related, children, scope_digest, counts
+        request_id, namespace, tokens, linked, related, children, scope_digest, counts,
+        other_identifiers
     }
     ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
     RegisteredGate = persisted::RegisteredGate {

@@ -110,6 +110,7 @@ pub fn event(event: Event) -> v1::Event {
             message.erasure = Some(v1::Erasure {
                 is_first: erasure.is_first,
                 counts,
+                other_identifiers: erasure.other_identifiers,
             });
         }
         Detail::Removal(removal) => message.removed_events = Some(removal.revisions.len() as u64),

@@ -89,3 +89,23 @@ async fn repair_after_a_removal_adds_a_base_state() {
     }
     assert_restored(&drill, "backup", &[], &traces, &[]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restarted_follow_keeps_the_restore_points_before_a_removal() {
+    let drill = Drill::of(1).await;
+    let node = &drill.cluster.nodes[0];
+    let traces = Traces::record(node).await;
+    let following = drill.follow(0);
+    // Only the first pass saves the index.
+    let mut others = Vec::new();
+    for people in [0..30, 30..32, 32..33] {
+        let (opted_out, last) = drill.opt_out(people).await;
+        others.extend(opted_out);
+        drill.until_backed_up(last).await;
+    }
+    drop(following);
+    erase(node).await;
+    drill.back_up(0, "backup");
+    let early = format!("--until={}", traces.revision);
+    assert_restored(&drill, "backup", &[&early], &traces, &others).await;
+}

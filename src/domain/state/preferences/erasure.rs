@@ -149,13 +149,20 @@ impl State {
         let key = Key::new(id, token);
         let is_own = |record: &Record| record.opts_out() && !self.erasures.wrote(&key, record);
         // A child keeps its links, and the record's new date must not cancel their consents.
-        let has_consent = |other: &Identifier| {
-            let records = self.records.get(&other.in_partition(id).key);
-            records.iter().any(Record::opts_in)
+        let is_revoked_by_link = |own: &Record| {
+            self.linked_to(id, token).iter().any(|other| {
+                let records = self.records.get(&other.in_partition(id).key);
+                records.iter().any(|record| record.revokes(own))
+            })
         };
-        let propagates = self.records.get(&key).at(root).is_some_and(is_own)
-            && !(event.from_parent && self.linked_to(id, token).iter().any(has_consent));
-        let opt_out = if propagates { 0 } else { revision };
+        let propagates =
+            |own: &Record| is_own(own) && !(event.from_parent && is_revoked_by_link(own));
+        let own = self.records.get(&key).at(root);
+        let opt_out = if own.is_some_and(propagates) {
+            0
+        } else {
+            revision
+        };
         if !event.from_parent {
             self.forget(id, token);
         }
@@ -288,7 +295,11 @@ impl Apply<'_> {
         {
             for subject in tokens {
                 let is_first = first.is_none();
-                let counts = erase.counts.filter(|_| is_first);
+                let erasure = Erasure {
+                    is_first,
+                    counts: erase.counts.filter(|_| is_first),
+                    other_identifiers: if is_first { erase.other_identifiers } else { 0 },
+                };
                 let previous =
                     from_parent.then(|| self.state.last_revision(namespace, &subject.token));
                 let event = Event {
@@ -305,10 +316,7 @@ impl Apply<'_> {
                     purposes: vec![PurposeName::root()],
                     signal: Signal::Operator,
                     from_parent,
-                    ..self.event(
-                        EventKind::OptOut,
-                        Detail::Erasure(Erasure { is_first, counts }),
-                    )
+                    ..self.event(EventKind::OptOut, Detail::Erasure(erasure))
                 };
                 let recorded = Recorded::changed_by(&event);
                 self.record(event)?;

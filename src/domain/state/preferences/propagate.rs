@@ -104,7 +104,7 @@ impl State {
                     *repeated_at,
                     self.supports(Feature::RepeatOrdering),
                 );
-                // An erasure's opt-out does not propagate, so a later one from the parent replaces it.
+                // An erasure's opt-out does not propagate, so a parent's later one replaces it.
                 let is_erased_before = |own: &Record| {
                     let is_later =
                         own.revision() < record.revision() && own.stated_at() <= record.stated_at();

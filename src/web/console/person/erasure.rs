@@ -96,6 +96,9 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         Ok(erasure) => Notice::Success(html! {
             p { strong { "The person was erased." } " Only an opt-out of all purposes remains." }
             (details(&erasure))
+            @if erasure.other_identifiers > 0 {
+                p { "The linked identifiers were not erased. Look up each of them to erase it." }
+            }
             p {
                 (download("erasure.html", erasure.confirmation.as_bytes(), "Download the signed confirmation"))
                 " now. It is not stored."
