@@ -366,6 +366,7 @@ async fn console_previews_before_it_erases() {
     for _reload in 0..2 {
         let page = browser.post("/console/person/erasure", &form).await;
         page.assert_contains("Download the signed confirmation");
+        page.assert_contains("not covered: 1 linked identifier");
         page.assert_contains("Person erased; opted out of all purposes");
         assert!(!page.body.contains("Evidence erased"));
     }
@@ -558,18 +559,5 @@ async fn report_from_before_the_erasure_is_rejected() {
             response.to_string().contains("HISTORY_ERASED"),
             "{response}"
         );
-    }
-}
-
-#[tokio::test]
-async fn repeated_request_still_counts_the_identifiers_that_were_not_erased() {
-    let shop = shop_with_ada().await;
-    let mut request = json!({ "identifiers": [email(ADA)] });
-    let first = post(&shop.node, "default/people:erase", &request).await;
-    request["request_id"] = first["request_id"].clone();
-    let second = post(&shop.node, "default/people:erase", &request).await;
-    assert_eq!(second["revision"], first["revision"]);
-    for response in [first, second] {
-        assert_eq!(response["other_identifiers"], 1);
     }
 }
