@@ -199,7 +199,7 @@ fn dry_run_previews_rows_without_sending() {
 
 #[test]
 fn interrupted_import_resumes_with_same_command() {
-    let node = Fake::start();
+    let (first, node) = Fake::pair();
     let mut text = csv_with_rows(2_500);
     text.insert_str(
         "email,purposes\n".len(),
@@ -210,11 +210,13 @@ fn interrupted_import_resumes_with_same_command() {
     // is lost. The third is in flight at that time and is not applied.
     node.model().import_stalls_at = Some(2_000);
     let lost = error_status(Code::Internal, "MADE_UP", "unknown");
-    node.fail([Fault::None, Fault::None, Fault::ApplyThenFail(lost)]);
-    let failed = csv.import(&node, "");
+    first.fail([Fault::None, Fault::None, Fault::ApplyThenFail(lost)]);
+    let failed = csv.import(&first, "");
     assert_eq!(status(&failed), 1, "{}", stderr(&failed));
     assert!(stderr(&failed).contains("run the same command again"));
     assert!(csv.sidecar().exists());
+    // The third batch can outlive the process that sent it, in the node's socket buffer.
+    first.kill();
     node.model().import_stalls_at = None;
 
     let changed = std::fs::read_to_string(csv.path()).unwrap();
