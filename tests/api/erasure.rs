@@ -544,20 +544,33 @@ async fn national_phone_number_is_rejected_if_countries_differ() {
 #[tokio::test]
 async fn report_from_before_the_erasure_is_rejected() {
     let shop = Shop::start().await;
-    shop.set("default", ADA, "sale", "out").await;
+    add_company_and_brand(&shop.node).await;
+    shop.set("brand", ADA, "sale", "out").await;
+    let person = json!({ "identifiers": [email(ADA)] });
+    let found = post(&shop.node, "brand/tokens", &person).await;
+    // As in events, the token lacks the part that names the person in the parent.
+    let (token, _) = found["tokens"][0]["token"]
+        .as_str()
+        .and_then(|token| token.split_once('.'))
+        .unwrap();
+    let token = json!({ "type": "email", "token": token });
     let before = shop.clock.now().timestamp().to_string();
     shop.clock.0.fetch_add(DAY_MS, Relaxed);
-    let person = json!({ "identifiers": [email(ADA)] });
-    post(&shop.node, "default/people:erase", &person).await;
+    post(&shop.node, "company/people:erase", &person).await;
     shop.clock.0.fetch_add(1_000, Relaxed);
     let in_grace_period = shop.clock.now().timestamp().to_string();
-    for at in [before, in_grace_period] {
-        let report = json!({ "identifiers": [email(ADA)], "purpose": "sale", "processed_at": at });
+    for (namespace, who, at) in [
+        ("company", email(ADA), &before),
+        ("company", email(ADA), &in_grace_period),
+        ("brand", email(ADA), &before),
+        ("brand", token, &before),
+    ] {
+        let report = json!({ "identifiers": [who], "purpose": "sale", "processed_at": at });
         let body = json!({ "service": "shop", "reports": [report] });
-        let response = post(&shop.node, "default/processing", &body).await;
+        let response = post(&shop.node, &format!("{namespace}/processing"), &body).await;
         assert!(
             response.to_string().contains("HISTORY_ERASED"),
-            "{response}"
+            "{namespace}, {who}: {response}"
         );
     }
 }

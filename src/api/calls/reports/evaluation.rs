@@ -220,9 +220,7 @@ impl BatchEvaluation {
             self.slot.busy_for(started_at.elapsed());
             // The verdict depends on the opt-outs from before the grace period.
             let since = Millis(report.at.0.saturating_sub(limits::VIOLATION_GRACE_MS));
-            let erases = |event: &Event| {
-                event.is_erasure() && !event.from_parent && event.received_at > since
-            };
+            let erases = |event: &Event| event.is_erasure() && event.received_at > since;
             match page {
                 Ok(page) if page.events.iter().any(erases) => {
                     self.rejected.push((index, Input::HistoryErased.into()));

@@ -153,6 +153,7 @@ impl State {
             self.linked_to(id, token).iter().any(|other| {
                 let records = self.records.get(&other.in_partition(id).key);
                 records.iter().any(|record| record.revokes(own))
+                    && !records.is_opted_out(&self.registry, root)
             })
         };
         let propagates =

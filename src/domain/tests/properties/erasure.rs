@@ -361,20 +361,22 @@ fn erasure_in_parent_keeps_consent_of_links_in_child() {
 
 #[test]
 fn revoked_consent_does_not_stop_an_opt_out_from_propagating_in_child() {
-    let mut company = Company::at_level(FEATURE_LEVEL);
-    for step in [
-        Step::Link(target("b1", &[0, 1])),
-        opt_in_to("sale"),
-        Step::OptOut(target("b1", &[0]), "*", None),
+    let opt_out = |person| Step::OptOut(target("b1", &[person]), "*", None);
+    for steps in [
+        vec![opt_in_to("sale"), opt_out(0)],
+        vec![opt_out(0), opt_in_to("sale"), opt_out(1)],
     ] {
-        company.play(&step);
+        let mut company = Company::at_level(FEATURE_LEVEL);
+        for step in [Step::Link(target("b1", &[0, 1]))].iter().chain(&steps) {
+            company.play(step);
+        }
+        for (name, person) in [("co", 0), ("b1", 1)] {
+            let command = erase_command(&mut company.driven, name, person, false, false);
+            erase(&mut company.driven, command);
+        }
+        company.play(&Step::Link(target("b1", &[0, 2])));
+        let StateHarness { state, now, .. } = &company.driven;
+        let reason = verdicts(state, *now)[&("b1", 2, "sale", None)].reason;
+        assert_eq!(reason, Reason::OptedOut, "{steps:?}");
     }
-    for (name, person) in [("co", 0), ("b1", 1)] {
-        let command = erase_command(&mut company.driven, name, person, false, false);
-        erase(&mut company.driven, command);
-    }
-    company.play(&Step::Link(target("b1", &[0, 2])));
-    let StateHarness { state, now, .. } = &company.driven;
-    let reason = verdicts(state, *now)[&("b1", 2, "sale", None)].reason;
-    assert_eq!(reason, Reason::OptedOut);
 }
