@@ -40,7 +40,7 @@ pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::R
     );
     fs::write(&wrapper, script)?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
-    let refrain = Refrain::start(name.to_owned(), &wrapper).await?;
+    let refrain = Refrain::start(name.to_owned(), &wrapper, Duration::ZERO).await?;
     // The leader is first.
     let processes = refrain.processes();
     let mut dumps = 0;

@@ -4,15 +4,18 @@
 use std::fs::File;
 use std::io;
 use std::process::{Command, Stdio};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use bytes::Bytes;
 use prost::Message;
 use tempfile::TempDir;
 use test_support::KillOnDrop;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::caller::NodePool;
+use super::caller::{NodePool, batches, frame};
+use super::delay;
 use super::load::{BATCH, Load};
 use super::{PEOPLE, System, Workload, free_ports, is_opted_out, people};
 
@@ -20,6 +23,15 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 const PUT: &str = "/etcdserverpb.KV/Put";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+
+static BATCHES: LazyLock<Arc<[Bytes]>> = LazyLock::new(|| {
+    let lookup = |person| RequestOp {
+        range: Some(key(person)),
+    };
+    batches(|people| Txn {
+        success: people.into_iter().map(lookup).collect(),
+    })
+});
 
 /// The message types from here on are copied from etcd's `rpc.proto` and `kv.proto`. They include
 /// only the fields that the benchmark uses.
@@ -79,6 +91,8 @@ struct Status {
 struct Header {
     #[prost(uint64, tag = "2")]
     member_id: u64,
+    #[prost(uint64, tag = "4")]
+    raft_term: u64,
 }
 
 pub struct Etcd {
@@ -89,11 +103,14 @@ pub struct Etcd {
 
 impl Etcd {
     /// Starts the cluster and loads the opt-outs. Returns `None` if `etcd` is not in `PATH`.
-    pub async fn start() -> anyhow::Result<Option<Self>> {
+    pub async fn start(round_trip: Duration) -> anyhow::Result<Option<Self>> {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let ports = free_ports(6)?;
         let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
-        let cluster = (0..3).map(|index| format!("n{index}={}", url(index + 3)));
+        let peers = ports[3..].iter().map(|port| delay::proxy(*port, round_trip));
+        let peers = peers.collect::<io::Result<Vec<_>>>()?;
+        let peer_url = |index: usize| format!("http://{}", peers[index]);
+        let cluster = (0..3).map(|index| format!("n{index}={}", peer_url(index)));
         let cluster = cluster.collect::<Vec<_>>().join(",");
         let mut servers = Vec::new();
         for index in 0..3 {
@@ -108,7 +125,7 @@ impl Etcd {
                     &url(index),
                 ])
                 .args(["--listen-peer-urls", &url(index + 3)])
-                .args(["--initial-advertise-peer-urls", &url(index + 3)])
+                .args(["--initial-advertise-peer-urls", &peer_url(index)])
                 .arg("--data-dir")
                 .arg(dir.path().join(&name))
                 .stdin(Stdio::null())
@@ -127,13 +144,16 @@ impl Etcd {
             _dir: dir,
         };
         etcd.leader_first().await?;
-        for person in (0..PEOPLE).filter(|person| is_opted_out(*person)) {
-            let put = put(&person.to_string());
-            etcd.nodes.connections[0][0]
-                .call::<_, RangeResponse>(PUT, put)
-                .await?;
-        }
+        let leader = &etcd.nodes.connections[0][0];
+        let opted_out = (0..PEOPLE).filter(|person| is_opted_out(*person));
+        let puts = opted_out.map(|one| leader.call::<RangeResponse>(PUT, put(&one.to_string())));
+        futures::future::try_join_all(puts).await?;
         Ok(Some(etcd))
+    }
+
+    pub async fn term(&self) -> anyhow::Result<u64> {
+        let status = self.nodes.connections[0][0].call::<Status>(STATUS, frame(&()));
+        Ok(status.await?.header.context("no header")?.raft_term)
     }
 
     async fn leader_first(&mut self) -> anyhow::Result<()> {
@@ -141,7 +161,7 @@ impl Etcd {
         let deadline = Instant::now() + Duration::from_secs(30);
         while Instant::now() < deadline {
             for index in 0..nodes.len() {
-                let status = nodes[index][0].call::<_, Status>(STATUS, RangeResponse::default());
+                let status = nodes[index][0].call::<Status>(STATUS, frame(&()));
                 if let Ok(Ok(status)) = timeout(Duration::from_secs(1), status).await
                     && status
                         .header
@@ -158,11 +178,11 @@ impl Etcd {
 }
 
 /// Builds a put request with a value about as large as a Refrain opt-out record.
-fn put(key: &str) -> PutRequest {
-    PutRequest {
+fn put(key: &str) -> Bytes {
+    frame(&PutRequest {
         key: key.as_bytes().to_vec(),
         value: vec![b'x'; 150],
-    }
+    })
 }
 
 impl System for Etcd {
@@ -181,16 +201,10 @@ impl System for Etcd {
                             connection.call(PUT, put(&format!("new{number}"))).await?;
                     }
                     Workload::Batch => {
-                        let people: Vec<u64> = people(number, BATCH).collect();
-                        let ranges = people.iter().map(|person| RequestOp {
-                            range: Some(key(*person)),
-                        });
-                        let txn = Txn {
-                            success: ranges.collect(),
-                        };
+                        let txn = BATCHES[usize::try_from(number % PEOPLE)?].clone();
                         let batch: TxnResponse = connection.call(TXN, txn).await?;
                         ensure!(batch.responses.len() == BATCH);
-                        for (person, response) in people.into_iter().zip(batch.responses) {
+                        for (person, response) in people(number, BATCH).zip(batch.responses) {
                             verify_lookup(
                                 person,
                                 &response.range.context("etcd returned no range response")?,
@@ -199,7 +213,7 @@ impl System for Etcd {
                     }
                     _ => {
                         let person = number % PEOPLE;
-                        verify_lookup(person, &connection.call(RANGE, key(person)).await?)?;
+                        verify_lookup(person, &connection.call(RANGE, frame(&key(person))).await?)?;
                     }
                 }
                 Ok(())

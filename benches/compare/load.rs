@@ -23,12 +23,18 @@ pub struct Load {
     callers: usize,
     results_per_call: usize,
     call: Call,
+    /// Upper bound of the random pause before each call.
+    max_pause: Duration,
+    /// A load that runs at the same time and is not measured.
+    background: Option<Box<Self>>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub struct Measurement {
     /// Results per second.
     pub rate: f64,
+    /// Median call latency, in seconds.
+    pub median: f64,
     /// 99th percentile call latency, in seconds.
     pub p99: f64,
     /// Server CPU time per result, in seconds.
@@ -49,7 +55,18 @@ impl Load {
             callers,
             results_per_call,
             call,
+            max_pause: Duration::ZERO,
+            background: None,
         }
+    }
+
+    pub fn with_pauses_up_to(self, max_pause: Duration) -> Self {
+        Self { max_pause, ..self }
+    }
+
+    pub fn beside(self, background: Self) -> Self {
+        let background = Some(Box::new(background));
+        Self { background, ..self }
     }
 
     /// Runs the load for `duration`, and measures throughput, latency and the CPU time used by the
@@ -68,6 +85,7 @@ impl Load {
         let results = as_float(latencies.len() * self.results_per_call);
         Ok(Measurement {
             rate: results / seconds,
+            median: latencies[latencies.len() / 2].as_secs_f64(),
             p99: latencies[(latencies.len() * 99 / 100).min(latencies.len() - 1)].as_secs_f64(),
             cpu_per_result: cpu_time / results,
         })
@@ -90,10 +108,14 @@ impl Load {
     async fn generate(&self, duration: Duration) -> anyhow::Result<Vec<Duration>> {
         let deadline = Instant::now() + duration;
         let callers = (0..self.callers).map(|caller| {
-            let call = Arc::clone(&self.call);
+            let (call, max_pause) = (Arc::clone(&self.call), self.max_pause);
             let calls = async move {
                 let (mut latencies, mut now) = (Vec::new(), Instant::now());
                 while now < deadline || latencies.is_empty() {
+                    if !max_pause.is_zero() {
+                        tokio::time::sleep(max_pause.mul_f64(rand::random())).await;
+                        now = Instant::now();
+                    }
                     call(caller).await?;
                     latencies.push(now.elapsed());
                     now = Instant::now();
@@ -102,7 +124,9 @@ impl Load {
             };
             async { tokio::spawn(calls).await? }
         });
-        Ok(try_join_all(callers).await?.concat())
+        let background = (self.background.iter()).map(|load| Box::pin(load.generate(duration)));
+        let (latencies, _) = tokio::try_join!(try_join_all(callers), try_join_all(background))?;
+        Ok(latencies.concat())
     }
 }
 

@@ -13,6 +13,9 @@
 //! | `--sync-delay-us N` | Adds `N` microseconds to each `fsync` and `fdatasync`, using `strace`. |
 //! | `--counts` | Reports Refrain's event counts per operation instead of timings. |
 //! | `--callgrind` | Reports instructions and allocations per operation, using valgrind. |
+//! | `--scrub ROWS` | Reports the duration of `refrain scrub` for a list of that many rows. |
+//! | `--regions` | Reports latencies with round trips of 2, 30 and 80 ms between the nodes. |
+//! | `--elections` | Counts the elections of idle clusters at those distances, for `--seconds`. |
 //!
 //! Refrain and etcd each run three nodes on loopback. Postgres runs a primary and one synchronous
 //! standby without automatic failover, and its client uses the Postgres protocol instead of gRPC.
@@ -27,6 +30,7 @@
 mod caller;
 mod callgrind;
 mod counts;
+mod delay;
 mod disk;
 mod echo;
 mod etcd;
@@ -37,23 +41,29 @@ mod postgres;
 mod postgres_server;
 mod procfs;
 mod refrain;
+mod regions;
 mod requests;
+mod scrub;
 mod slow_disk;
 mod table;
 mod tracer;
 
 use std::io;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use test_support::echo_server;
 
 use self::{
     load::Load,
-    options::Options,
+    options::{Mode, Options},
     refrain::Refrain,
     table::{Row, Table},
 };
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Number of people in the data set. Half of them are opted out before measurement starts.
 const PEOPLE: u64 = 2_000;
@@ -78,13 +88,14 @@ fn free_ports(count: usize) -> io::Result<Vec<u16>> {
 }
 
 /// Workloads to run, each with its number of concurrent callers.
-const WORKLOADS: [(Workload, usize); 11] = [
+const WORKLOADS: [(Workload, usize); 12] = [
     (Workload::Check, 1),
     (Workload::Check, 64),
     (Workload::Check, 256),
     (Workload::CheckAllNodes, 64),
     (Workload::Batch, 1),
     (Workload::Batch, 64),
+    (Workload::CheckBesideBatches, 1),
     (Workload::Stream, 4),
     (Workload::OptOut, 1),
     (Workload::OptOut, 64),
@@ -100,6 +111,8 @@ pub enum Workload {
     CheckAllNodes,
     /// [`load::BATCH`] checks in one call.
     Batch,
+    /// A single check, while 64 callers send batches.
+    CheckBesideBatches,
     /// Checks sent over a stream, as fast as the node accepts them.
     Stream,
     /// A single durable write. Each call opts out a new person.
@@ -109,15 +122,25 @@ pub enum Workload {
 }
 
 impl Workload {
-    fn name(self) -> &'static str {
-        match self {
+    /// Returns the name of the result row.
+    fn row(self, callers: usize) -> String {
+        let name = match self {
             Self::Check => "check",
             Self::CheckAllNodes => "check across all nodes",
             Self::Batch => "batch of 100 checks",
+            Self::CheckBesideBatches => "check beside batches",
             Self::Stream => "streamed checks",
             Self::OptOut => "opt-out",
             Self::Sync => "append and fdatasync",
+        };
+        format!("{name}, concurrency {callers}")
+    }
+
+    fn load(self, system: &dyn System, callers: usize) -> Option<Load> {
+        if self != Self::CheckBesideBatches {
+            return system.load(self, callers);
         }
+        Some((system.load(Self::Check, callers)?).beside(system.load(Self::Batch, 64)?))
     }
 }
 
@@ -141,30 +164,38 @@ fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    if options.callgrind {
-        runtime.block_on(profile(&options))
-    } else if options.counts {
-        runtime.block_on(count(&options))
-    } else {
-        runtime.block_on(compare(&options))
+    println!("SHA instructions: {}", has_sha_instructions());
+    match options.mode {
+        Mode::Compare => runtime.block_on(compare(&options)),
+        Mode::Counts => runtime.block_on(count(&options)),
+        Mode::Callgrind => runtime.block_on(profile(&options)),
+        Mode::Regions => runtime.block_on(regions::latency(&options)),
+        Mode::Elections => runtime.block_on(regions::elections(&options)),
+        Mode::Scrub { rows } => runtime.block_on(scrub::report(&options, rows)),
+    }
+}
+
+/// Returns `yes`, `no` or `unknown`. Refrain hashes several times faster with these instructions.
+fn has_sha_instructions() -> &'static str {
+    match std::fs::read_to_string("/proc/cpuinfo") {
+        Ok(cpu) if (cpu.split_whitespace()).any(|flag| matches!(flag, "sha_ni" | "sha2")) => "yes",
+        Ok(_) => "no",
+        Err(_) => "unknown",
     }
 }
 
 /// Returns the row name, workload and number of callers of each selected row.
 fn selected(options: &Options) -> impl Iterator<Item = (String, Workload, usize)> {
-    let rows = WORKLOADS.into_iter().map(|(workload, callers)| {
-        let name = format!("{}, concurrency {callers}", workload.name());
-        (name, workload, callers)
-    });
+    let rows = WORKLOADS.into_iter().map(|(workload, callers)| (workload.row(callers), workload, callers));
     rows.filter(move |(name, _, _)| options.selects(name))
 }
 
 async fn count(options: &Options) -> anyhow::Result<()> {
-    let clusters = Refrain::start_all(&options.binaries).await?;
+    let clusters = Refrain::start_all(&options.binaries, Duration::ZERO).await?;
     println!("{}", counts::HEADER);
     for (name, workload, callers) in selected(options) {
         for cluster in &clusters {
-            if let Some(load) = cluster.load(workload, callers) {
+            if let Some(load) = workload.load(cluster, callers) {
                 let cells = counts::measure(cluster, &load, options.duration).await?;
                 println!("| {name} | {} | {cells} |", cluster.name());
             }
@@ -187,11 +218,11 @@ async fn profile(options: &Options) -> anyhow::Result<()> {
 
 async fn compare(options: &Options) -> anyhow::Result<()> {
     let mut systems: Vec<Box<dyn System>> = Vec::new();
-    match etcd::Etcd::start().await? {
+    match etcd::Etcd::start(Duration::ZERO).await? {
         Some(etcd) => systems.push(Box::new(etcd)),
         None => println!("etcd not found in PATH; skipping it and the ratios"),
     }
-    for cluster in Refrain::start_all(&options.binaries).await? {
+    for cluster in Refrain::start_all(&options.binaries, Duration::ZERO).await? {
         systems.push(Box::new(cluster));
     }
     match postgres::Postgres::start().await? {
@@ -214,7 +245,7 @@ async fn compare(options: &Options) -> anyhow::Result<()> {
         let mut row = Row::new(name);
         for _ in 0..options.rounds {
             for system in &systems {
-                if let Some(load) = system.load(workload, callers) {
+                if let Some(load) = workload.load(&**system, callers) {
                     let measurement = load.run(options.duration, &**system).await?;
                     row.add(system.name(), measurement);
                 }

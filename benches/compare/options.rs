@@ -5,11 +5,20 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    Compare,
+    Counts,
+    Callgrind,
+    Regions,
+    Elections,
+    Scrub { rows: u64 },
+}
+
 pub struct Options {
     pub rounds: usize,
     pub duration: Duration,
-    pub counts: bool,
-    pub callgrind: bool,
+    pub mode: Mode,
     pub sync_delay_us: u32,
     pub binaries: Vec<PathBuf>,
     pub plot: Option<PathBuf>,
@@ -21,8 +30,7 @@ impl Options {
         let mut options = Self {
             rounds: 5,
             duration: Duration::from_secs(2),
-            counts: false,
-            callgrind: false,
+            mode: Mode::Compare,
             sync_delay_us: 0,
             binaries: Vec::new(),
             plot: None,
@@ -37,8 +45,14 @@ impl Options {
             match argument.as_str() {
                 "--rounds" => options.rounds = value()?.parse()?,
                 "--seconds" => options.duration = Duration::try_from_secs_f64(value()?.parse()?)?,
-                "--counts" => options.counts = true,
-                "--callgrind" => options.callgrind = true,
+                "--counts" => options.mode = Mode::Counts,
+                "--callgrind" => options.mode = Mode::Callgrind,
+                "--regions" => options.mode = Mode::Regions,
+                "--elections" => options.mode = Mode::Elections,
+                "--scrub" => {
+                    let rows = value()?.parse()?;
+                    options.mode = Mode::Scrub { rows };
+                }
                 "--sync-delay-us" => options.sync_delay_us = value()?.parse()?,
                 "--binary" => options.binaries.push(value()?.into()),
                 "--plot" => options.plot = Some(value()?.into()),
@@ -47,9 +61,9 @@ impl Options {
             }
         }
         ensure!(
-            !(options.counts || options.callgrind)
+            options.mode == Mode::Compare
                 || (options.sync_delay_us == 0 && options.plot.is_none()),
-            "--counts and --callgrind cannot be combined with --sync-delay-us or --plot"
+            "--sync-delay-us and --plot apply only to the default comparison"
         );
         Ok(options)
     }

@@ -125,7 +125,7 @@ impl System for Postgres {
             Workload::Check | Workload::OptOut => 1,
             Workload::Batch => BATCH,
             // Reads on the standby can be stale, so they are not equivalent to a check.
-            Workload::CheckAllNodes | Workload::Stream | Workload::Sync => return None,
+            _ => return None,
         };
         let (sessions, next) = (self.sessions.clone(), Arc::clone(&self.next));
         let call = move |caller: usize| {

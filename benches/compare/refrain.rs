@@ -1,14 +1,17 @@
 //! Three-node Refrain cluster with default settings.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Context as _;
+use futures::{StreamExt as _, stream};
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-use test_support::{Cluster, binary, channel, check, get_page, opt_out_through};
+use test_support::{Cluster, LaunchOptions, Node, binary, channel, check, get_page, opt_out_through};
 
 use super::caller::NodePool;
 use super::load::Load;
-use super::{PEOPLE, System, Workload, is_opted_out, requests};
+use super::{PEOPLE, System, Workload, delay, free_ports, is_opted_out, requests};
 
 const PEER_MESSAGES: &str = "refrain_peer_messages_total";
 
@@ -21,8 +24,8 @@ pub struct Refrain {
 impl Refrain {
     /// Starts one cluster for the current build and one for each of `binaries`. Each additional
     /// cluster is named after its file, or after the full path if that name is already in use.
-    pub async fn start_all(binaries: &[PathBuf]) -> anyhow::Result<Vec<Self>> {
-        let mut clusters = vec![Self::start("refrain".to_owned(), binary()).await?];
+    pub async fn start_all(binaries: &[PathBuf], round_trip: Duration) -> anyhow::Result<Vec<Self>> {
+        let mut clusters = vec![Self::start("refrain".to_owned(), binary(), round_trip).await?];
         for binary in binaries {
             let program = binary.canonicalize();
             let program = program.with_context(|| format!("--binary {}", binary.display()))?;
@@ -32,22 +35,43 @@ impl Refrain {
             } else {
                 file_name.into_owned()
             };
-            clusters.push(Self::start(name, &program).await?);
+            clusters.push(Self::start(name, &program, round_trip).await?);
         }
         Ok(clusters)
     }
 
-    pub async fn start(name: String, program: &Path) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::start_as(program, 3, &[]).await;
+    pub async fn start(name: String, program: &Path, round_trip: Duration) -> anyhow::Result<Self> {
+        let mut cluster = Cluster::start_as(program, 0, &[]).await;
+        for port in free_ports(3)? {
+            let advertised = delay::proxy(port, round_trip)?;
+            let options = LaunchOptions {
+                program: program.to_owned(),
+                peer: format!("127.0.0.1:{port}"),
+                ..LaunchOptions::default()
+            };
+            let [data, key] =
+                [&port.to_string(), "token.key"].map(|name| cluster.dir.path().join(name));
+            let flags = ["--join", "--peer-advertise", &advertised];
+            let node = Node::start_at(options, &data, &key, &flags, Vec::new()).await;
+            let output = match cluster.nodes.first() {
+                Some(first) => first.run(&["cluster", "add", &advertised]),
+                None => node.run(&["cluster", "init"]),
+            };
+            anyhow::ensure!(output.status.success(), "{output:?}");
+            node.until_ready().await;
+            cluster.nodes.push(node);
+        }
         let leader = cluster.leader().await;
         cluster.nodes.swap(0, leader);
         let channel = channel(&cluster.nodes[0].client);
         let channel =
             channel.ok_or_else(|| anyhow::anyhow!("the leader has no valid client address"))?;
-        let mut client = PreferenceServiceClient::new(channel);
-        for person in (0..PEOPLE).filter(|person| is_opted_out(*person)) {
-            opt_out_through(&mut client, &requests::address(person)).await;
-        }
+        let client = PreferenceServiceClient::new(channel);
+        let opt_out = async |person| {
+            opt_out_through(&mut client.clone(), &requests::address(person)).await;
+        };
+        let opted_out = stream::iter((0..PEOPLE).filter(|person| is_opted_out(*person)));
+        opted_out.for_each_concurrent(64, opt_out).await;
         Ok(Self {
             name,
             nodes: NodePool::connect_lazy(cluster.nodes.iter().map(|node| &*node.client))?,
@@ -55,11 +79,24 @@ impl Refrain {
         })
     }
 
+    /// Runs the cluster's own binary as a client of the leader.
+    pub fn run(&self, args: &[&str]) -> anyhow::Result<()> {
+        let endpoint = ["--endpoint", &self.cluster.nodes[0].client];
+        let mut command = Command::new(&self.cluster.program);
+        let output = command.args(args).args(endpoint).output()?;
+        anyhow::ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    }
+
+    pub async fn term(&self) -> anyhow::Result<u64> {
+        let status = self.cluster.nodes[0].status().await;
+        Ok(status.context("the node returned no status")?.term)
+    }
+
     /// Imports a list, and waits until every node has applied it.
     pub async fn import(&self, list: &Path) -> anyhow::Result<()> {
         let list = list.display().to_string();
-        let output = self.cluster.nodes[0].run(&["import", &list, "--purpose", "sale"]);
-        anyhow::ensure!(output.status.success(), "{output:?}");
+        self.run(&["import", &list, "--purpose", "sale"])?;
         for node in &self.cluster.nodes {
             check(&node.client, "ada@example.com").await?;
         }

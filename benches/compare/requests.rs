@@ -1,17 +1,17 @@
 //! Request generation for Refrain and the echo server, which implement the same gRPC API.
 
+use std::sync::{Arc, LazyLock};
+
 use anyhow::{Context as _, ensure};
-use futures::{StreamExt as _, stream};
-use refrain::proto::v1::{
-    BatchCheckRequest, BatchCheckResponse, CheckResponse, CheckStreamResponse, Decision,
-    SetOptOutResponse, batch_check_item, check_stream_response,
-};
+use bytes::Bytes;
+use prost::Message;
+use refrain::proto::v1::{BatchCheckRequest, CheckRequest, Decision, SetOptOutResponse};
 use test_support::{
     builders::{check_request, stream_request},
     retryable_opt_out,
 };
 
-use super::caller::NodePool;
+use super::caller::{NodePool, batches, frame};
 use super::load::{BATCH, Load};
 use super::{PEOPLE, Workload, is_opted_out, people};
 
@@ -23,84 +23,99 @@ const SET_OPT_OUT: &str = "/refrain.v1.PreferenceService/SetOptOut";
 /// Number of checks sent in one streaming call.
 const CHECKS_PER_STREAM: usize = 20_000;
 
+static BATCHES: LazyLock<Arc<[Bytes]>> = LazyLock::new(|| {
+    batches(|people| BatchCheckRequest {
+        items: people.into_iter().map(check).collect(),
+    })
+});
+
+static STREAM: LazyLock<Bytes> = LazyLock::new(|| {
+    let encode = |person: u64| frame(&stream_request(person.to_string(), check(person)));
+    people(0, CHECKS_PER_STREAM).flat_map(encode).collect()
+});
+
+/// The response types have only the fields that the benchmark verifies.
+#[derive(Clone, PartialEq, Message)]
+struct CheckResponse {
+    #[prost(int32, tag = "1")]
+    decision: i32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BatchCheckResponse {
+    #[prost(message, repeated, tag = "1")]
+    results: Vec<BatchCheckItem>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct BatchCheckItem {
+    #[prost(message, optional, tag = "1")]
+    ok: Option<CheckResponse>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct CheckStreamResponse {
+    #[prost(string, tag = "1")]
+    correlation_id: String,
+    #[prost(message, optional, tag = "2")]
+    ok: Option<CheckResponse>,
+}
+
 pub fn address(person: u64) -> String {
     format!("person{person}@example.com")
 }
 
-/// Builds the load for `workload`. Pass `false` for `verify_results` when the target is the echo
-/// server, because that server ignores the request contents.
-pub fn load(nodes: &NodePool, verify_results: bool, workload: Workload, callers: usize) -> Load {
+fn check(person: u64) -> CheckRequest {
+    check_request(&address(person), "analytics")
+}
+
+/// Builds the load for `workload`. Pass `false` for `has_opt_outs` when the target is the echo
+/// server, which allows every check.
+pub fn load(nodes: &NodePool, has_opt_outs: bool, workload: Workload, callers: usize) -> Load {
     let nodes = nodes.clone();
-    let verify = move |person: u64, response: &CheckResponse| {
-        let denied = response.decision() != Decision::Allow;
-        ensure!(
-            !verify_results || denied == is_opted_out(person),
-            "unexpected decision"
-        );
-        anyhow::Ok(())
+    let verify = move |person: u64, response: Option<CheckResponse>| {
+        let expected = if has_opt_outs && is_opted_out(person) {
+            Decision::Deny
+        } else {
+            Decision::Allow
+        };
+        let decision = response.context("a check has no decision")?.decision;
+        ensure!(decision == expected as i32, "wrong decision for {person}");
+        Ok(())
     };
     let call = move |caller: usize| {
         let (number, connection) = nodes.next_call(workload, caller);
+        let first = number % PEOPLE;
         async move {
             match workload {
                 Workload::OptOut => {
-                    let response: SetOptOutResponse = connection
-                        .call(
-                            SET_OPT_OUT,
-                            retryable_opt_out(&format!("new{number}@example.com")),
-                        )
-                        .await?;
-                    ensure!(!verify_results || !response.event_id.is_empty());
+                    let request = frame(&retryable_opt_out(&format!("new{number}@example.com")));
+                    let response: SetOptOutResponse = connection.call(SET_OPT_OUT, request).await?;
+                    ensure!(response.changed && !response.event_id.is_empty());
                 }
                 Workload::Batch => {
-                    let people: Vec<u64> = people(number, BATCH).collect();
-                    let items = people
-                        .iter()
-                        .map(|person| check_request(&address(*person), "analytics"))
-                        .collect();
-                    let batch: BatchCheckResponse = connection
-                        .call(BATCH_CHECK, BatchCheckRequest { items })
-                        .await?;
+                    let request = BATCHES[usize::try_from(first)?].clone();
+                    let batch: BatchCheckResponse = connection.call(BATCH_CHECK, request).await?;
                     ensure!(batch.results.len() == BATCH);
-                    for (person, item) in people.into_iter().zip(batch.results) {
-                        let Some(batch_check_item::Result::Ok(response)) = item.result else {
-                            anyhow::bail!("a batch item has no decision");
-                        };
-                        verify(person, &response)?;
+                    for (person, item) in people(first, BATCH).zip(batch.results) {
+                        verify(person, item.ok)?;
                     }
                 }
                 Workload::Stream => {
-                    let requests = people(number, CHECKS_PER_STREAM).map(|person| {
-                        stream_request(
-                            person.to_string(),
-                            check_request(&address(person), "analytics"),
-                        )
-                    });
-                    let results = connection
-                        .stream(CHECK_STREAM, stream::iter(requests))
-                        .await?;
                     let mut count = 0;
-                    let mut results: tonic::Streaming<CheckStreamResponse> = results;
-                    while let Some(response) = results.next().await {
-                        let response = response?;
-                        let Some(check_stream_response::Result::Ok(decision)) = response.result
-                        else {
-                            anyhow::bail!("a streamed check has no decision");
-                        };
-                        verify(response.correlation_id.parse()?, &decision)?;
+                    let visit = |response: CheckStreamResponse| {
                         count += 1;
-                    }
+                        verify(response.correlation_id.parse()?, response.ok)
+                    };
+                    (connection.exchange(CHECK_STREAM, STREAM.clone(), visit)).await?;
                     ensure!(
                         count == CHECKS_PER_STREAM,
                         "the stream ended after {count} responses"
                     );
                 }
-                Workload::Check | Workload::CheckAllNodes | Workload::Sync => {
-                    let person = number % PEOPLE;
-                    let response: CheckResponse = connection
-                        .call(CHECK, check_request(&address(person), "analytics"))
-                        .await?;
-                    verify(person, &response).context(address(person))?;
+                _ => {
+                    let response = connection.call(CHECK, frame(&check(first))).await?;
+                    verify(first, Some(response))?;
                 }
             }
             Ok(())
