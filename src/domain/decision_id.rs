@@ -3,11 +3,10 @@
 
 use std::slice;
 
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use hmac::{Hmac, Mac as _};
-use sha2::Sha256;
 
-use super::derived_key::{DerivedKey, MAC_BYTES};
+use super::{derived_key::MAC_BYTES, sha256::Mac, token::derive};
 use crate::{
     Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, Token, TokenRole, limits,
 };
@@ -26,7 +25,7 @@ const KEY_CONTEXT: &[u8] = b"refrain decision id 1";
 
 /// The MAC key for decision IDs. It is derived from the cluster's token key, so any node can verify
 /// an ID issued by another.
-pub struct DecisionKey(DerivedKey);
+pub struct DecisionKey(Mac);
 
 /// The inputs of a check. A decision ID is valid only for the scope that it was issued for.
 pub struct DecisionScope<'a> {
@@ -50,7 +49,7 @@ pub struct DecisionResult {
 
 impl DecisionKey {
     pub fn derive(token_key: &[u8; 32]) -> Self {
-        Self(DerivedKey::new(token_key, KEY_CONTEXT))
+        Self(Mac::new(&derive(token_key, KEY_CONTEXT)))
     }
 
     /// Returns the ID for a decision, as 56 base64url characters.
@@ -74,7 +73,7 @@ impl DecisionKey {
         payload: [u8; PAYLOAD_BYTES],
         scope: &DecisionScope<'_>,
     ) -> DecisionIssuer {
-        let mut prefix = self.0.mac();
+        let mut prefix = self.0.clone();
         prefix.update(&payload);
         for text in [
             scope.namespace.as_str(),
@@ -102,7 +101,7 @@ impl DecisionKey {
             return None;
         }
         let issuer = self.issuer_for(*payload, scope);
-        if issuer.mac(scope.tokens).verify_truncated_left(mac).is_err() {
+        if verify_slices_are_equal(&issuer.mac(scope.tokens)[..MAC_BYTES], mac).is_err() {
             issuer.verify_tags(tags, scope.tokens)?;
         }
         decode(payload)
@@ -113,7 +112,7 @@ impl DecisionKey {
 pub struct DecisionIssuer {
     payload: [u8; PAYLOAD_BYTES],
     /// The MAC state after everything except the tokens.
-    prefix: Hmac<Sha256>,
+    prefix: Mac,
 }
 
 impl DecisionIssuer {
@@ -121,17 +120,16 @@ impl DecisionIssuer {
     pub fn write(&self, tokens: &[SubjectToken], id: &mut String) {
         let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
         bytes[..PAYLOAD_BYTES].copy_from_slice(&self.payload);
-        bytes[PAYLOAD_BYTES..]
-            .copy_from_slice(&self.mac(tokens).finalize().into_bytes()[..MAC_BYTES]);
+        bytes[PAYLOAD_BYTES..].copy_from_slice(&self.mac(tokens)[..MAC_BYTES]);
         id.clear();
         let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
         // The buffer has the exact length of the encoding, which is ASCII.
         let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
         id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
         if (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count()) {
-            let tags = primary(tokens).map(|single| self.mac(slice::from_ref(single)).finalize());
+            let tags = primary(tokens).map(|single| self.mac(slice::from_ref(single)));
             let tags: Vec<u8> = tags
-                .flat_map(|tag| tag.into_bytes().into_iter().take(TAG_BYTES))
+                .flat_map(|tag| tag.into_iter().take(TAG_BYTES))
                 .collect();
             id.push('.');
             URL_SAFE_NO_PAD.encode_string(tags, id);
@@ -147,24 +145,24 @@ impl DecisionIssuer {
         let is_tagged = |single: &SubjectToken| {
             let mac = self.mac(slice::from_ref(single));
             let mut tags = tags.chunks_exact(TAG_BYTES);
-            tags.any(|tag| mac.clone().verify_truncated_left(tag).is_ok())
+            tags.any(|tag| verify_slices_are_equal(&mac[..TAG_BYTES], tag).is_ok())
         };
         primary(tokens).all(is_tagged).then_some(())
     }
 
-    /// Continues the MAC with the primary tokens in ascending order.
-    fn mac(&self, tokens: &[SubjectToken]) -> Hmac<Sha256> {
-        let mut mac = self.prefix.clone();
-        let update = |token: Token| mac.update(&token.to_bytes());
-        let tokens = primary(tokens).map(|subject| subject.token);
-        if tokens.clone().is_sorted() {
-            tokens.for_each(update);
-        } else {
-            let mut sorted: Vec<Token> = tokens.collect();
-            sorted.sort_unstable();
-            sorted.into_iter().for_each(update);
-        }
-        mac
+    /// Completes the MAC with the primary tokens in ascending order.
+    fn mac(&self, tokens: &[SubjectToken]) -> [u8; 32] {
+        self.prefix.tag(|update| {
+            let update = |token: Token| update(&token.to_bytes());
+            let tokens = primary(tokens).map(|subject| subject.token);
+            if tokens.clone().is_sorted() {
+                tokens.for_each(update);
+            } else {
+                let mut sorted: Vec<Token> = tokens.collect();
+                sorted.sort_unstable();
+                sorted.into_iter().for_each(update);
+            }
+        })
     }
 }
 

@@ -4,12 +4,12 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac as _};
-use sha2::{Digest as _, Sha256};
+use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::names::{IdentifierType, Namespace};
 use super::rejection::Rejection;
-use crate::limits;
+use crate::{limits, sha256};
 
 /// The generation of the first token key. Each future key rotation will increment the generation.
 const FIRST_GENERATION: u16 = 1;
@@ -176,13 +176,13 @@ pub struct KeyFingerprint(pub [u8; 16]);
 pub struct TokenKey {
     secret: Zeroizing<[u8; 32]>,
     /// The pre-keyed HMAC state. Cloning it saves about a third of the cost of each HMAC.
-    keyed: Hmac<Sha256>,
+    keyed: sha256::Mac,
 }
 
 impl TokenKey {
     pub fn new(secret: [u8; 32]) -> Self {
         Self {
-            keyed: keyed(&secret),
+            keyed: sha256::Mac::new(&secret),
             secret: Zeroizing::new(secret),
         }
     }
@@ -223,12 +223,12 @@ impl TokenKey {
     ///
     /// For domain separation, each use of this function must pass a different number of parts.
     pub(crate) fn mac(&self, parts: &[&[u8]]) -> [u8; 16] {
-        let mut mac = self.keyed.clone();
-        for part in parts {
-            mac.update(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
-            mac.update(part);
-        }
-        first_half(&mac.finalize().into_bytes().into())
+        first_half(&self.keyed.tag(|update| {
+            for part in parts {
+                update(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
+                update(part);
+            }
+        }))
     }
 }
 
@@ -246,7 +246,7 @@ fn from_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {
 
 /// Returns the SHA-256 of a normalized value, the input to [`TokenKey::token`].
 pub fn value_sha256(normalized: &str) -> [u8; 32] {
-    Sha256::digest(normalized.as_bytes()).into()
+    sha256::hash(normalized.as_bytes())
 }
 
 /// Returns an HMAC-SHA-256 instance initialized with a 32-byte key.

@@ -1,12 +1,12 @@
 //! Device ID normalization. Mobile advertising IDs match regardless of case and hyphens.
 
-use unicode_normalization::UnicodeNormalization as _;
+use super::nfc;
 
 /// Lengths of the hyphen-separated groups in a UUID.
 const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
 pub fn normalize(trimmed: &str) -> String {
-    uuid(trimmed).unwrap_or_else(|| trimmed.nfc().collect())
+    uuid(trimmed).unwrap_or_else(|| nfc(trimmed))
 }
 
 /// Normalizes a connected TV ID the way data brokers do before hashing it: keeps only ASCII letters
@@ -16,7 +16,7 @@ pub fn normalize_ctv(trimmed: &str) -> String {
     let filtered = trimmed.chars().filter(char::is_ascii_alphanumeric);
     let filtered: String = filtered.map(|c| c.to_ascii_lowercase()).collect();
     if filtered.is_empty() {
-        trimmed.nfc().collect()
+        nfc(trimmed)
     } else {
         filtered
     }

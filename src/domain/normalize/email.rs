@@ -3,9 +3,7 @@
 
 use std::borrow::Cow;
 
-use unicode_normalization::UnicodeNormalization as _;
-
-use super::invalid;
+use super::{invalid, nfc};
 use crate::rejection::Rejection;
 
 /// Quotes and brackets that may enclose an address copied from text or a spreadsheet cell.
@@ -60,19 +58,31 @@ fn normalize_full(trimmed: &str) -> Result<String, Rejection> {
 /// Returns whether the address only needs lowercasing. Most addresses take this fast path, which is
 /// about ten times faster than full normalization.
 pub fn is_plain(trimmed: &str) -> bool {
-    let Some((user, domain)) = trimmed.split_once('@') else {
+    let is_domain_byte = |byte: u8| IS_DOMAIN_BYTE[usize::from(byte)];
+    let is_user_byte = |byte: u8| is_domain_byte(byte) || matches!(byte, b'+' | b'_');
+    let user_bytes = trimmed
+        .bytes()
+        .take_while(|byte| is_user_byte(*byte))
+        .count();
+    let Some((b'@', domain)) = trimmed.as_bytes()[user_bytes..].split_first() else {
         return false;
     };
-    let is_domain_byte = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
-    let is_user_byte = |byte: u8| is_domain_byte(byte) || matches!(byte, b'+' | b'_');
-    let ends_alphanumeric = |text: &str| text.ends_with(|c: char| c.is_ascii_alphanumeric());
-    let mut windows = domain.as_bytes().windows(4);
-    !user.is_empty()
-        && user.bytes().all(is_user_byte)
-        && domain.bytes().all(is_domain_byte)
-        && ends_alphanumeric(domain)
-        && !windows.any(|window| window.eq_ignore_ascii_case(b"xn--"))
+    let is_punycode = |window: &[u8]| window[3] == b'-' && window.eq_ignore_ascii_case(b"xn--");
+    user_bytes > 0
+        && domain.iter().copied().all(is_domain_byte)
+        && domain.last().is_some_and(u8::is_ascii_alphanumeric)
+        && !domain.windows(4).any(is_punycode)
 }
+
+/// The bytes of a plain domain. A table avoids the unpredictable branches of range checks.
+static IS_DOMAIN_BYTE: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
+        byte += 1;
+    }
+    table
+};
 
 /// Converts an address to lowercase and to half-width characters, then repeatedly strips
 /// surrounding quotes, labels and list markers.
@@ -153,8 +163,7 @@ fn parse_address(trimmed: &str) -> Result<String, Rejection> {
 /// Lowercases `text` and normalizes it to NFC. NFC is applied again at the end because lowercasing
 /// can decompose a character.
 fn lowercase_nfc(text: &str) -> String {
-    let composed: String = text.nfc().collect();
-    composed.to_lowercase().nfc().collect()
+    nfc(&nfc(text).to_lowercase())
 }
 
 /// Converts a domain to ASCII using IDNA 2008 with the UTS 46 mappings. A domain that cannot be
@@ -236,7 +245,7 @@ mod tests {
     proptest! {
         #[test]
         fn fast_path_matches_full_normalization(
-            text in "[A-Za-z0-9.+_-]{0,4}@[A-Za-z0-9.-]{0,6}(xn--b|[a-zB])?"
+            text in "[A-Za-z0-9.+_-]{0,4}[ -~\u{e4}]?@[A-Za-z0-9.-]{0,6}(xn--b|[ -~\u{e4}]|[a-z])?"
         ) {
             if is_plain(&text) {
                 let plain = text.to_ascii_lowercase();

@@ -70,7 +70,7 @@ fn normalize_trimmed(
         "phone" => phone::normalize(trimmed, country)?,
         "device" => device::normalize(trimmed),
         "ctv" => device::normalize_ctv(trimmed),
-        _ => trimmed.nfc().collect(),
+        _ => nfc(trimmed),
     };
     // NFC can lengthen a string. Check the limit again so that the normalized form is itself a
     // valid input.
@@ -100,7 +100,7 @@ pub fn spellings(
         "email" => (email::alternates(&value, trimmed), None),
         "phone" => (phone::alternates(&value, trimmed), phone::suffix(&value)),
         "device" => (device::alternates(&value, trimmed), None),
-        "ctv" => (vec![trimmed.nfc().collect()], None),
+        "ctv" => (vec![nfc(trimmed)], None),
         _ => (Vec::new(), None),
     };
     alternates.retain(|alternate| *alternate != *value);
@@ -111,6 +111,15 @@ pub fn spellings(
         alternates: alternates.into_iter().map(Zeroizing::new).collect(),
         suffix: suffix.map(Zeroizing::new),
     })
+}
+
+/// Converts text to Unicode Normalization Form C, which leaves ASCII unchanged.
+fn nfc(text: &str) -> String {
+    if text.is_ascii() {
+        text.to_owned()
+    } else {
+        text.nfc().collect()
+    }
 }
 
 /// Trims whitespace, and rejects values that are empty, too long, or contain control or invisible
@@ -299,6 +308,11 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn ascii_fast_path_matches_nfc(text in "[\\x00-\\x7f]{0,24}[e\u{301}\u{958}]{0,2}") {
+            prop_assert_eq!(nfc(&text), text.nfc().collect::<String>());
+        }
+
         #[test]
         fn all_spellings_normalize_to_same_value(
             user in "[a-z][a-z0-9.+_-]{0,8}[a-z0-9]",
