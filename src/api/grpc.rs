@@ -130,10 +130,16 @@ async fn batch_check(
     let api = &api;
     let handler = tower::service_fn(move |request: Request<Bytes>| async move {
         let (call, request) = api.open(request)?;
-        let encoded = if request.len() <= limits::INLINE_BATCH_BYTES {
+        // Switching threads adds latency, which pays off only if other batches can run meanwhile.
+        let offload = api.0.batches.of(call.caller.principal().as_str());
+        let max_inline_bytes = if offload.is_shared() {
+            limits::INLINE_CONCURRENT_BATCH_BYTES
+        } else {
+            limits::INLINE_BATCH_BYTES
+        };
+        let encoded = if request.len() <= max_inline_bytes {
             api.batch_check_encoded(call, request).await
         } else {
-            let offload = api.0.large_batches.of(call.caller.principal().as_str());
             let api = api.clone();
             let check = Box::pin(async move { api.batch_check_encoded(call, request).await });
             offload.run(check).await.map_err(|_| Failure::Panicked)?

@@ -108,7 +108,7 @@ struct Shared {
     gate_snapshots: SnapshotReads,
     /// Limits audit exports. The middleware cannot attribute the console's exports to a principal.
     exports: Pool,
-    large_batches: Offloads,
+    batches: Offloads,
     /// Ensures that only one batch of processing reports is evaluated at a time.
     report_evaluation: Arc<Semaphore>,
     census: calls::statistics::CensusCache,
@@ -182,7 +182,7 @@ impl Api {
             backup_snapshots: SnapshotReads::default(),
             gate_snapshots: SnapshotReads::default(),
             exports: Pool::new(limits::MAX_CONCURRENT_EXPORTS),
-            large_batches: Offloads::default(),
+            batches: Offloads::default(),
             report_evaluation: Arc::new(Semaphore::new(1)),
             census: calls::statistics::CensusCache::default(),
         }))

@@ -66,6 +66,10 @@ pub const IMPORT_LINGER: Duration = Duration::from_millis(100);
 pub const INLINE_JSON_BYTES: u64 = 16 << 10;
 /// Maximum size of a gRPC batch check that is handled on the runtime thread, in bytes.
 pub const INLINE_BATCH_BYTES: usize = 64 << 10;
+/// Replaces [`INLINE_BATCH_BYTES`] while the principal has other batches in progress.
+pub const INLINE_CONCURRENT_BATCH_BYTES: usize = 2 << 10;
+/// Maximum number of queued checks from a stream that are evaluated on the runtime thread.
+pub const INLINE_STREAM_CHECKS: usize = 64;
 /// Maximum product of purposes and subject tokens that a preference query evaluates under the state
 /// lock.
 pub const VERDICTS_PER_LOCK: usize = 64;

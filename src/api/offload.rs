@@ -1,16 +1,17 @@
 //! Polls futures on the blocking pool, so that their CPU time does not stall the runtime.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, Mutex, PoisonError},
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     task::{Context, Poll, Wake, Waker},
 };
 
 use refrain_storage::off_thread;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, Semaphore},
+    sync::{Notify, oneshot},
 };
 use tracing::Instrument as _;
 
@@ -19,7 +20,20 @@ use tracing::Instrument as _;
 /// A future that holds the state lock still stalls the runtime, which waits for that lock to apply
 /// log entries.
 #[derive(Clone)]
-pub struct Offload(Arc<Semaphore>);
+pub struct Offload(Arc<Mutex<Queue>>);
+
+/// One poll of a future.
+type Job = Mutex<Option<Box<dyn FnOnce() + Send>>>;
+
+struct Queue {
+    /// A job belongs to its caller, so that a canceled call frees its memory immediately.
+    jobs: VecDeque<Weak<Job>>,
+    unused_threads: usize,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// One executor per owner, so that a principal's slow calls never queue ahead of another's.
 #[derive(Default)]
@@ -28,7 +42,7 @@ pub struct Offloads(Mutex<BTreeMap<String, Offload>>);
 impl Offloads {
     /// Returns the owner's executor, which has one more thread than the runtime has workers.
     pub fn of(&self, owner: &str) -> Offload {
-        let mut executors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut executors = lock(&self.0);
         if let Some(executor) = executors.get(owner) {
             return executor.clone();
         }
@@ -49,7 +63,16 @@ impl Wake for Wakeup {
 
 impl Offload {
     pub fn new(threads: usize) -> Self {
-        Self(Arc::new(Semaphore::new(threads)))
+        Self(Arc::new(Mutex::new(Queue {
+            jobs: VecDeque::new(),
+            unused_threads: threads,
+        })))
+    }
+
+    /// Returns whether another call or a thread is using this result of [`Offloads::of`], which
+    /// keeps one reference itself.
+    pub fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 2
     }
 
     /// Runs `future` to completion. Dropping the returned future cancels `future` at its next await
@@ -64,11 +87,8 @@ impl Offload {
         let mut future = Box::pin(future.in_current_span());
         let wakeup = Arc::new(Wakeup(Notify::new()));
         loop {
-            let permit = Arc::clone(&self.0).acquire_owned().await;
-            let permit = permit.map_err(io::Error::other)?;
             let waker = Waker::from(Arc::clone(&wakeup));
-            let polled = off_thread(move || {
-                let _permit = permit;
+            let polled = self.execute(move || {
                 match future.as_mut().poll(&mut Context::from_waker(&waker)) {
                     Poll::Ready(output) => Ok(output),
                     Poll::Pending => Err(future),
@@ -79,6 +99,43 @@ impl Offload {
                 Err(pending) => pending,
             };
             wakeup.0.notified().await;
+        }
+    }
+
+    async fn execute<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (sender, result) = oneshot::channel();
+        // The receiver is gone if the call was canceled.
+        let job: Arc<Job> = Arc::new(Mutex::new(Some(Box::new(|| drop(sender.send(work()))))));
+        {
+            let mut queue = lock(&self.0);
+            queue.jobs.push_back(Arc::downgrade(&job));
+            if queue.unused_threads > 0 {
+                queue.unused_threads -= 1;
+                let executor = self.clone();
+                tokio::spawn(off_thread(move || executor.drain()));
+            }
+        }
+        result
+            .await
+            .map_err(|_| io::Error::other("a task panicked"))
+    }
+
+    /// Runs jobs until the queue is empty. Under load, this saves waking a thread for each job.
+    fn drain(&self) {
+        loop {
+            let mut queue = lock(&self.0);
+            let Some(job) = queue.jobs.pop_front() else {
+                queue.unused_threads += 1;
+                return;
+            };
+            drop(queue);
+            if let Some(work) = job.upgrade().and_then(|job| lock(&job).take()) {
+                // A panic drops the job's sender, which fails the call.
+                drop(catch_unwind(AssertUnwindSafe(work)));
+            }
         }
     }
 }
@@ -94,9 +151,30 @@ mod tests {
     #[tokio::test]
     async fn busy_owner_leaves_threads_for_others() {
         let offloads = Offloads::default();
-        let _busy = offloads.of("greedy").0.try_acquire_many_owned(2).unwrap();
+        let greedy = offloads.of("greedy");
+        lock(&greedy.0).unused_threads = 0;
         assert_eq!(offloads.of("other").run(async { 7 }).await.unwrap(), 7);
-        assert_eq!(offloads.of("greedy").0.available_permits(), 0);
+        assert_eq!(lock(&offloads.of("greedy").0).unused_threads, 0);
+    }
+
+    #[tokio::test]
+    async fn panic_fails_only_its_own_call() {
+        let offload = Offload::new(1);
+        let panics = offload.clone().run(async { panic!("intentional panic") });
+        let (panicked, queued) = tokio::join!(panics, offload.clone().run(async { 7 }));
+        assert!(panicked.is_err());
+        assert_eq!(queued.unwrap(), 7);
+        assert_eq!(offload.run(async { 8 }).await.unwrap(), 8);
+    }
+
+    #[tokio::test]
+    async fn canceled_call_is_freed_while_it_is_queued() {
+        let (offload, request) = (Offload::new(0), Arc::new(()));
+        let held = Arc::clone(&request);
+        let call = offload.clone().run(async move { drop(held) });
+        assert!(futures::FutureExt::now_or_never(call).is_none());
+        assert_eq!(lock(&offload.0).jobs.len(), 1);
+        assert_eq!(Arc::strong_count(&request), 1);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt as _};
 use refrain_authority::Unavailable;
 use refrain_proto::v1::{
-    CheckResponse, CheckStreamRequest, CheckStreamResponse, check_stream_response,
+    CheckResponse, CheckStreamRequest, CheckStreamResponse, ItemError, check_stream_response,
 };
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -127,22 +127,15 @@ async fn evaluate_batch(
         queued.push((admitted, check.correlation_id, check.permit));
     }
     let (started_at, deadline) = (Instant::now(), call.deadline.long_call_step());
-    let mut results = Vec::with_capacity(requests.0.len());
-    let mut failure = Failure::Panicked;
-    if !requests.0.is_empty() {
-        match api.decide_requests(call, requests, deadline).await {
-            Ok(decided) => {
-                let emit = |result: Result<&CheckResponse, _>| results.push(result.cloned());
-                api.emit_results(decided, deadline, emit).await;
+    let (results, failure) = match decide(api, call, requests, deadline).await {
+        Ok(results) => (results, Failure::Panicked),
+        Err(error) => {
+            if Instant::now() >= deadline {
+                *last_timeout = Some((started_at, error.clone()));
             }
-            Err(error) => {
-                if Instant::now() >= deadline {
-                    *last_timeout = Some((started_at, error.clone()));
-                }
-                failure = error;
-            }
+            (Vec::new(), error)
         }
-    }
+    };
     let mut results = results.into_iter();
     let responses = queued
         .into_iter()
@@ -159,4 +152,30 @@ async fn evaluate_batch(
             (response, permit)
         });
     responses.collect()
+}
+
+/// Returns the result of each check. Many checks are evaluated off the runtime thread.
+async fn decide(
+    api: &Api,
+    call: &Call,
+    requests: RawChecks,
+    deadline: Instant,
+) -> Result<Vec<Result<CheckResponse, ItemError>>, Failure> {
+    let count = requests.0.len();
+    let (owned_api, owned_call) = (api.clone(), call.clone());
+    let results = async move {
+        let decided = owned_api.decide_requests(&owned_call, requests, deadline);
+        let (decided, mut results) = (decided.await?, Vec::with_capacity(count));
+        let emit = |result: Result<&CheckResponse, _>| results.push(result.cloned());
+        owned_api.emit_results(decided, deadline, emit).await;
+        Ok(results)
+    };
+    match count {
+        0 => Ok(Vec::new()),
+        1..=limits::INLINE_STREAM_CHECKS => results.await,
+        _ => {
+            let offload = api.0.batches.of(call.caller.principal().as_str());
+            offload.run(results).await.map_err(|_| Failure::Panicked)?
+        }
+    }
 }
