@@ -4,7 +4,7 @@ use std::{future::Future, time::Duration};
 
 use refrain_proto::{health::health_client::HealthClient, v1};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, client::Grpc};
 
 use super::{
     Client, RESPONSE_BYTES_MAX,
@@ -39,6 +39,7 @@ macro_rules! services {
 }
 
 services!(
+    Grpc<Channel>,
     HealthClient<Channel>,
     v1::audit_service_client::AuditServiceClient<Channel>,
     v1::backup_service_client::BackupServiceClient<Channel>,

@@ -3,12 +3,13 @@
 use std::fmt;
 
 use refrain_proto::v1::{
-    BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse, Decision,
-    batch_check_item, decision_service_client::DecisionServiceClient,
+    BatchCheckItem, BatchCheckResponse, CheckRequest, CheckResponse, Decision, batch_check_item,
+    decision_service_client::DecisionServiceClient,
 };
 
 use super::{
     Client,
+    batch::EncodedBatch,
     error::{Effect, Error, Outcome},
 };
 
@@ -145,11 +146,14 @@ impl Client {
     ///
     /// The results are in request order. If the call itself fails, every result is a denial.
     pub async fn batch_check(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
-        let min_revisions: Vec<u64> = requests
-            .iter()
-            .map(|request| request.min_revision)
-            .collect();
-        let error = match self.batch(requests).await {
+        self.check_encoded(self.encode_batch(requests)).await
+    }
+
+    /// Like [`Self::batch_check`], for checks that are already encoded.
+    #[doc(hidden)]
+    pub async fn check_encoded(&self, batch: EncodedBatch) -> Vec<Result<Allowed, Denied>> {
+        let min_revisions = batch.min_revisions;
+        let error = match self.send_batch(batch.message).await {
             Ok(response) if response.results.len() == min_revisions.len() => {
                 let items = response.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| evaluate_item(item, min)).collect();
@@ -162,19 +166,11 @@ impl Client {
 
     /// Runs a batch of checks and returns the raw response.
     #[doc(hidden)]
-    pub async fn batch(&self, mut items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
-        for request in &mut items {
-            self.fill_defaults(request);
-        }
-        self.call(
-            Effect::Read,
-            BatchCheckRequest { items },
-            DecisionServiceClient::batch_check,
-        )
-        .await
+    pub async fn batch(&self, items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
+        self.send_batch(self.encode_batch(items).message).await
     }
 
-    fn fill_defaults(&self, request: &mut CheckRequest) {
+    pub(super) fn fill_defaults(&self, request: &mut CheckRequest) {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
     }

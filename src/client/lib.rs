@@ -17,6 +17,7 @@
 #![warn(missing_docs)]
 
 mod backup;
+mod batch;
 mod builder;
 mod call;
 mod check;
@@ -50,6 +51,8 @@ use std::sync::{
 
 use prost_types::Timestamp;
 
+#[doc(hidden)]
+pub use batch::EncodedBatch;
 pub use builder::ClientBuilder;
 pub use check::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};

@@ -1,5 +1,7 @@
 //! Partitions the rows of a list into allowed, denied and rejected rows, based on check results.
 
+use std::borrow::Borrow;
+
 use prost_types::Timestamp;
 use refrain_formats::labels::{pluralize, short_enum_name};
 use refrain_proto::v1::{CheckRequest, CheckResponse};
@@ -69,7 +71,7 @@ impl Counts {
 
 /// The result of checking one row. `Ok` contains a flag that is `true` if the row is allowed, and
 /// the full response. `Err` contains the error's reason code and message.
-pub type RowDecision = Result<(bool, CheckResponse), (String, String)>;
+pub type RowDecision<R = CheckResponse> = Result<(bool, R), (String, String)>;
 
 /// Builds one check request per person from `template`, moving the identifiers out of `rows`.
 pub fn check_requests(rows: &mut [ScrubRow], template: &CheckRequest) -> Vec<CheckRequest> {
@@ -92,7 +94,12 @@ pub fn is_row_error(reason: &str) -> bool {
 impl PartitionedRows {
     /// Distributes `rows` among the allowed, denied and rejected outputs. `decisions` must be in
     /// the same order as the requests returned by [`check_requests`].
-    pub fn add(&mut self, rows: Vec<ScrubRow>, decisions: Vec<RowDecision>, row_format: RowFormat) {
+    pub fn add(
+        &mut self,
+        rows: Vec<ScrubRow>,
+        decisions: Vec<RowDecision<impl Borrow<CheckResponse>>>,
+        row_format: RowFormat,
+    ) {
         let missing = || {
             Err((
                 "ANSWER_MISSING".to_owned(),
@@ -106,7 +113,7 @@ impl PartitionedRows {
                 ScrubRow::Rejected(rejected, raw) => self.reject(rejected, raw),
                 ScrubRow::Person(person) => match decisions.next().unwrap_or_else(missing) {
                     Ok((allowed, response)) => {
-                        self.add_decision(person, allowed, &response, row_format);
+                        self.add_decision(person, allowed, response.borrow(), row_format);
                     }
                     Err((reason, message)) => self.reject(
                         RejectedRow {
@@ -135,11 +142,9 @@ impl PartitionedRows {
         row_format: RowFormat,
     ) {
         let at = response.evaluated_at.unwrap_or_default();
-        let counts = Counts {
-            oldest: Some((response.revision, at)),
-            ..Counts::default()
-        };
-        self.counts.add(&counts);
+        if (self.counts.oldest).is_none_or(|(revision, _)| response.revision < revision) {
+            self.counts.oldest = Some((response.revision, at));
+        }
         match (allowed, person.identifier_error) {
             (true, _) if person.is_suppressed => {
                 self.counts.denied += 1;

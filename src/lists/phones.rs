@@ -48,8 +48,9 @@ impl Countries {
 
     /// Returns the countries of a row whose country cell is `text`.
     pub fn for_row(self, text: &str) -> Self {
-        let row = parse_country(text);
-        let is_row_unknown = row.is_none() && !is_placeholder(text);
+        let text = Some(text).filter(|text| !text.is_empty());
+        let row = text.and_then(parse_country);
+        let is_row_unknown = row.is_none() && !text.is_none_or(is_placeholder);
         Self {
             row,
             is_row_unknown,

@@ -21,6 +21,10 @@ impl Fields {
         self.starts.clear();
     }
 
+    pub fn is_utf8(&self) -> bool {
+        self.bytes.is_ascii() || self.iter().all(|field| str::from_utf8(field).is_ok())
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         self.starts.iter().enumerate().map(|(index, start)| {
             let end = self.starts.get(index + 1).copied();
@@ -121,9 +125,13 @@ fn parse_strict(bytes: &[u8], separator: u8, is_final: bool, fields: &mut Fields
                 fields.starts.push(fields.bytes.len());
                 at_field_start = true;
             }
+            b' ' if at_field_start => fields.bytes.push(byte),
             _ => {
-                fields.bytes.push(byte);
-                at_field_start &= byte == b' ';
+                let is_text = |byte: &&u8| **byte != separator && !matches!(byte, b'\r' | b'\n');
+                let length = bytes[at..].iter().take_while(is_text).count();
+                fields.bytes.extend_from_slice(&bytes[at..at + length]);
+                at += length - 1;
+                at_field_start = false;
             }
         }
         at += 1;

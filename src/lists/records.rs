@@ -219,13 +219,9 @@ impl<'a> Records<'a> {
     }
 
     fn record(&mut self, length: usize, has_unclosed_quote: bool) -> Record {
-        let has_guessed_encoding = self
-            .fields
-            .iter()
-            .any(|field| str::from_utf8(field).is_err());
         Record {
             line: self.lines + 1,
-            has_guessed_encoding,
+            has_guessed_encoding: !self.fields.is_utf8(),
             fields: self.decode_fields(&self.fields),
             raw: self.consume(length),
             has_unclosed_quote,

@@ -56,7 +56,7 @@ impl CheckArgs {
 /// was made. Callers must treat that error as DENY.
 pub fn split_decision(result: Result<Allowed, Denied>) -> Result<(bool, CheckResponse), Error> {
     match result {
-        Ok(allowed) => Ok((true, allowed.answer().clone())),
+        Ok(allowed) => Ok((true, allowed.into_answer())),
         Err(denied) => match denied.cause {
             Cause::Decided(response) => Ok((false, *response)),
             Cause::Unanswered(error) => Err(error),

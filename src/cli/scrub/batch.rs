@@ -1,43 +1,128 @@
-//! Checks a batch of list rows against the cluster.
+//! Reads the rows of a list in batches, and checks each batch against the cluster.
 
-use refrain::{
-    client::{Client, Error},
-    proto::v1::CheckRequest,
-};
+use std::{io, mem};
+
+use refrain::client::{Cause, Client, EncodedBatch, Error};
 use refrain_lists::{
-    RowFormat, ScrubRow,
-    partition::{PartitionedRows, check_requests, is_row_error},
+    RowFormat, ScrubReader, ScrubRow, SuppressionList,
+    partition::{PartitionedRows, ROWS_PER_BATCH, is_row_error},
+};
+use tokio::{
+    sync::mpsc,
+    task::{JoinHandle, spawn_blocking},
 };
 
-use crate::cli::preferences::check::split_decision;
+/// Consecutive rows, and one check for each person among them.
+pub struct Batch {
+    rows: Vec<ScrubRow>,
+    checks: EncodedBatch,
+}
 
-/// Checks each row, using `template` as the base request. Partitions the rows into three groups:
-/// allowed, denied and rejected.
-///
-/// A row with an invalid identifier is rejected without affecting the other rows. Any other error
-/// fails the whole batch.
-pub async fn check_rows(
-    client: Client,
-    template: CheckRequest,
-    form: RowFormat,
-    mut rows: Vec<ScrubRow>,
-) -> Result<PartitionedRows, Error> {
-    let requests = check_requests(&mut rows, &template);
-    let results = if requests.is_empty() {
-        Vec::new()
-    } else {
-        client.batch_check(requests).await
-    };
-    let results = results
-        .into_iter()
-        .map(|decision| match split_decision(decision) {
-            Ok(decision) => Ok(Ok(decision)),
-            Err(error) if is_row_error(error.reason()) => {
-                Ok(Err((error.reason().to_owned(), error.message().to_owned())))
+impl Batch {
+    fn new(checks: EncodedBatch) -> Self {
+        let rows = Vec::with_capacity(ROWS_PER_BATCH);
+        Self { rows, checks }
+    }
+
+    fn push(&mut self, mut row: ScrubRow) {
+        if let ScrubRow::Person(person) = &mut row {
+            self.checks.push(&mem::take(&mut person.identifiers));
+        }
+        self.rows.push(row);
+    }
+
+    /// Checks each row, and partitions the rows into three groups: allowed, denied and rejected.
+    ///
+    /// A row with an invalid identifier is rejected without affecting the other rows. Any other
+    /// error fails the whole batch.
+    pub async fn check(self, client: Client, form: RowFormat) -> Result<PartitionedRows, Error> {
+        let results = if self.checks.is_empty() {
+            Vec::new()
+        } else {
+            client.check_encoded(self.checks).await
+        };
+        let mut decisions = Vec::with_capacity(results.len());
+        for result in &results {
+            decisions.push(match result.as_ref().map_err(|denied| &denied.cause) {
+                Ok(allowed) => Ok((true, allowed.answer())),
+                Err(Cause::Decided(response)) => Ok((false, &**response)),
+                Err(Cause::Unanswered(error)) if is_row_error(error.reason()) => {
+                    Err((error.reason().to_owned(), error.message().to_owned()))
+                }
+                Err(Cause::Unanswered(error)) => return Err(error.clone()),
+            });
+        }
+        let mut sorted = PartitionedRows::default();
+        sorted.add(self.rows, decisions, form);
+        Ok(sorted)
+    }
+}
+
+/// The input of a scrub.
+pub struct Reader {
+    pub people: ScrubReader,
+    pub suppressed: Option<SuppressionList>,
+    /// Whether the input can be idle for a long time, so that rows must not wait for a full batch.
+    pub is_stream: bool,
+}
+
+impl Reader {
+    /// Starts to read on blocking threads. `first` precedes the reader's rows, and each batch
+    /// starts as a copy of `empty`.
+    pub fn spawn(
+        self,
+        first: Vec<ScrubRow>,
+        empty: EncodedBatch,
+    ) -> (mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>) {
+        let (sender, batches) = mpsc::channel(1);
+        let new_batch = move || Batch::new(empty.clone());
+        if self.is_stream {
+            let (row_sender, mut rows) = mpsc::channel(ROWS_PER_BATCH);
+            tokio::spawn(async move {
+                let mut waiting = Vec::new();
+                while let Ok(slot) = sender.reserve().await
+                    && rows.recv_many(&mut waiting, ROWS_PER_BATCH).await > 0
+                {
+                    let mut batch = new_batch();
+                    waiting.drain(..).for_each(|row| batch.push(row));
+                    slot.send(batch);
+                }
+            });
+            let read = move || self.read(first, |row| row_sender.blocking_send(row).is_ok());
+            return (batches, spawn_blocking(read));
+        }
+        let read = move || {
+            let mut batch = new_batch();
+            let read = self.read(first, |row| {
+                batch.push(row);
+                batch.rows.len() < ROWS_PER_BATCH
+                    || (sender.blocking_send(mem::replace(&mut batch, new_batch()))).is_ok()
+            });
+            // The receiver is gone if the scrub has already failed.
+            drop(sender.blocking_send(batch));
+            read
+        };
+        (batches, spawn_blocking(read))
+    }
+
+    /// Calls `accept` with each row, until it returns `false`.
+    fn read(
+        mut self,
+        first: Vec<ScrubRow>,
+        mut accept: impl FnMut(ScrubRow) -> bool,
+    ) -> io::Result<()> {
+        let mut first = first.into_iter();
+        while let Some(mut row) = first
+            .next()
+            .map_or_else(|| self.people.next(), |row| Ok(Some(row)))?
+        {
+            if let (ScrubRow::Person(person), Some(list)) = (&mut row, &self.suppressed) {
+                person.look_up(list);
             }
-            Err(error) => Err(error),
-        });
-    let mut sorted = PartitionedRows::default();
-    sorted.add(rows, results.collect::<Result<_, _>>()?, form);
-    Ok(sorted)
+            if !accept(row) {
+                break;
+            }
+        }
+        Ok(())
+    }
 }

@@ -17,15 +17,11 @@ use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::proto::v1::CheckRequest;
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
-    Mapping, ScrubReader, ScrubRow, SuppressionList, TableError,
-    partition::{Counts, PartitionedRows, ROWS_PER_BATCH},
-};
-use tokio::{
-    sync::mpsc,
-    task::{JoinHandle, spawn_blocking},
+    Mapping, ScrubReader, SuppressionList, TableError,
+    partition::{Counts, PartitionedRows},
 };
 
-use self::{summary::ScrubSummary, targets::ScrubOutputs};
+use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
     shared::{
@@ -34,7 +30,7 @@ use super::{
     },
 };
 
-/// Maximum number of concurrent batch checks, each with up to [`ROWS_PER_BATCH`] rows.
+/// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
 
 const ABOUT: &str = "Filter a list, keeping only the people whose data may be used for a given \
@@ -137,9 +133,14 @@ impl ScrubArgs {
         }
         let mut report = RowReport::with_file(targets.report()?)?;
         let mut counts = Counts::default();
+        let reader = Reader {
+            people,
+            suppressed,
+            is_stream: mode.is_none(),
+        };
         let sorted = tokio::select! {
             sorted = self.scrub_rows(
-                session, (people, suppressed), &targets, &mut report, &mut counts, &bar
+                session, reader, &targets, &mut report, &mut counts, &bar
             ) => sorted,
             () = stopped => Err(Failure::other("interrupted")),
         };
@@ -210,7 +211,7 @@ impl ScrubArgs {
     async fn scrub_rows(
         &self,
         session: &Session,
-        (mut people, suppressed): (ScrubReader, Option<SuppressionList>),
+        mut reader: Reader,
         targets: &ScrubOutputs,
         report: &mut RowReport,
         counts: &mut Counts,
@@ -223,26 +224,19 @@ impl ScrubArgs {
             region: self.people_in.clone(),
             ..CheckRequest::default()
         };
-        let form = people.row_format();
-        let preamble = people.preamble();
-        let (rows, reader) = spawn_reader(people, preamble.rows, suppressed);
+        let form = reader.people.row_format();
+        let preamble = reader.people.preamble();
+        let empty = session.client.batch_from_template(template);
+        let (mut batches, reader) = reader.spawn(preamble.rows, empty);
         let header = PartitionedRows {
             allowed: preamble.original,
             denied: preamble.with_added_columns,
             ..PartitionedRows::default()
         };
-        let batches = stream::unfold(rows, |mut rows| async {
-            let mut batch = Vec::new();
-            // Do not wait for a full batch, because streamed input may be idle for a long time.
-            let count = rows.recv_many(&mut batch, ROWS_PER_BATCH).await;
-            (count > 0).then_some((batch, rows))
-        });
+        let batches = stream::poll_fn(|context| batches.poll_recv(context));
         // Run each batch in its own task. Otherwise, a slow write of earlier results would stall
         // the in-flight checks and could make them time out.
-        let sorted = batches.map(|rows| {
-            let client = session.client.clone();
-            tokio::spawn(batch::check_rows(client, template.clone(), form, rows))
-        });
+        let sorted = batches.map(|batch| tokio::spawn(batch.check(session.client.clone(), form)));
         let mut sorted = pin!(sorted.buffered(MAX_IN_FLIGHT));
         let mut next = header;
         loop {
@@ -270,29 +264,4 @@ impl ScrubArgs {
         })?;
         Ok(true)
     }
-}
-
-/// Reads the rows on a blocking thread, because reading from a disk or pipe can block.
-fn spawn_reader(
-    mut people: ScrubReader,
-    first: Vec<ScrubRow>,
-    suppressed: Option<SuppressionList>,
-) -> (mpsc::Receiver<ScrubRow>, JoinHandle<io::Result<()>>) {
-    let (sender, receiver) = mpsc::channel(ROWS_PER_BATCH);
-    let reader = spawn_blocking(move || {
-        let mut first = first.into_iter();
-        while let Some(mut row) = first
-            .next()
-            .map_or_else(|| people.next(), |row| Ok(Some(row)))?
-        {
-            if let (ScrubRow::Person(person), Some(list)) = (&mut row, &suppressed) {
-                person.look_up(list);
-            }
-            if sender.blocking_send(row).is_err() {
-                break;
-            }
-        }
-        Ok(())
-    });
-    (receiver, reader)
 }

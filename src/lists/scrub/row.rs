@@ -1,6 +1,7 @@
 //! Extracts the identifiers of a person from one row of a list.
 
 use refrain_base::limits::MAX_IDENTIFIERS;
+use refrain_domain::is_plain_address;
 use refrain_proto::v1::Identifier;
 
 use crate::{
@@ -187,6 +188,12 @@ impl IdentifierCollector {
             if *kind == ColumnKind::Id && !text.contains(':') {
                 continue;
             }
+            // A valid address is checked even if it looks like a placeholder.
+            if matches!(kind, ColumnKind::Value(kind) if kind == "email") && is_plain_address(text)
+            {
+                push_unique(&mut self.identifiers, by_value("email", text));
+                continue;
+            }
             for parsed in parse_cell(kind, text, self.countries) {
                 match parsed.result {
                     Ok(identifier) => push_unique(&mut self.identifiers, identifier),
@@ -255,13 +262,12 @@ impl IdentifierCollector {
         let is_other = |index: usize| {
             (columns.iter()).all(|column| column.0 != index || column.1 == ColumnKind::Id)
         };
-        let others = record.fields.iter().enumerate();
+        let others = (record.fields.iter().enumerate()).filter(|field| is_other(field.0));
         // Most cells are too short for a phone number, or have no digits.
         let others = others.filter(|(_, text)| {
             let digits = || text.bytes().filter(u8::is_ascii_digit).count();
-            text.contains(['@', '+']) || digits() > 6
+            text.bytes().any(|byte| matches!(byte, b'@' | b'+')) || digits() > 6
         });
-        let others = others.filter(|field| is_other(field.0));
         // Split on all separators and line breaks, because the software that uses the list may
         // parse this cell as several cells or rows.
         let parts = others.flat_map(|field| field.1.split([',', ';', '\t', '|', '\r', '\n']));
