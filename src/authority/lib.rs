@@ -147,7 +147,7 @@ impl Authority {
         let span = traces::step("authority.write");
         let written = self.consensus.write_until(until, proposal, deadline);
         let outcome = written.instrument(span.clone()).await?;
-        if let Some(event_id) = outcome.event_id() {
+        if let Some(event_id) = outcome.event_id().filter(|_| !span.is_none()) {
             traces::record(&span, "refrain.event_id", &event_id.to_string());
         }
         Ok(outcome)

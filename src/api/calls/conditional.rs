@@ -39,13 +39,14 @@ impl Api {
                 .write_until(until, &call.caller, body, converter.digest(), deadline)
                 .err_into::<Failure>()
         };
-        let purposes = [&set.denied[..], &set.opt_in].concat();
-        let view = View::new(&call.caller, PREFERENCE_PERMISSIONS, purposes);
-        let requested = set.if_last_revision;
-        let Some(requested) = requested.filter(|_| !view.sees_all_purposes(Some(&set.namespace)))
-        else {
+        let Some(requested) = set.if_last_revision else {
             return write(Body::SetPreference(set)).await;
         };
+        let purposes = [&set.denied[..], &set.opt_in].concat();
+        let view = View::new(&call.caller, PREFERENCE_PERMISSIONS, purposes);
+        if view.sees_all_purposes(Some(&set.namespace)) {
+            return write(Body::SetPreference(set)).await;
+        }
         loop {
             let revisions = self.last_change_revisions(call, deadline, &set, &view);
             let (last, visible) = Box::pin(revisions).await?;

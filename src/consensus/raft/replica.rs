@@ -5,9 +5,8 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use bytes::Bytes;
 use refrain_domain::{
-    Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Revision, State, encode_reply,
+    Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Reply, Revision, State,
 };
 use refrain_storage::{
     journal::{Journal, JournalFrontier},
@@ -97,10 +96,10 @@ impl Replica {
         self.progress.subscribe()
     }
 
-    /// Applies the command at log `index` and returns the encoded reply.
+    /// Applies the command at log `index` and returns the reply.
     ///
     /// The caller must not change the state in any other way until this returns.
-    pub async fn apply(&self, index: u64, command: &[u8]) -> io::Result<Bytes> {
+    pub async fn apply(&self, index: u64, command: &[u8]) -> io::Result<Reply> {
         self.applied_bytes
             .fetch_add(command.len() as u64, Ordering::Relaxed);
         let command = Command::decode(command).map_err(|e| decode_error(index, &e))?;
@@ -131,7 +130,7 @@ impl Replica {
         state: &mut State,
         index: u64,
         apply: impl FnOnce(&mut State) -> (Applied, Option<GateDelta>),
-    ) -> io::Result<Bytes> {
+    ) -> io::Result<Reply> {
         let stale_before = state.stale_evidence_keys();
         let (applied, delta) = apply(state);
         self.change_log().record(delta);
@@ -171,7 +170,7 @@ impl Replica {
             }
         }
         self.publish_progress(index, state.revision());
-        Ok(encode_reply(&applied.reply))
+        Ok(applied.reply)
     }
 
     /// Subscribes to the latest applied revision.

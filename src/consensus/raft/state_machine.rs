@@ -9,7 +9,7 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
-use refrain_domain::State;
+use refrain_domain::{State, encode_reply};
 use refrain_storage::{off_thread, space::is_disk_full};
 use tokio::time::Instant;
 
@@ -77,7 +77,11 @@ impl RaftStateMachine<Types> for StateMachine {
             let (entry, responder) = entry?;
             let index = entry.log_id.index;
             let reply = match entry.payload {
-                EntryPayload::Normal(command) => self.replica.apply(index, &command.0).await?,
+                EntryPayload::Normal(command) => {
+                    let reply = self.replica.apply(index, &command.0).await?;
+                    // Only the leader has a caller to reply to.
+                    (responder.as_ref()).map_or_else(Bytes::new, |_| encode_reply(&reply))
+                }
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)
                         && rollback::is_sole_voter(&self.membership, node_id)
