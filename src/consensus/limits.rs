@@ -47,9 +47,18 @@ pub const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that the leader delays an `AppendEntries` request that carries only the commit
 /// index. Under load, the next entries carry the index instead.
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(3);
-/// Number of requests after which a replication stream is restarted. openraft notices that a busy
-/// stream is outdated, for example because its next entry was purged, only between streams.
+/// Number of round trips after which a replication stream is restarted. openraft notices that a
+/// busy stream is outdated, for example because its next entry was purged, only between streams.
 pub const MAX_APPENDS_PER_STREAM: u32 = 128;
+/// Round-trip time from which requests to a member are pipelined. Closer members are served with
+/// less CPU time by one large request after another.
+pub const MIN_PIPELINED_ROUND_TRIP: Duration = Duration::from_millis(1);
+/// Number of pipelined requests per round trip, not counting those without entries.
+pub const REQUESTS_PER_ROUND_TRIP: u32 = 8;
+/// Maximum number of pipelined requests in flight.
+pub const MAX_PIPELINED_REQUESTS: usize = 32;
+/// Minimum time for which a measured round trip counts toward the estimate.
+pub const ROUND_TRIP_WINDOW: Duration = Duration::from_secs(60);
 /// Interval at which a node checks whether a member that lacks the `Pipe` call has been upgraded.
 pub const PIPE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Timeout for the reply to a keepalive ping, after which the connection is closed.

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::errors::RaftError;
 use openraft::raft::linearizable_read::LinearizerOption;
 use refrain_domain::{Feature, Millis};
@@ -19,7 +20,8 @@ use super::core::{
     read_queue::{ReadPoint, WaitingRead},
 };
 use super::errors::Unavailable;
-use super::peers::{pipe::Pipe, traced};
+use super::peers::{cadence::Cadence, pipe::Pipe, traced};
+use super::raft::types::LogId;
 use super::read_index::{LeaderState, QuorumCheck};
 use crate::limits::{LEADER_RETRY_DELAY, MAX_PENDING_READS, READ_ROUND_TIMEOUT};
 
@@ -123,30 +125,39 @@ impl Core {
         if self.loss_detector.has_lost_log() {
             return Err(Unavailable::Recovering);
         }
-        let leadership = if self.supports(Feature::QuorumChecks) {
-            LeaderState::current(&self.raft).await?
-        } else {
-            None
-        };
-        let index = match leadership {
-            Some(leadership) if quorum.confirm(&leadership).await => leadership.committed,
-            Some(_) => return Err(Unavailable::NoQuorum),
-            None => self.confirm_by_heartbeats().await?,
-        };
-        Ok(self.read_point_at(index).await)
+        let mut leadership = None;
+        if self.supports(Feature::QuorumChecks) {
+            self.peers.allow_pipelined_appends();
+            leadership = LeaderState::current(&self.raft).await?;
+        }
+        if leadership.is_none() {
+            let entry = self.confirm_by_heartbeats().await?;
+            if !self.supports(Feature::QuorumChecks) {
+                return Ok(self.read_point_at(entry.index).await);
+            }
+            // With pipelined appends, openraft can credit the send time of a later request to an
+            // earlier response, so a quorum check is still needed.
+            leadership = LeaderState::at_or_after(&self.raft, Some(entry)).await?;
+        }
+        match leadership {
+            Some(leadership) if quorum.confirm(&leadership).await => {
+                Ok(self.read_point_at(leadership.committed).await)
+            }
+            _ => Err(Unavailable::NoQuorum),
+        }
     }
 
-    /// Confirms leadership with openraft's heartbeats, and returns the read index.
+    /// Confirms leadership with openraft's heartbeats, and returns the entry at the read index.
     ///
     /// This is the fallback when members run older versions, or when the leader has not yet
-    /// committed an entry in its term. In the latter case, this method waits for the commit.
-    async fn confirm_by_heartbeats(&self) -> Result<u64, Unavailable> {
+    /// committed an entry in its term. In the latter case, it returns the first entry of that term.
+    async fn confirm_by_heartbeats(&self) -> Result<LogId, Unavailable> {
         // Set the maximum age to zero, so that openraft counts only acknowledgments of heartbeats
         // sent after this call. This disables lease-based reads.
         let fresh =
             LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(READ_ROUND_TIMEOUT);
         match self.raft.get_read_linearizer(fresh).await {
-            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
+            Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
             Err(RaftError::APIError(_)) => Err(Unavailable::NoQuorum),
             Err(RaftError::Fatal(_)) => Err(Unavailable::StorageFailed),
         }
@@ -167,28 +178,76 @@ impl Core {
     }
 }
 
-/// Runs `ReadIndex` rounds while reads are waiting.
+/// Runs `ReadIndex` rounds while reads are waiting. If the members are distant, rounds overlap.
 ///
 /// A read that arrives during a round waits for the next round. The current round's read index
 /// could miss writes that were acknowledged after the round began.
 pub async fn serve(core: Arc<Core>, mut waiting: mpsc::Receiver<WaitingRead>) {
-    let mut batch = Vec::new();
-    let mut quorum = QuorumCheck::new(core.peers.clone(), core.node_id());
-    let mut to_leader = None;
-    while waiting.recv_many(&mut batch, MAX_PENDING_READS).await > 0 {
+    let (mut rounds, mut idle) = (FuturesUnordered::new(), Vec::new());
+    let mut cadence = Cadence::new();
+    loop {
+        let (in_flight, mut batch) = (rounds.len(), Vec::new());
+        let next = async {
+            cadence.ready(in_flight).await;
+            waiting.recv_many(&mut batch, MAX_PENDING_READS).await
+        };
+        tokio::select! {
+            biased;
+            Some((lane, took)) = rounds.next() => {
+                idle.push(lane);
+                if let Some(took) = took {
+                    cadence.record_round_trip(took);
+                }
+            }
+            count = next => {
+                if count == 0 {
+                    return;
+                }
+                cadence.record_request();
+                let lane = idle.pop().unwrap_or_else(|| Lane::new(&core));
+                rounds.push(lane.serve(&core, batch));
+            }
+        }
+    }
+}
+
+/// The streams that one round at a time uses, so that it sees only replies to its own requests.
+struct Lane {
+    quorum: QuorumCheck,
+    to_leader: Option<Pipe>,
+}
+
+impl Lane {
+    fn new(core: &Core) -> Box<Self> {
+        Box::new(Self {
+            quorum: QuorumCheck::new(core.peers.clone(), core.node_id()),
+            to_leader: None,
+        })
+    }
+
+    /// Runs a round for `batch`. Returns the lane, and the duration if another member replied.
+    async fn serve(
+        mut self: Box<Self>,
+        core: &Core,
+        batch: Vec<WaitingRead>,
+    ) -> (Box<Self>, Option<Duration>) {
         let started_at = Instant::now();
-        let round = round(&core, &mut quorum, &mut to_leader).instrument(round_span(&batch));
-        let result = match timeout(READ_ROUND_TIMEOUT, round).await {
+        let round = round(core, &mut self.quorum, &mut self.to_leader);
+        let result = match timeout(READ_ROUND_TIMEOUT, round.instrument(round_span(&batch))).await {
             Ok(result) => {
                 core.parts.meters.read_round.observe(started_at.elapsed());
                 result
             }
             Err(_) => Err(Unavailable::NoQuorum),
         };
-        for read in batch.drain(..) {
+        for read in batch {
             // The reader may have timed out and dropped the receiver.
             let _ = read.reply.send(result);
         }
+        let is_remote =
+            |point: ReadPoint| point.leader != core.node_id() || self.quorum.has_peers();
+        let took = result.is_ok_and(is_remote).then(|| started_at.elapsed());
+        (self, took)
     }
 }
 

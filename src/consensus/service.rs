@@ -25,20 +25,21 @@ use refrain_storage::{off_thread, space::is_disk_full};
 use refrain_telemetry::traces;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 use tracing::Instrument as _;
 
 use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::keys::replication;
 use super::members::{self, changes};
+use super::peers::pipe;
 use super::raft::snapshot_space::SnapshotOperation;
 use super::raft::snapshots::SnapshotData;
 use super::raft::types::{SnapshotMeta, Types, Vote};
 use super::status;
 use super::tasks::recovery;
 use super::writes::AckLevel;
-use crate::limits::{DESCRIBE_TIMEOUT, SNAPSHOT_STALL_TIMEOUT};
+use crate::limits::{DESCRIBE_TIMEOUT, MAX_PIPELINED_REQUESTS, SNAPSHOT_STALL_TIMEOUT};
 
 /// The gRPC service that handles requests from other nodes.
 pub struct PeerService(pub Arc<Core>);
@@ -122,6 +123,8 @@ impl PeerService {
                 }
                 let last = append.entries.last().map(|entry| entry.log_id);
                 let last = last.or(append.prev_log_id).map_or(0, |id| id.index);
+                // Do not await anything before this call. Pipelined appends would overtake each
+                // other, and the resulting conflict would make the leader probe the log again.
                 let response = raft.append_entries(append).await.map_err(fatal)?;
                 if response.is_success() {
                     loss_detector.record_durable(last);
@@ -172,6 +175,19 @@ impl PeerService {
                 "the Raft message kind is unspecified",
             )),
         }
+    }
+
+    async fn handle_piped(self, request: Result<PipeRequest, Status>) -> Result<PipeReply, Status> {
+        let reply = match request?.request {
+            Some(pipe_request::Request::Raft(message)) => {
+                pipe_reply::Reply::Raft(self.handle_raft(message).await?)
+            }
+            Some(pipe_request::Request::ReadIndex(request)) => {
+                pipe_reply::Reply::ReadIndex(self.handle_read_index(request).await?)
+            }
+            None => return Err(Status::unimplemented("unknown request")),
+        };
+        Ok(PipeReply { reply: Some(reply) })
     }
 
     async fn handle_read_index(&self, request: ReadIndexRequest) -> Result<ReadIndexReply, Status> {
@@ -226,23 +242,14 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<PipeRequest>>,
     ) -> Result<Response<Self::PipeStream>, Status> {
-        let (service, mut requests) = (Self(self.0.clone()), request.into_inner());
-        let replies = async_stream::try_stream! {
-            while let Some(PipeRequest { request }) = requests.message().await? {
-                let request = request.ok_or_else(|| Status::unimplemented("unknown request"))?;
-                let reply = match request {
-                    pipe_request::Request::Raft(message) => {
-                        pipe_reply::Reply::Raft(service.handle_raft(message).await?)
-                    }
-                    pipe_request::Request::ReadIndex(request) => {
-                        pipe_reply::Reply::ReadIndex(service.handle_read_index(request).await?)
-                    }
-                };
-                yield PipeReply { reply: Some(reply) };
-            }
-        };
+        let core = self.0.clone();
+        let handle = move |request| Self(core.clone()).handle_piped(request);
+        // Handle requests concurrently, so that pipelined appends share a disk sync.
+        let replies = (request.into_inner().map(handle)).buffered(MAX_PIPELINED_REQUESTS);
         let stopped = self.0.stopped.clone().cancelled_owned();
-        Ok(Response::new(replies.take_until(stopped).boxed()))
+        let mut response = Response::new(replies.take_until(stopped).boxed());
+        (response.metadata_mut()).insert(pipe::CONCURRENT, MetadataValue::from_static("true"));
+        Ok(response)
     }
 
     async fn install_snapshot(

@@ -1,7 +1,9 @@
 //! The client side of the peer protocol: one lazily opened connection per address, and the envelope
 //! that every request carries.
 
+mod appends;
 pub mod bulk;
+pub mod cadence;
 mod holds;
 pub mod log_loss;
 pub mod network;
@@ -9,6 +11,7 @@ pub mod pipe;
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -47,6 +50,7 @@ struct Inner {
     channels: Mutex<HashMap<String, Channel>>,
     commit_requests: Mutex<HashMap<u64, Arc<Notify>>>,
     log_holds: LogHolds,
+    allows_pipelined_appends: AtomicBool,
     meters: Meters,
 }
 
@@ -66,6 +70,7 @@ impl Peers {
             channels: Mutex::default(),
             commit_requests: Mutex::default(),
             log_holds: LogHolds::default(),
+            allows_pipelined_appends: AtomicBool::new(false),
             meters,
         }))
     }
@@ -86,6 +91,16 @@ impl Peers {
 
     pub fn log_holds(&self) -> &LogHolds {
         &self.0.log_holds
+    }
+
+    /// Enables pipelined appends. Call this only once reads no longer rely on openraft's heartbeat
+    /// times, because it can then credit the send time of a later request to an earlier response.
+    pub fn allow_pipelined_appends(&self) {
+        (self.0.allows_pipelined_appends).store(true, Ordering::Release);
+    }
+
+    fn allows_pipelined_appends(&self) -> bool {
+        self.0.allows_pipelined_appends.load(Ordering::Acquire)
     }
 
     pub fn count_exchange(&self) {

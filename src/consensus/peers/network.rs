@@ -1,6 +1,6 @@
 //! The openraft network implementation, which sends Raft messages through the peer service.
 
-use std::{fmt::Display, future::Future, pin::pin, sync::Arc, time::Duration};
+use std::{fmt::Display, future::Future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use futures::{
     stream::{self, BoxStream},
 };
 use openraft::{
-    EntryPayload, OptionalSend,
+    OptionalSend,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
@@ -28,16 +28,15 @@ use tokio::{
 };
 use tonic::{Code, Status};
 
-use super::{Peers, bulk::BulkLink, pipe::Pipe};
+use super::{Peers, appends::AppendStream, bulk::BulkLink, cadence::Cadence, pipe::Pipe};
 use crate::{
     limits::{
-        APPEND_TIMEOUT, BULK_BYTES, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM,
-        MAX_PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_INSTALL_TIMEOUT,
-        SNAPSHOT_STALL_TIMEOUT,
+        BULK_BYTES, MAX_PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT, SNAPSHOT_CHUNK_BYTES,
+        SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_STALL_TIMEOUT,
     },
     raft::{
         snapshots::{SnapshotData, Snapshots},
-        types::{Entry, Peer, Types, Vote, term_and_index},
+        types::{Peer, Types, Vote},
     },
 };
 
@@ -48,11 +47,12 @@ pub struct Network {
 
 /// A Raft RPC client for one member.
 pub struct PeerLink {
-    peers: Peers,
-    target: u64,
-    pipe: Pipe,
+    pub(super) peers: Peers,
+    pub(super) target: u64,
+    pub(super) pipe: Pipe,
     bulk: BulkLink,
-    commit_request: Arc<Notify>,
+    pub(super) cadence: Cadence,
+    pub(super) commit_request: Arc<Notify>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -73,7 +73,7 @@ fn network(error: impl Display) -> RPCError<Types> {
 
 /// Maps a gRPC status to an openraft error. openraft backs off after `Unreachable`, but retries
 /// immediately after a network error.
-fn to_rpc_error(status: &Status) -> RPCError<Types> {
+pub(super) fn to_rpc_error(status: &Status) -> RPCError<Types> {
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition => unreachable(status),
         _ => network(status),
@@ -81,7 +81,7 @@ fn to_rpc_error(status: &Status) -> RPCError<Types> {
 }
 
 /// Waits for the reply to a Raft RPC and decodes it.
-async fn await_reply<A: DeserializeOwned>(
+pub(super) async fn await_reply<A: DeserializeOwned>(
     time_limit: Duration,
     call: impl Future<Output = Result<Bytes, Status>>,
 ) -> Result<A, RPCError<Types>> {
@@ -89,13 +89,6 @@ async fn await_reply<A: DeserializeOwned>(
         Err(_) => Err(network(format_args!("no response within {time_limit:?}"))),
         Ok(Err(status)) => Err(to_rpc_error(&status)),
         Ok(Ok(payload)) => postcard::from_bytes(&payload).map_err(network),
-    }
-}
-
-fn command_bytes(entry: &Entry) -> usize {
-    match &entry.payload {
-        EntryPayload::Normal(command) => command.0.len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
     }
 }
 
@@ -132,6 +125,7 @@ impl PeerLink {
             target,
             pipe: Pipe::new(peers, &node.peer_address),
             bulk: BulkLink::default(),
+            cadence: Cadence::new(),
             commit_request: peers.commit_request(target),
         }
     }
@@ -159,13 +153,12 @@ impl PeerLink {
         response.await.ok()?
     }
 
-    async fn call<Q: Serialize, A: DeserializeOwned>(
-        &mut self,
+    pub(super) fn message(
+        &self,
         kind: RaftKind,
-        request: &Q,
-        time_limit: Duration,
+        request: &impl Serialize,
         acknowledged: Option<LogPosition>,
-    ) -> Result<A, RPCError<Types>> {
+    ) -> Result<RaftMessage, RPCError<Types>> {
         let payload = postcard::to_stdvec(request).map_err(network)?;
         if payload.len() > MAX_PEER_MESSAGE_BYTES {
             return Err(network("message too large"));
@@ -173,12 +166,22 @@ impl PeerLink {
         let Some(envelope) = self.peers.envelope(self.target) else {
             return Err(unreachable("this node has not joined a cluster yet"));
         };
-        let message = RaftMessage {
+        Ok(RaftMessage {
             envelope: Some(envelope),
             kind: kind.into(),
             payload: payload.into(),
             acknowledged,
-        };
+        })
+    }
+
+    pub(super) async fn call<Q: Serialize, A: DeserializeOwned>(
+        &mut self,
+        kind: RaftKind,
+        request: &Q,
+        time_limit: Duration,
+        acknowledged: Option<LogPosition>,
+    ) -> Result<A, RPCError<Types>> {
+        let message = self.message(kind, request, acknowledged)?;
         if message.payload.len() >= BULK_BYTES {
             return Box::pin(self.call_large(message, time_limit)).await;
         }
@@ -210,31 +213,6 @@ impl PeerLink {
         self.bulk.record(started.elapsed(), reply.is_ok());
         reply
     }
-
-    /// Delays a request that carries only the commit index. Returns the request to send, which
-    /// is a later one if `requests` yields any in the meantime.
-    ///
-    /// Skipping a request is safe, because the next one starts at the same entry and carries a
-    /// commit index that is at least as high.
-    async fn coalesce(
-        &self,
-        mut request: AppendEntriesRequest<Types>,
-        requests: &mut (impl Stream<Item = AppendEntriesRequest<Types>> + Unpin),
-    ) -> AppendEntriesRequest<Types> {
-        let mut delay = pin!(sleep(COMMIT_NOTICE_DELAY));
-        while request.entries.is_empty() {
-            tokio::select! {
-                biased;
-                next = requests.next() => match next {
-                    Some(next) => request = next,
-                    None => break,
-                },
-                () = self.commit_request.notified() => break,
-                () = &mut delay => break,
-            }
-        }
-        request
-    }
 }
 
 impl RaftNetworkV2<Types> for PeerLink {
@@ -245,45 +223,9 @@ impl RaftNetworkV2<Types> for PeerLink {
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        // openraft uses the heartbeat interval as the timeout for every append. That timeout is too
-        // short for requests that carry entries.
-        let time_limit = if rpc.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            option.hard_ttl().max(APPEND_TIMEOUT)
-        };
-        // Send the position that the follower last acknowledged, so that the follower can detect
-        // whether it has lost those entries.
-        let term = rpc.vote.leader_id.term;
-        let acknowledged = self.peers.loss_detector().acknowledged(self.target, term);
-        let response: Result<AppendEntriesResponse<Types>, _> = self
-            .call(RaftKind::Append, &rpc, time_limit, acknowledged)
-            .await;
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        // A small request carries the end of the log, so the follower is not behind.
-        let is_behind = rpc.entries.iter().map(command_bytes).sum::<usize>() >= BULK_BYTES;
-        match (&response, last) {
-            (Ok(response), Some(last)) if is_behind && response.is_success() => {
-                self.peers.log_holds().renew(self.target, last.index);
-            }
-            (Ok(_) | Err(RPCError::Unreachable(_)), Some(_)) => {
-                self.peers.log_holds().release(self.target);
-            }
-            // Requests also time out on a slow link. If that continues, the hold expires.
-            _ => {}
-        }
-        let response = response?;
-        if response.is_success()
-            && let Some(last) = last.or(rpc.prev_log_id)
-        {
-            let loss_detector = self.peers.loss_detector();
-            loss_detector.record_acknowledged(self.target, term, term_and_index(&last));
-        }
-        Ok(response)
+        self.append(&rpc, &option).await
     }
 
-    /// Sends one request at a time. With pipelining, openraft could credit the send time of a later
-    /// request to an earlier response, and reads rely on those times.
     fn stream_append<S>(
         &mut self,
         requests: S,
@@ -295,27 +237,7 @@ impl RaftNetworkV2<Types> for PeerLink {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let results = async_stream::try_stream! {
-            let mut requests = requests.fuse();
-            let mut remaining = MAX_APPENDS_PER_STREAM;
-            // Each heartbeat is a stream of its own, so heartbeats are never delayed.
-            let mut is_first = true;
-            while let Some(mut request) = requests.next().await {
-                if !std::mem::take(&mut is_first) && request.entries.is_empty() {
-                    request = self.coalesce(request, &mut requests).await;
-                }
-                let previous = request.prev_log_id;
-                let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-                let response = self.append_entries(request, option.clone()).await?;
-                let result = response.into_stream_result(previous, last);
-                let is_complete = result.as_ref().is_ok_and(|matched| *matched == last);
-                yield result;
-                remaining -= 1;
-                if !is_complete || remaining == 0 {
-                    break;
-                }
-            }
-        };
+        let results = AppendStream::new(self, requests, option).results();
         Box::pin(async { Ok(results.boxed()) })
     }
 

@@ -1,7 +1,7 @@
 //! A persistent stream to one member, for the requests that every read and write makes.
 //!
 //! A unary call costs HTTP/2 headers, trailers and a task on each side. On a stream, a request is
-//! one message. A pipe has at most one request in flight, so replies need no IDs, and each caller
+//! one message. Replies arrive in the order of the requests, so they need no IDs. Each caller
 //! has its own pipe, so a leadership check never waits behind log entries.
 
 use bytes::Bytes;
@@ -13,19 +13,25 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::{Client, Peers};
-use crate::limits::PIPE_RETRY_INTERVAL;
+use crate::limits::{MAX_PIPELINED_REQUESTS, PIPE_RETRY_INTERVAL};
+
+/// Response metadata of a member that handles a stream's requests concurrently. Older versions
+/// would sync each pipelined append separately.
+pub const CONCURRENT: &str = "refrain-concurrent-requests";
 
 pub struct Pipe {
     peers: Peers,
     address: String,
     /// The stream, while it is open and idle. A call takes it and puts it back after the reply, so
     /// a canceled call closes the stream instead of leaving its reply to the next call.
-    idle: Option<OpenStream>,
+    pub(super) idle: Option<OpenStream>,
     /// The time until which unary calls are used, because the member runs an older version.
     unary_until: Option<Instant>,
 }
 
-struct OpenStream {
+pub(super) struct OpenStream {
+    /// See [`CONCURRENT`].
+    pub is_concurrent: bool,
     requests: mpsc::Sender<PipeRequest>,
     // The mutex is never locked. It only makes the type `Sync`, which openraft requires.
     replies: tokio::sync::Mutex<Streaming<PipeReply>>,
@@ -111,17 +117,21 @@ impl Pipe {
     }
 
     async fn open(&mut self, first: PipeRequest) -> Result<Option<pipe_reply::Reply>, Status> {
-        let (requests, outbox) = mpsc::channel(1);
+        let (requests, outbox) = mpsc::channel(MAX_PIPELINED_REQUESTS);
         requests.try_send(first).map_err(|_| closed())?;
-        let replies = match self.client()?.pipe(ReceiverStream::new(outbox)).await {
-            Ok(response) => response.into_inner().into(),
+        let response = match self.client()?.pipe(ReceiverStream::new(outbox)).await {
+            Ok(response) => response,
             Err(status) if status.code() == Code::Unimplemented => {
                 self.unary_until = Some(Instant::now() + PIPE_RETRY_INTERVAL);
                 return Ok(None);
             }
             Err(status) => return Err(status),
         };
-        let mut stream = OpenStream { requests, replies };
+        let mut stream = OpenStream {
+            is_concurrent: response.metadata().contains_key(CONCURRENT),
+            requests,
+            replies: response.into_inner().into(),
+        };
         let reply = stream.reply().await?;
         self.idle = Some(stream);
         Ok(Some(reply))
@@ -129,6 +139,20 @@ impl Pipe {
 }
 
 impl OpenStream {
+    /// Sends a Raft request without waiting for its reply.
+    pub fn send_raft(&self, message: RaftMessage) -> Result<(), Status> {
+        let request = Some(pipe_request::Request::Raft(message));
+        (self.requests.try_send(PipeRequest { request })).map_err(|_| closed())
+    }
+
+    /// Returns the payload of the next reply. This method is cancel safe.
+    pub async fn raft_reply(&mut self) -> Result<Bytes, Status> {
+        match self.reply().await? {
+            pipe_reply::Reply::Raft(reply) => Ok(reply.payload),
+            pipe_reply::Reply::ReadIndex(_) => Err(mismatch()),
+        }
+    }
+
     async fn reply(&mut self) -> Result<pipe_reply::Reply, Status> {
         let reply = self.replies.get_mut().message().await?;
         reply.ok_or_else(closed)?.reply.ok_or_else(mismatch)

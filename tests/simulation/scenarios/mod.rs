@@ -3,6 +3,7 @@
 mod commit_without_quorum;
 mod deadlines;
 mod deaf_leader;
+mod distant_nodes;
 mod erasure;
 mod evidence;
 mod fsync_fails_once;

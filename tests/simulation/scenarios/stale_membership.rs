@@ -42,7 +42,8 @@ fn snapshot_membership_replaces_stale_log_membership() {
             remove(initial_leader, &node_id, true)
         })
         .await;
-        for subject in 100..120 {
+        // Write for longer than the leader needs to take a snapshot and purge its log.
+        for subject in 60..120 {
             opt_out(initial_leader, &format!("s{subject}")).await;
         }
         control.restart(behind).await;
