@@ -107,7 +107,9 @@ impl Etcd {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let ports = free_ports(6)?;
         let url = |index: usize| format!("http://127.0.0.1:{}", ports[index]);
-        let peers = ports[3..].iter().map(|port| delay::proxy(*port, round_trip));
+        let peers = ports[3..]
+            .iter()
+            .map(|port| delay::proxy(*port, round_trip));
         let peers = peers.collect::<io::Result<Vec<_>>>()?;
         let peer_url = |index: usize| format!("http://{}", peers[index]);
         let cluster = (0..3).map(|index| format!("n{index}={}", peer_url(index)));

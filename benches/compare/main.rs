@@ -186,7 +186,9 @@ fn has_sha_instructions() -> &'static str {
 
 /// Returns the row name, workload and number of callers of each selected row.
 fn selected(options: &Options) -> impl Iterator<Item = (String, Workload, usize)> {
-    let rows = WORKLOADS.into_iter().map(|(workload, callers)| (workload.row(callers), workload, callers));
+    let rows = WORKLOADS
+        .into_iter()
+        .map(|(workload, callers)| (workload.row(callers), workload, callers));
     rows.filter(move |(name, _, _)| options.selects(name))
 }
 

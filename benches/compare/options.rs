@@ -61,8 +61,7 @@ impl Options {
             }
         }
         ensure!(
-            options.mode == Mode::Compare
-                || (options.sync_delay_us == 0 && options.plot.is_none()),
+            options.mode == Mode::Compare || (options.sync_delay_us == 0 && options.plot.is_none()),
             "--sync-delay-us and --plot apply only to the default comparison"
         );
         Ok(options)

@@ -7,7 +7,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 use futures::{StreamExt as _, stream};
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
-use test_support::{Cluster, LaunchOptions, Node, binary, channel, check, get_page, opt_out_through};
+use test_support::{
+    Cluster, LaunchOptions, Node, binary, channel, check, get_page, opt_out_through,
+};
 
 use super::caller::NodePool;
 use super::load::Load;
@@ -24,7 +26,10 @@ pub struct Refrain {
 impl Refrain {
     /// Starts one cluster for the current build and one for each of `binaries`. Each additional
     /// cluster is named after its file, or after the full path if that name is already in use.
-    pub async fn start_all(binaries: &[PathBuf], round_trip: Duration) -> anyhow::Result<Vec<Self>> {
+    pub async fn start_all(
+        binaries: &[PathBuf],
+        round_trip: Duration,
+    ) -> anyhow::Result<Vec<Self>> {
         let mut clusters = vec![Self::start("refrain".to_owned(), binary(), round_trip).await?];
         for binary in binaries {
             let program = binary.canonicalize();

@@ -1,4 +1,4 @@
-//! Latency and elections when the nodes are far apart. The client is next to the node that it calls.
+//! Latency and elections when the nodes are far apart. The client is next to each node.
 
 use std::time::Duration;
 
@@ -28,7 +28,10 @@ async fn start(options: &Options, round_trip: Duration) -> anyhow::Result<(Etcd,
 
 /// Prints the median and the 99th percentile of each workload's latency, in round trips.
 pub async fn latency(options: &Options) -> anyhow::Result<()> {
-    println!("| round trip | workload | system | median | p99 |\n|{}", " --- |".repeat(5));
+    println!(
+        "| round trip | workload | system | median | p99 |\n|{}",
+        " --- |".repeat(5)
+    );
     for round_trip in ROUND_TRIPS {
         let (etcd, clusters) = start(options, round_trip).await?;
         let clusters = clusters.iter().map(|cluster| cluster as &dyn System);
@@ -61,7 +64,10 @@ pub async fn elections(options: &Options) -> anyhow::Result<()> {
     tokio::time::sleep(options.duration).await;
     let mut total = 0;
     for (round_trip, refrain, etcd, terms) in started {
-        let (own, others) = (refrain.term().await? - terms.0, etcd.term().await? - terms.1);
+        let (own, others) = (
+            refrain.term().await? - terms.0,
+            etcd.term().await? - terms.1,
+        );
         println!("elections at {round_trip:?}: refrain {own}, etcd {others}");
         total += own;
     }

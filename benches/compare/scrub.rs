@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 
-use super::{
-    PEOPLE, System as _, options::Options, refrain::Refrain, requests::address,
-};
+use super::{PEOPLE, System as _, options::Options, refrain::Refrain, requests::address};
 
 /// One row in this many belongs to a person who has opted out.
 const ROWS_PER_OPT_OUT: u64 = 10;
