@@ -93,8 +93,8 @@ impl Peers {
         &self.0.log_holds
     }
 
-    /// Enables pipelined appends. Call this only once reads no longer rely on openraft's heartbeat
-    /// times, because it can then credit the send time of a later request to an earlier response.
+    /// Enables pipelined appends. Reads must not rely on openraft's heartbeat times afterward,
+    /// because openraft can credit the send time of a later request to an earlier response.
     pub fn allow_pipelined_appends(&self) {
         (self.0.allows_pipelined_appends).store(true, Ordering::Release);
     }
