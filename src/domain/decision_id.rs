@@ -1,15 +1,14 @@
 //! Decision IDs: authenticated tokens that prove a past decision without the need to log every
 //! check.
 
-use std::slice;
+use std::{iter, slice, vec};
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use refrain_sha256::{Digest, Hmac, Tags};
 
-use super::{derived_key::MAC_BYTES, sha256::Mac, token::derive};
-use crate::{
-    Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, Token, TokenRole, limits,
-};
+use super::{derived_key::MAC_BYTES, token::derive};
+use crate::{Decision, Millis, Namespace, PurposeName, Revision, SubjectToken, TokenRole, limits};
 
 /// The format version, stored in the first byte of an ID.
 const FORMAT_VERSION: u8 = 1;
@@ -25,7 +24,7 @@ const KEY_CONTEXT: &[u8] = b"refrain decision id 1";
 
 /// The MAC key for decision IDs. It is derived from the cluster's token key, so any node can verify
 /// an ID issued by another.
-pub struct DecisionKey(Mac);
+pub struct DecisionKey(Hmac);
 
 /// The inputs of a check. A decision ID is valid only for the scope that it was issued for.
 pub struct DecisionScope<'a> {
@@ -49,7 +48,7 @@ pub struct DecisionResult {
 
 impl DecisionKey {
     pub fn derive(token_key: &[u8; 32]) -> Self {
-        Self(Mac::new(&derive(token_key, KEY_CONTEXT)))
+        Self(Hmac::new(&derive(token_key, KEY_CONTEXT)))
     }
 
     /// Returns the ID for a decision, as 56 base64url characters.
@@ -57,9 +56,7 @@ impl DecisionKey {
     /// If the scope has several identifiers, the ID is followed by a dot and one MAC tag per
     /// identifier. The tags make the ID valid for any subset of those identifiers.
     pub fn issue(&self, scope: &DecisionScope<'_>, result: &DecisionResult) -> String {
-        let mut id = String::new();
-        self.issuer(scope, result).write(scope.tokens, &mut id);
-        id
+        self.issuer(scope, result).issue(scope.tokens)
     }
 
     /// Returns an issuer of IDs for decisions that differ only in their tokens.
@@ -74,13 +71,13 @@ impl DecisionKey {
         scope: &DecisionScope<'_>,
     ) -> DecisionIssuer {
         let mut prefix = self.0.clone();
-        prefix.update(&payload);
+        prefix.update(payload);
         for text in [
             scope.namespace.as_str(),
             scope.purpose.as_str(),
             scope.service,
         ] {
-            prefix.update(&(text.len() as u64).to_be_bytes());
+            prefix.update((text.len() as u64).to_be_bytes());
             prefix.update(text.as_bytes());
         }
         DecisionIssuer { payload, prefix }
@@ -112,28 +109,16 @@ impl DecisionKey {
 pub struct DecisionIssuer {
     payload: [u8; PAYLOAD_BYTES],
     /// The MAC state after everything except the tokens.
-    prefix: Mac,
+    prefix: Hmac,
 }
 
 impl DecisionIssuer {
-    /// Replaces `id` with the ID for a subject. See [`DecisionKey::issue`] for the format.
-    pub fn write(&self, tokens: &[SubjectToken], id: &mut String) {
-        let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
-        bytes[..PAYLOAD_BYTES].copy_from_slice(&self.payload);
-        bytes[PAYLOAD_BYTES..].copy_from_slice(&self.mac(tokens)[..MAC_BYTES]);
-        id.clear();
-        let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
-        // The buffer has the exact length of the encoding, which is ASCII.
-        let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
-        id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
-        if (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count()) {
-            let tags = primary(tokens).map(|single| self.mac(slice::from_ref(single)));
-            let tags: Vec<u8> = tags
-                .flat_map(|tag| tag.into_iter().take(TAG_BYTES))
-                .collect();
-            id.push('.');
-            URL_SAFE_NO_PAD.encode_string(tags, id);
-        }
+    /// Returns the ID for a subject. See [`DecisionKey::issue`] for the format.
+    pub fn issue(&self, tokens: &[SubjectToken]) -> String {
+        let mut id = String::new();
+        let macs = mac_scopes(tokens).map(|tokens| self.mac(tokens));
+        write_id(&self.payload, macs, &mut id);
+        id
     }
 
     /// Returns `Some` if `tags` contains a valid tag for every identifier in `tokens`.
@@ -150,19 +135,102 @@ impl DecisionIssuer {
         primary(tokens).all(is_tagged).then_some(())
     }
 
-    /// Completes the MAC with the primary tokens in ascending order.
-    fn mac(&self, tokens: &[SubjectToken]) -> [u8; 32] {
-        self.prefix.tag(|update| {
-            let update = |token: Token| update(&token.to_bytes());
-            let tokens = primary(tokens).map(|subject| subject.token);
-            if tokens.clone().is_sorted() {
-                tokens.for_each(update);
-            } else {
-                let mut sorted: Vec<Token> = tokens.collect();
-                sorted.sort_unstable();
-                sorted.into_iter().for_each(update);
-            }
-        })
+    fn mac(&self, tokens: &[SubjectToken]) -> Digest {
+        let mut mac = self.prefix.clone();
+        with_mac_input(tokens, |input| mac.update(input));
+        mac.finish()
+    }
+}
+
+/// A batch of IDs whose MACs are computed together.
+pub struct PendingIds {
+    /// The payload of each ID, and the number of its MACs.
+    ids: Vec<([u8; PAYLOAD_BYTES], usize)>,
+    macs: Tags,
+}
+
+impl PendingIds {
+    pub fn with_capacity(ids: usize) -> Self {
+        Self {
+            ids: Vec::with_capacity(ids),
+            macs: Tags::with_capacity(ids),
+        }
+    }
+
+    /// Adds the ID that [`DecisionIssuer::issue`] would return.
+    pub fn push(&mut self, issuer: &DecisionIssuer, tokens: &[SubjectToken]) {
+        let mut count = 0;
+        for tokens in mac_scopes(tokens) {
+            with_mac_input(tokens, |input| self.macs.push(&issuer.prefix, input));
+            count += 1;
+        }
+        self.ids.push((issuer.payload, count));
+    }
+
+    pub fn issue(self) -> IssuedIds {
+        IssuedIds {
+            ids: self.ids.into_iter(),
+            macs: self.macs.finish().into_iter(),
+        }
+    }
+}
+
+/// The IDs of a batch, in the order in which they were added.
+pub struct IssuedIds {
+    ids: vec::IntoIter<([u8; PAYLOAD_BYTES], usize)>,
+    macs: vec::IntoIter<Digest>,
+}
+
+impl IssuedIds {
+    /// Replaces `id` with the next ID, or clears it if there is none.
+    pub fn write_next(&mut self, id: &mut String) {
+        id.clear();
+        if let Some((payload, count)) = self.ids.next() {
+            write_id(&payload, self.macs.by_ref().take(count), id);
+        }
+    }
+}
+
+/// Returns the tokens that each MAC of an ID covers: the whole subject, followed by each identifier
+/// if there are several.
+fn mac_scopes(tokens: &[SubjectToken]) -> impl Iterator<Item = &[SubjectToken]> {
+    let is_tagged = (2..=limits::MAX_IDENTIFIERS).contains(&primary(tokens).count());
+    let tagged = primary(if is_tagged { tokens } else { &[] });
+    iter::once(tokens).chain(tagged.map(slice::from_ref))
+}
+
+/// Calls `visit` with the end of a MAC's message: the primary tokens in ascending order.
+fn with_mac_input(tokens: &[SubjectToken], visit: impl FnOnce(&[u8])) {
+    let encoded = || primary(tokens).map(|subject| subject.token.to_bytes());
+    if let (Some(only), None) = (encoded().next(), encoded().nth(1)) {
+        return visit(&only);
+    }
+    let mut sorted: Vec<_> = encoded().collect();
+    sorted.sort_unstable();
+    visit(sorted.as_flattened());
+}
+
+/// Appends an ID to `id`. `macs` are in the order of [`mac_scopes`].
+fn write_id(
+    payload: &[u8; PAYLOAD_BYTES],
+    mut macs: impl Iterator<Item = Digest>,
+    id: &mut String,
+) {
+    let Some(mac) = macs.next() else {
+        return;
+    };
+    let mut bytes = [0; PAYLOAD_BYTES + MAC_BYTES];
+    bytes[..PAYLOAD_BYTES].copy_from_slice(payload);
+    bytes[PAYLOAD_BYTES..].copy_from_slice(&mac[..MAC_BYTES]);
+    let mut text = [0; (PAYLOAD_BYTES + MAC_BYTES) / 3 * 4];
+    // The buffer has the exact length of the encoding, which is ASCII.
+    let length = URL_SAFE_NO_PAD.encode_slice(bytes, &mut text);
+    id.push_str(std::str::from_utf8(&text[..length.unwrap_or_default()]).unwrap_or_default());
+    let mut tags = Vec::new();
+    macs.for_each(|mac| tags.extend_from_slice(&mac[..TAG_BYTES]));
+    if !tags.is_empty() {
+        id.push('.');
+        URL_SAFE_NO_PAD.encode_string(tags, id);
     }
 }
 
@@ -210,7 +278,7 @@ fn decode(payload: &[u8; PAYLOAD_BYTES]) -> Option<DecisionResult> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::IdentifierType;
+    use crate::{IdentifierType, Token};
 
     fn token(byte: u8) -> SubjectToken {
         SubjectToken::new(
@@ -220,6 +288,38 @@ mod tests {
                 bytes: [byte; 16],
             },
         )
+    }
+
+    #[test]
+    fn batch_has_the_same_ids_as_single_decisions() {
+        let key = DecisionKey::derive(&[7; 32]);
+        let (mut pending, mut expected) = (PendingIds::with_capacity(0), Vec::new());
+        for count in (1..=17).chain([1, 1]) {
+            let mut tokens: Vec<_> = (0..count).rev().map(token).collect();
+            tokens.extend((count % 2 == 1).then(|| SubjectToken {
+                role: TokenRole::Alternate,
+                ..token(99)
+            }));
+            let scope = DecisionScope {
+                namespace: &Namespace::default_namespace(),
+                tokens: &tokens,
+                purpose: &PurposeName::parse("sale").expect("purpose"),
+                service: &"mail".repeat(count.into()),
+            };
+            let result = DecisionResult {
+                node: 1,
+                revision: count.into(),
+                evaluated_at: Millis(2),
+                decision: Decision::Deny,
+            };
+            pending.push(&key.issuer(&scope, &result), &tokens);
+            expected.push(key.issue(&scope, &result));
+        }
+        let (mut issued, mut id) = (pending.issue(), String::new());
+        for expected in expected {
+            issued.write_next(&mut id);
+            assert_eq!(id, expected);
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use sha2::{Digest as _, Sha256};
+use refrain_sha256::Sha256;
 use uuid::{Builder, Uuid};
 
 use super::{limits, names::Principal, rejection::Rejection, token::TokenKey};
@@ -46,10 +46,7 @@ impl EventId {
     /// `self`.
     #[must_use]
     pub fn derive(self, ordinal: u64) -> Self {
-        let mut hash = Sha256::new();
-        hash.update(self.0.as_bytes());
-        hash.update(ordinal.to_be_bytes());
-        let digest = hash.finalize();
+        let digest = Sha256::digest(&[self.0.as_bytes(), &ordinal.to_be_bytes()]);
         let mut random = [0; 10];
         random.copy_from_slice(&digest[..10]);
         Self::new(self.timestamp(), random)

@@ -33,7 +33,6 @@ mod region;
 mod registry;
 mod rejection;
 pub mod response;
-mod sha256;
 mod source;
 mod state;
 #[cfg(test)]

@@ -4,12 +4,13 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac as _};
+use refrain_sha256 as sha256;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::names::{IdentifierType, Namespace};
 use super::rejection::Rejection;
-use crate::{limits, sha256};
+use crate::limits;
 
 /// The generation of the first token key. Each future key rotation will increment the generation.
 const FIRST_GENERATION: u16 = 1;
@@ -176,13 +177,13 @@ pub struct KeyFingerprint(pub [u8; 16]);
 pub struct TokenKey {
     secret: Zeroizing<[u8; 32]>,
     /// The pre-keyed HMAC state. Cloning it saves about a third of the cost of each HMAC.
-    keyed: sha256::Mac,
+    keyed: sha256::Hmac,
 }
 
 impl TokenKey {
     pub fn new(secret: [u8; 32]) -> Self {
         Self {
-            keyed: sha256::Mac::new(&secret),
+            keyed: sha256::Hmac::new(&secret),
             secret: Zeroizing::new(secret),
         }
     }
@@ -203,14 +204,21 @@ impl TokenKey {
         identifier_type: &IdentifierType,
         value_sha256: &[u8; 32],
     ) -> Token {
-        Token {
-            generation: FIRST_GENERATION,
-            bytes: self.mac(&[
-                namespace.as_str().as_bytes(),
-                identifier_type.as_str().as_bytes(),
-                value_sha256,
-            ]),
-        }
+        let mut mac = self.token_prefix(namespace, identifier_type);
+        mac.update(value_sha256);
+        Token::current(first_half(&mac.finish()))
+    }
+
+    /// Returns the state of a token's HMAC before its third and last part, the value's hash.
+    pub(crate) fn token_prefix(
+        &self,
+        namespace: &Namespace,
+        identifier_type: &IdentifierType,
+    ) -> sha256::Hmac {
+        let names = [namespace.as_str(), identifier_type.as_str()];
+        let mut mac = self.start(&names.map(str::as_bytes));
+        mac.update(32_u32.to_be_bytes());
+        mac
     }
 
     /// Derives an independent key for `usage`.
@@ -222,13 +230,18 @@ impl TokenKey {
     /// as a big-endian `u32`.
     ///
     /// For domain separation, each use of this function must pass a different number of parts.
+    /// Subject tokens have three.
     pub(crate) fn mac(&self, parts: &[&[u8]]) -> [u8; 16] {
-        first_half(&self.keyed.tag(|update| {
-            for part in parts {
-                update(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
-                update(part);
-            }
-        }))
+        first_half(&self.start(parts).finish())
+    }
+
+    fn start(&self, parts: &[&[u8]]) -> sha256::Hmac {
+        let mut mac = self.keyed.clone();
+        for part in parts {
+            mac.update(u32::try_from(part.len()).unwrap_or(u32::MAX).to_be_bytes());
+            mac.update(part);
+        }
+        mac
     }
 }
 
@@ -246,7 +259,7 @@ fn from_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {
 
 /// Returns the SHA-256 of a normalized value, the input to [`TokenKey::token`].
 pub fn value_sha256(normalized: &str) -> [u8; 32] {
-    sha256::hash(normalized.as_bytes())
+    sha256::Sha256::digest(&[normalized.as_bytes()])
 }
 
 /// Returns an HMAC-SHA-256 instance initialized with a 32-byte key.

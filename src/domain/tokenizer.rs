@@ -1,6 +1,8 @@
 //! Converts the identifiers in a request to the subject tokens that are used to look up a person's
 //! records.
 
+mod batch;
+
 use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
 
@@ -116,13 +118,21 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        if identifiers.len() > limits::MAX_IDENTIFIERS {
-            return Err(Rejection::TooManyIdentifiers);
-        }
-        let mut tokens = Vec::with_capacity(identifiers.len());
-        for identifier in identifiers {
-            self.add(identifier.into(), &mut tokens)?;
-        }
+        let mut tokens = Vec::with_capacity(identifiers.len().min(limits::MAX_IDENTIFIERS));
+        self.parse(identifiers, |identifier_type, source| {
+            let (role, hash) = match source {
+                Source::Text(role, text) => (role, value_sha256(text)),
+                Source::Hash(hash) => (TokenRole::Primary, *hash),
+                Source::Token(subject) => return tokens.push(subject),
+            };
+            let token_in = |namespace| self.key.token(namespace, identifier_type, &hash);
+            tokens.push(SubjectToken {
+                identifier_type: identifier_type.clone(),
+                token: token_in(self.namespace),
+                above: (self.parent).map(|(index, parent)| parent_part(*index, token_in(parent))),
+                role,
+            });
+        })?;
         if tokens.len() > 1 {
             tokens = dedup_tokens(tokens);
         }
@@ -130,63 +140,69 @@ impl Tokenizer<'_> {
         Ok(tokens)
     }
 
-    fn add(
+    /// Validates and normalizes a subject's identifiers, and calls `visit` once for each token.
+    fn parse<'i, I>(
         &self,
-        identifier: IdentifierRef<'_>,
-        tokens: &mut Vec<SubjectToken>,
-    ) -> Result<(), Rejection> {
-        let identifier_type = IdentifierType::parse(identifier.r#type)?;
-        let token = |role, hash: [u8; 32]| {
-            let token_in = |namespace| self.key.token(namespace, &identifier_type, &hash);
-            SubjectToken {
-                above: self.parent.map(|(index, parent)| {
-                    let mut above = [0; 18];
-                    above[..2].copy_from_slice(&index.to_be_bytes());
-                    above[2..].copy_from_slice(&token_in(parent).bytes);
-                    above
-                }),
-                role,
-                ..SubjectToken::new(identifier_type.clone(), token_in(self.namespace))
-            }
-        };
+        identifiers: &'i [I],
+        mut visit: impl FnMut(&IdentifierType, Source<'_>),
+    ) -> Result<(), Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        if identifiers.len() > limits::MAX_IDENTIFIERS {
+            return Err(Rejection::TooManyIdentifiers);
+        }
         let invalid = |why| Rejection::IdentifierInvalid { why };
-        match identifier.form {
-            Some(FormRef::Value(raw))
-                if identifier.r#type == "email" && is_canonical_address(raw) =>
-            {
-                tokens.push(token(TokenRole::Primary, value_sha256(raw)));
+        for identifier in identifiers {
+            let identifier: IdentifierRef<'_> = identifier.into();
+            let identifier_type = IdentifierType::parse(identifier.r#type)?;
+            let mut visit = |source: Source<'_>| visit(&identifier_type, source);
+            match identifier.form {
+                Some(FormRef::Value(raw))
+                    if identifier.r#type == "email" && is_canonical_address(raw) =>
+                {
+                    visit(Source::Text(TokenRole::Primary, raw));
+                }
+                Some(FormRef::Value(raw)) => {
+                    let spellings = spellings(&identifier_type, raw, self.country)?;
+                    visit(Source::Text(TokenRole::Primary, &spellings.value));
+                    for alternate in &spellings.alternates {
+                        visit(Source::Text(TokenRole::Alternate, alternate));
+                    }
+                    if let Some(suffix) = &spellings.suffix {
+                        visit(Source::Text(TokenRole::PhoneSuffix, suffix));
+                    }
+                }
+                Some(FormRef::Sha256(hash)) => {
+                    let wrong_length = |_| invalid("`sha256` must be exactly 32 bytes");
+                    visit(Source::Hash(hash.try_into().map_err(wrong_length)?));
+                }
+                Some(FormRef::Token(text)) => {
+                    let parsed = SubjectToken::parse(&identifier_type, text)?;
+                    require_known_key(parsed[0].token)?;
+                    parsed.into_iter().map(Source::Token).for_each(visit);
+                }
+                None => return Err(invalid("one of `value`, `sha256` or `token` is required")),
             }
-            Some(FormRef::Value(raw)) => {
-                let spellings = spellings(&identifier_type, raw, self.country)?;
-                tokens.push(token(TokenRole::Primary, value_sha256(&spellings.value)));
-                tokens.extend(
-                    spellings
-                        .alternates
-                        .iter()
-                        .map(|alternate| token(TokenRole::Alternate, value_sha256(alternate))),
-                );
-                tokens.extend(
-                    spellings
-                        .suffix
-                        .as_ref()
-                        .map(|suffix| token(TokenRole::PhoneSuffix, value_sha256(suffix))),
-                );
-            }
-            Some(FormRef::Sha256(hash)) => {
-                let hash = hash
-                    .try_into()
-                    .map_err(|_| invalid("`sha256` must be exactly 32 bytes"))?;
-                tokens.push(token(TokenRole::Primary, hash));
-            }
-            Some(FormRef::Token(text)) => {
-                let parsed = SubjectToken::parse(&identifier_type, text)?;
-                require_known_key(parsed[0].token)?;
-                tokens.extend(parsed);
-            }
-            None => return Err(invalid("one of `value`, `sha256` or `token` is required")),
         }
         Ok(())
     }
+}
+
+/// The input from which one token is derived.
+enum Source<'a> {
+    /// A normalized value.
+    Text(TokenRole, &'a str),
+    /// The SHA-256 of a normalized value.
+    Hash(&'a [u8; 32]),
+    Token(SubjectToken),
+}
+
+/// Returns the value of [`SubjectToken::above`].
+fn parent_part(parent_index: u16, token: Token) -> [u8; 18] {
+    let mut part = token.to_bytes();
+    part[..2].copy_from_slice(&parent_index.to_be_bytes());
+    part
 }
 
 /// Rejects a token that was created with an unknown key. Such a token matches no records, so the

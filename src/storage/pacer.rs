@@ -30,9 +30,14 @@ impl Pacer {
     /// Counts an iteration and returns whether the time slice has ended. The first iterations of a
     /// slice are never due, so a loop always makes progress.
     #[inline]
-    pub fn is_due(&mut self) -> bool {
+    fn is_due(&mut self) -> bool {
         self.iterations = (self.iterations + 1) % STRIDE;
-        self.iterations == 0 && self.started_at.elapsed() >= TIME_SLICE
+        self.iterations == 0 && self.has_ended()
+    }
+
+    /// Returns whether the time slice has ended, for a loop whose iterations are long.
+    pub fn has_ended(&self) -> bool {
+        self.started_at.elapsed() >= TIME_SLICE
     }
 
     /// Counts an iteration, and yields to the runtime if the time slice has ended.

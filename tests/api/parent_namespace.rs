@@ -1,9 +1,9 @@
 //! Parent and child namespaces: an opt-out in the parent applies to every child.
 
 use refrain::proto::v1::{
-    CheckRequest, ConfigureNamespaceRequest, Decision, GetTokensRequest, Identifier,
-    LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, SetOptOutRequest,
-    identifier::Form,
+    BatchCheckRequest, CheckRequest, ConfigureNamespaceRequest, Decision, GetTokensRequest,
+    Identifier, LinkIdentifiersRequest, ListEventsRequest, NamespaceSettings, SetOptOutRequest,
+    batch_check_item::Result as Item, identifier::Form,
 };
 use test_support::builders::{
     check_request, email, new_purpose, opt_out, purpose_request, request_id, value,
@@ -214,4 +214,49 @@ async fn cli_warns_about_type_that_only_the_child_links() {
             );
         }
     }
+}
+
+/// The runs cross the groups of identifiers that are tokenized together.
+#[tokio::test]
+async fn batch_checks_each_item_in_its_own_namespace() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    let people = ["default", "company", "brand", "none"];
+    let address = |person| format!("{person}@example.com");
+    for namespace in &people[..3] {
+        let request = SetOptOutRequest {
+            namespace: (*namespace).to_owned(),
+            ..opt_out(&address(namespace), "sale")
+        };
+        node.preferences().set_opt_out(request).await.unwrap();
+    }
+    let (mut items, mut expected) = (Vec::new(), Vec::new());
+    for (namespace, purpose, count) in [
+        ("default", "sale", 5),
+        ("company", "sale", 131),
+        ("company", "!", 3),
+        ("company", "sale", 6),
+        ("brand", "!", 1),
+        ("brand", "sale", 300),
+        ("default", "sale", 4),
+    ] {
+        for person in people.iter().cycle().take(count) {
+            items.push(CheckRequest {
+                namespace: namespace.to_owned(),
+                ..check_request(&address(person), purpose)
+            });
+            let is_denied = *person == namespace || (*person, namespace) == ("company", "brand");
+            expected.push((purpose == "sale").then_some(is_denied));
+        }
+    }
+    let batch = node
+        .decisions()
+        .batch_check(BatchCheckRequest { items })
+        .await;
+    let results = batch.unwrap().into_inner().results.into_iter();
+    let denials = results.map(|item| match item.result.unwrap() {
+        Item::Ok(response) => Some(response.decision() == Decision::Deny),
+        Item::Error(_) => None,
+    });
+    assert_eq!(denials.collect::<Vec<_>>(), expected, "wrong decisions");
 }

@@ -166,7 +166,9 @@ async fn decide(
     let results = async move {
         let decided = owned_api.decide_requests(&owned_call, requests, deadline);
         let (decided, mut results) = (decided.await?, Vec::with_capacity(count));
-        let emit = |result: Result<&CheckResponse, _>| results.push(result.cloned());
+        let emit = |result: Result<&CheckResponse, _>| {
+            results.push(result.cloned().map_err(ItemError::from));
+        };
         owned_api.emit_results(decided, deadline, emit).await;
         Ok(results)
     };

@@ -1,7 +1,5 @@
 //! `StampService`: issues and verifies stamps (signed decisions), and lists their public keys.
 
-use std::sync::Arc;
-
 use refrain_auth::Permission;
 use refrain_authority::{Signer, StampKeys};
 use refrain_domain::{
@@ -49,8 +47,8 @@ impl Api {
         (call.caller).authorize_namespace(&[Permission::Check], &namespace)?;
         let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
-        let tokens = tokens(&claimed)?;
-        let params = Arc::new(CheckParams {
+        let tokens = &tokens(&claimed)?;
+        let params = &CheckParams {
             namespace,
             purpose,
             speaks_for_service: call.caller.can_act_as(&service),
@@ -61,7 +59,7 @@ impl Api {
             min_revision: claimed.revision,
             want_stamp: false,
             region: convert::region(&request.region)?,
-        });
+        };
         let check = Check { params, tokens };
         // The stamp's claims have not been verified yet. Do not return the result of the check, or
         // any error from it, until the signature has been verified.
@@ -87,7 +85,7 @@ impl Api {
         if !covers_identifiers(&claims.tokens, &expected) {
             return Err(Input::StampSubjectDiffers.into());
         }
-        let current = self.check_result(&check, verdict.map_err(Failure::from), None)?;
+        let current = self.check_result(check, verdict, None)?;
         Ok(VerifyStampResponse {
             decision: current.decision,
             reason: current.reason,
@@ -110,7 +108,7 @@ impl Api {
     pub fn stamp(
         &self,
         signer: &Signer,
-        check: &Check,
+        check: Check<'_>,
         verdict: &Verdict,
         decision_id: &str,
     ) -> String {
@@ -142,7 +140,7 @@ impl Api {
             expires_at: issued_at
                 .saturating_add(self.parts().stamp_ttl.as_secs())
                 .min(verdict.holds_until.map_or(u64::MAX, seconds)),
-            decision_id: with_roles(decision_id, &check.tokens),
+            decision_id: with_roles(decision_id, check.tokens),
         };
         // Signing should never fail, because no decision exceeds the size limit of a stamp. If
         // signing does fail, return an empty stamp, which consumers treat as a denial.

@@ -82,13 +82,11 @@ impl Api {
         self.record_usage(&service, request.schema_version, &plan);
         let (plan, mut pacer) = (plan?, Pacer::start());
         let mut results = Vec::with_capacity(identifiers.len());
-        for identifier in identifiers.chunks(1) {
-            results.push(decide(
-                &plan,
-                &converter.tokens(identifier),
-                request.explain,
-            ));
-            pacer.pace().await;
+        for group in identifiers.chunks(limits::IDENTIFIERS_PER_GROUP) {
+            for tokens in converter.tokens_of_each(group) {
+                results.push(decide(&plan, &tokens, request.explain));
+                pacer.pace().await;
+            }
         }
         Ok(v1::CheckAudienceResponse {
             results,

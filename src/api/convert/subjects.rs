@@ -95,14 +95,31 @@ impl Converter<'_> {
     /// Converts 1 to 16 identifiers to distinct subject tokens. Each identifier's primary token is
     /// followed by the other tokens under which its records may be stored.
     pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        let tokenizer = Tokenizer {
+        self.own_parts(self.tokenizer().tokens(identifiers)?)
+    }
+
+    /// Returns the result of [`Self::tokens`] for each identifier on its own.
+    pub fn tokens_of_each(
+        &self,
+        identifiers: &[Identifier],
+    ) -> Vec<Result<Vec<SubjectToken>, Rejection>> {
+        let mut tokens = Vec::with_capacity(identifiers.len());
+        let ranges = (self.tokenizer()).tokens_of_each(identifiers.chunks(1), &mut tokens);
+        let ranges = ranges.into_iter();
+        (ranges.map(|range| self.own_parts(tokens[range?].to_vec()))).collect()
+    }
+
+    fn tokenizer(&self) -> Tokenizer<'_> {
+        Tokenizer {
             key: self.key,
             namespace: &self.settings.namespace,
             parent: self.settings.parent.as_ref(),
             country: self.settings.country,
-        };
-        let tokens = tokenizer.tokens(identifiers)?;
-        // A child's extended token also identifies the person here, but only by its second part.
+        }
+    }
+
+    /// Replaces a child's extended tokens with their second part, which identifies the person here.
+    fn own_parts(&self, tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
         let own_part = |subject: &SubjectToken| subject.in_parent(self.settings.index?);
         if !tokens.iter().any(|subject| own_part(subject).is_some()) {
             return Ok(tokens);

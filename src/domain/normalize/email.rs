@@ -58,7 +58,16 @@ fn normalize_full(trimmed: &str) -> Result<String, Rejection> {
 /// Returns whether the address only needs lowercasing. Most addresses take this fast path, which is
 /// about ten times faster than full normalization.
 pub fn is_plain(trimmed: &str) -> bool {
-    let is_domain_byte = |byte: u8| IS_DOMAIN_BYTE[usize::from(byte)];
+    is_plain_with(trimmed, &const { domain_bytes(true) })
+}
+
+/// Returns whether the address is plain and already lowercase.
+pub fn is_canonical(trimmed: &str) -> bool {
+    is_plain_with(trimmed, &const { domain_bytes(false) })
+}
+
+fn is_plain_with(trimmed: &str, domain_bytes: &[bool; 256]) -> bool {
+    let is_domain_byte = |byte: u8| domain_bytes[usize::from(byte)];
     let is_user_byte = |byte: u8| is_domain_byte(byte) || matches!(byte, b'+' | b'_');
     let user_bytes = trimmed
         .bytes()
@@ -74,15 +83,16 @@ pub fn is_plain(trimmed: &str) -> bool {
         && !domain.windows(4).any(is_punycode)
 }
 
-/// The bytes of a plain domain. A table avoids the unpredictable branches of range checks.
-static IS_DOMAIN_BYTE: [bool; 256] = {
+/// Returns the bytes of a plain domain. A table avoids the unpredictable branches of range checks.
+const fn domain_bytes(allows_uppercase: bool) -> [bool; 256] {
     let (mut table, mut byte) = ([false; 256], 0_u8);
     while byte.is_ascii() {
-        table[byte as usize] = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
+        table[byte as usize] = matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-')
+            || (allows_uppercase && byte.is_ascii_uppercase());
         byte += 1;
     }
     table
-};
+}
 
 /// Converts an address to lowercase and to half-width characters, then repeatedly strips
 /// surrounding quotes, labels and list markers.

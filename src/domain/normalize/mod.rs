@@ -40,7 +40,7 @@ pub fn is_plain_address(raw: &str) -> bool {
 
 /// Returns whether `raw` is a valid email address that normalization would leave unchanged.
 pub fn is_canonical_address(raw: &str) -> bool {
-    !raw.bytes().any(|byte| byte.is_ascii_uppercase()) && is_plain_address(raw)
+    raw.len() <= limits::MAX_IDENTIFIER_BYTES && email::is_canonical(raw)
 }
 
 /// Returns the canonical form of a raw identifier. Normalization is idempotent.

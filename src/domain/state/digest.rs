@@ -3,7 +3,7 @@
 
 use prost::Message as _;
 use refrain_proto::v1::leaf;
-use sha2::{Digest as _, Sha256};
+use refrain_sha256::Sha256;
 
 use crate::{
     change::ChangeKind,
@@ -99,8 +99,11 @@ impl PartHasher {
 /// supplied by the node rather than the caller, such as the purposes of a signal and the maximum
 /// duration of an override.
 pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
-    let parts =
-        |kind: u8| PartHasher(Sha256::new_with_prefix([kind])).part(command.principal.as_str());
+    let parts = |kind: u8| {
+        let mut hash = Sha256::default();
+        hash.update([kind]);
+        PartHasher(hash).part(command.principal.as_str())
+    };
     let (id, parts) = match &command.body {
         Body::SetPreference(set) => (set.request_id, preference(set, parts)),
         Body::PutPurpose(put) => (put.request_id, parts(2).definition(&put.purpose)),
@@ -166,7 +169,7 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         }
         _ => return None,
     };
-    Some((id, first_half(&parts.0.finalize().into())))
+    Some((id, first_half(&parts.0.finish())))
 }
 
 /// Hashes a preference change. The evidence is represented by its digest, because the ciphertext

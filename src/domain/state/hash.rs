@@ -6,7 +6,7 @@
 //! demand.
 
 use prost::Message;
-use sha2::{Digest as _, Sha256};
+use refrain_sha256::Sha256;
 
 use super::State;
 use crate::encoding::{Stored, encode};
@@ -40,11 +40,12 @@ pub enum RowTag {
 impl RowTag {
     /// Returns the hash of the row formed by concatenating `parts`.
     pub fn hash(self, parts: &[&[u8]]) -> [u8; 32] {
-        let mut hash = Sha256::new_with_prefix([self as u8]);
+        let mut hash = Sha256::default();
+        hash.update([self as u8]);
         for part in parts {
             hash.update(part);
         }
-        hash.finalize().into()
+        hash.finish()
     }
 }
 
@@ -115,7 +116,8 @@ impl State {
         self.hash_anomaly_settings(&mut sum);
         self.hash_members(&mut sum);
 
-        let mut hash = Sha256::new_with_prefix([STATE_TAG]);
+        let mut hash = Sha256::default();
+        hash.update([STATE_TAG]);
         for limb in sum.0 {
             hash.update(limb.to_le_bytes());
         }
@@ -126,7 +128,7 @@ impl State {
             hash.update(cluster.key_fingerprint.0);
             hash.update(cluster.feature_level.to_be_bytes());
         }
-        hash.finalize().into()
+        hash.finish()
     }
 }
 

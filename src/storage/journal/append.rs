@@ -13,6 +13,9 @@ use super::{
 };
 use crate::files::Files;
 
+/// The number of leaves that are hashed in parallel.
+const HASHED_TOGETHER: usize = 8;
+
 impl Journal {
     /// Appends an event and returns its revision. `leaf` is the encoded event. `evidence` is the
     /// event's encrypted evidence, if any; the leaf contains only its hash.
@@ -29,7 +32,6 @@ impl Journal {
                 leaf.len()
             )));
         }
-        let hash = entry_hash(leaf);
         let event = Entry {
             leaf: Bytes::copy_from_slice(leaf),
             evidence: evidence.map(Bytes::copy_from_slice),
@@ -41,13 +43,16 @@ impl Journal {
             view.check_running()?;
             if view.partial.len() + 1 < as_index(WIDTH) {
                 view.partial.push(event);
-                view.tail.push(hash);
+                if view.unhashed().len() >= HASHED_TOGETHER {
+                    let hashes = Entry::hashes(view.unhashed());
+                    view.hashed.extend(hashes);
+                }
                 return Ok(view.size());
             }
         }
         let bundle = {
             let view = self.view();
-            let hashes = [&view.tail[..], &[hash]].concat();
+            let hashes = [&view.tail()[..], &[entry_hash(leaf)]].concat();
             let events = view.partial.iter().chain([&event]);
             Bundle::from_events(view.tree.bundles(), events, hashes)
         };
@@ -85,7 +90,7 @@ impl Journal {
         let size = {
             let mut view = self.view_mut();
             view.partial.clear();
-            view.tail.clear();
+            view.hashed.clear();
             view.tree.push(root);
             let digest = bundle.evidence_digest();
             view.evidence.extend(digest.map(|digest| (number, digest)));

@@ -137,12 +137,7 @@ pub(super) fn leaves(entries: &[u8]) -> Option<Vec<&[u8]>> {
 
 /// Returns the hash of each leaf in an encoded full bundle.
 pub(super) fn leaf_hashes(entries: &[u8]) -> Option<Vec<Hash>> {
-    Some(
-        leaves(entries)?
-            .into_iter()
-            .map(tiles::entry_hash)
-            .collect(),
-    )
+    Some(tiles::entry_hashes(leaves(entries)?.into_iter()))
 }
 
 /// Encodes the evidence of a bundle's events in an envelope. Each item consists of the event's

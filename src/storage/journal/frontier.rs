@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes};
 use refrain_base::Revision;
 use refrain_proof::{
     merkle::{Hash, empty_root},
-    tiles::entry_hash,
+    tiles::entry_hashes,
 };
 
 use super::{
@@ -32,6 +32,12 @@ const REMOVALS_ENVELOPE: Envelope = Envelope {
 pub struct Entry {
     pub leaf: Bytes,
     pub evidence: Option<Bytes>,
+}
+
+impl Entry {
+    pub(super) fn hashes(entries: &[Self]) -> Vec<Hash> {
+        entry_hashes(entries.iter().map(|entry| &entry.leaf[..]))
+    }
 }
 
 /// A summary of the journal at a given revision. The events in full bundles are omitted.
@@ -74,8 +80,7 @@ impl JournalFrontier {
 
     /// Returns the leaf hashes of the partial bundle.
     pub(super) fn tail(&self) -> Vec<Hash> {
-        let leaves = self.partial.iter().map(|entry| &entry.leaf);
-        leaves.map(|leaf| entry_hash(leaf)).collect()
+        Entry::hashes(&self.partial)
     }
 
     /// Encodes the frontier deterministically. The caller must split the result into chunks to

@@ -78,8 +78,9 @@ struct View {
     tree: Tree,
     /// The events of the trailing partial bundle (fewer than 256).
     partial: Vec<Entry>,
-    /// The leaf hashes of the events in `partial`.
-    tail: Vec<Hash>,
+    /// The leaf hashes of the first events in `partial`. The others are hashed once they fill a
+    /// group, or on demand.
+    hashed: Vec<Hash>,
     /// Evidence digests by bundle number. Bundles without evidence have no entry.
     evidence: BTreeMap<u64, Hash>,
     /// The full bundles whose files have been written.
@@ -101,7 +102,16 @@ impl View {
     }
 
     fn root(&self) -> Hash {
-        self.tree.root(self.tree.bundles(), &self.tail)
+        self.tree.root(self.tree.bundles(), &self.tail())
+    }
+
+    /// Returns the leaf hashes of the events in `partial`.
+    fn tail(&self) -> Vec<Hash> {
+        [&self.hashed[..], &Entry::hashes(self.unhashed())].concat()
+    }
+
+    fn unhashed(&self) -> &[Entry] {
+        &self.partial[self.hashed.len()..]
     }
 
     fn frontier(&self) -> JournalFrontier {

@@ -53,7 +53,7 @@ impl Journal {
             replacing: Mutex::default(),
             syncing: Mutex::new(recorded.clone()),
             view: RwLock::new(View {
-                tail: frontier.tail(),
+                hashed: frontier.tail(),
                 partial: frontier.partial.clone(),
                 tree,
                 evidence: frontier.evidence.clone(),
@@ -91,7 +91,7 @@ impl Journal {
             view.tree = Tree::new(&frontier.bundle_roots);
             view.evidence.clone_from(&frontier.evidence);
             view.partial.clone_from(&frontier.partial);
-            view.tail = frontier.tail();
+            view.hashed = frontier.tail();
             view.removals = frontier.removals.clone();
             view.durable = (frontier.size(), frontier.removals.clone());
         }
@@ -249,7 +249,7 @@ fn check_prefix(view: &View, frontier: &JournalFrontier) -> Result<(), JournalEr
     let same_bundle = view.tree.bundles() == frontier.bundle_roots.len() as u64;
     let mut pairs = view.partial.iter().zip(&frontier.partial);
     let has_same_evidence = pairs.all(|(own, theirs)| own.evidence == theirs.evidence);
-    if same_bundle && !(frontier.tail().starts_with(&view.tail) && has_same_evidence) {
+    if same_bundle && !(frontier.tail().starts_with(&view.tail()) && has_same_evidence) {
         let reason = "the most recent local events do not match the leader's snapshot";
         return Err(JournalError::diverged("journal", reason));
     }

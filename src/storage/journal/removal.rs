@@ -26,7 +26,8 @@ impl Journal {
             view.removals.insert(bundle, index);
             // Snapshots contain the partial bundle.
             if bundle == view.tree.bundles() {
-                view.partial[index].leaf = tiles::marker(&view.tail[index]).into();
+                let leaf = &mut view.partial[index].leaf;
+                *leaf = tiles::marker(&tiles::entry_hash(leaf)).into();
             }
         }
     }

@@ -67,13 +67,12 @@ impl Journal {
         let bundle = part.first / WIDTH;
         let expected = {
             let view = self.view();
-            let in_memory = match part.level {
-                0 if bundle == view.tree.bundles() => Some(view.tail.get(part.within())),
-                0 => None,
-                level => Some(view.tree.hashes(level, part.first, part.count)),
-            };
-            if let Some(hashes) = in_memory {
+            if part.level > 0 {
+                let hashes = view.tree.hashes(part.level, part.first, part.count);
                 return Ok(hashes.map(<[Hash]>::to_vec));
+            }
+            if bundle == view.tree.bundles() {
+                return Ok(view.tail().get(part.within()).map(<[Hash]>::to_vec));
             }
             view.on_disk(bundle)?
         };

@@ -3,16 +3,20 @@
 //! Consecutive checks usually differ only in their identifiers. Such a run shares one
 //! [`CheckParams`], and is parsed, authorized, planned and counted once.
 
-use std::{cell::OnceCell, mem, sync::Arc};
+use std::{mem, ops::Range};
 
 use prost::Message as _;
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::{CheckPlan, Millis, Rejection, Revision, State, Tokenizer, Verdict};
+use refrain_domain::{
+    CheckPlan, Millis, Rejection, Revision, State, SubjectToken, Tokenizer, Verdict,
+};
 use refrain_proto::v1::CheckRequest;
-use refrain_storage::Pacer;
 use tokio::time::Instant;
 
-use super::{Check, CheckParams, request::BatchRef};
+use super::{
+    Check, CheckParams,
+    request::{BatchRef, CheckFields},
+};
 use crate::{Api, Call, convert::RawIdentifiers, limits, status::Failure};
 
 /// Check requests whose raw identifiers are overwritten when they are dropped.
@@ -47,10 +51,57 @@ impl Drop for RawChecks {
 
 /// The checks of a batch and their verdicts, in request order. An error fails only its own check.
 pub struct Decided {
-    pub checks: Vec<Result<Check, Failure>>,
-    /// Repeats the error of a check that could not be parsed.
-    pub verdicts: Vec<Result<Verdict, Failure>>,
-    pub revision: Revision,
+    runs: Vec<CheckParams>,
+    tokens: Vec<SubjectToken>,
+    items: Vec<Result<Item, Failure>>,
+    pub(super) revision: Revision,
+}
+
+/// A check that was parsed and authorized.
+struct Item {
+    /// An index into [`Decided::runs`].
+    run: usize,
+    tokens: Range<usize>,
+    verdict: Result<Verdict, Rejection>,
+}
+
+impl Decided {
+    pub(super) fn iter(
+        &self,
+    ) -> impl ExactSizeIterator<Item = Result<(Check<'_>, &Result<Verdict, Rejection>), &Failure>> + Send
+    {
+        self.items.iter().map(|item| {
+            let item = item.as_ref()?;
+            let (params, tokens) = (&self.runs[item.run], &self.tokens[item.tokens.clone()]);
+            Ok((Check { params, tokens }, &item.verdict))
+        })
+    }
+
+    /// Evaluates a run, given the position of each check's tokens.
+    fn add_run(
+        &mut self,
+        (state, at): (&State, Millis),
+        params: CheckParams,
+        subjects: impl Iterator<Item = Result<Range<usize>, Rejection>>,
+    ) {
+        // The plan is made from the first check that succeeds.
+        let mut plan: Option<CheckPlan<'_>> = None;
+        self.items.extend(subjects.map(|range| {
+            let range = range?;
+            let (params, tokens) = (&params, &self.tokens[range.clone()]);
+            let verdict = match &plan {
+                Some(plan) => plan.decide(tokens),
+                None => (state.plan_check(&Check { params, tokens }.query(at)))
+                    .and_then(|new| plan.insert(new).decide(tokens)),
+            };
+            Ok(Item {
+                run: self.runs.len(),
+                tokens: range,
+                verdict,
+            })
+        }));
+        self.runs.push(params);
+    }
 }
 
 impl Api {
@@ -73,68 +124,67 @@ impl Api {
     ) -> Result<Decided, Failure> {
         let len = batch.len();
         let mut decided = Decided {
-            checks: Vec::with_capacity(len),
-            verdicts: Vec::with_capacity(len),
+            runs: Vec::new(),
+            tokens: Vec::with_capacity(len),
+            items: Vec::with_capacity(len),
             revision: 0,
         };
         let mut needs_clone = len > limits::CHECKS_PER_LOCK;
         let need = Requirement::anywhere(Permission::Check);
         let read = self.read_in_steps(call, deadline, need, |state, at, pacer| {
-            if !mem::take(&mut needs_clone) {
-                self.decide_until_due(call, (state, at), batch, pacer, &mut decided);
+            let mut is_due = mem::take(&mut needs_clone);
+            while decided.items.len() < len {
+                if is_due {
+                    return Ok(None);
+                }
+                self.decide_group(call, (state, at), batch, &mut decided);
+                is_due = pacer.has_ended();
             }
-            Ok((decided.checks.len() == len).then(|| state.revision()))
+            Ok(Some(state.revision()))
         });
         decided.revision = read.await?;
         Ok(decided)
     }
 
-    /// Adds the next checks to `decided`, until the batch or the time slice ends.
-    fn decide_until_due(
+    /// Adds the next group of checks to `decided`.
+    fn decide_group(
         &self,
         call: &Call,
         (state, at): (&State, Millis),
         batch: &BatchRef<'_>,
-        pacer: &mut Pacer,
         decided: &mut Decided,
     ) {
-        for run in batch.runs(decided.checks.len()) {
-            let params = CheckParams::parse(call, &run[0].0).map_err(Failure::from);
-            let params = params.and_then(|params| {
-                (call.caller).authorize(&params.need().into(), Some(state.registry()))?;
-                Ok(Arc::new(params))
-            });
-            let namespace = params.as_ref().ok().map(|params| &params.namespace);
-            let parent = namespace.and_then(|namespace| state.parent(namespace));
-            let country = namespace.and_then(|namespace| state.phone_country(namespace));
-            // The plan is made from the first check that succeeds.
-            let first = OnceCell::new();
-            let mut plan: Option<CheckPlan<'_>> = None;
-            for item in run {
-                if pacer.is_due() {
-                    return;
+        let authorize = |fields: &CheckFields<'_>| -> Result<_, Failure> {
+            let params = CheckParams::parse(call, fields)?;
+            (call.caller).authorize(&params.need().into(), Some(state.registry()))?;
+            Ok(params)
+        };
+        let mut rest = batch.group(decided.items.len());
+        // The rest of the group is tokenized at its first authorized run.
+        let mut subjects = None;
+        for run in rest.chunk_by(|one, next| one.0 == next.0) {
+            match authorize(&run[0].0) {
+                Ok(params) => {
+                    let subjects = subjects.get_or_insert_with(|| {
+                        let parent = state.parent(&params.namespace);
+                        let tokenizer = Tokenizer {
+                            key: &self.parts().token_key,
+                            namespace: &params.namespace,
+                            parent: parent.as_ref(),
+                            country: state.phone_country(&params.namespace),
+                        };
+                        let identifiers = rest.iter().map(|item| batch.identifiers(item));
+                        (tokenizer.tokens_of_each(identifiers, &mut decided.tokens)).into_iter()
+                    });
+                    decided.add_run((state, at), params, subjects.take(run.len()));
                 }
-                let check = params.clone().and_then(|params| {
-                    let tokenizer = Tokenizer {
-                        key: &self.parts().token_key,
-                        namespace: &params.namespace,
-                        parent: parent.as_ref(),
-                        country,
-                    };
-                    let tokens = tokenizer.tokens(batch.identifiers(item))?;
-                    Ok(Check { params, tokens })
-                });
-                let verdict = check.as_ref().map_err(Failure::clone).and_then(|check| {
-                    if let Some(plan) = &plan {
-                        return Ok(plan.decide(&check.tokens)?);
-                    }
-                    let verdict = check.decide(state, at)?;
-                    plan = Some(state.plan_check(&first.get_or_init(|| check.clone()).query(at))?);
-                    Ok(verdict)
-                });
-                decided.checks.push(check);
-                decided.verdicts.push(verdict);
+                Err(failure) => {
+                    // Skip this run's tokens, or the next run would be evaluated with them.
+                    subjects.iter_mut().flatten().take(run.len()).for_each(drop);
+                    (decided.items).extend(run.iter().map(|_| Err(failure.clone())));
+                }
             }
+            rest = &rest[run.len()..];
         }
     }
 }

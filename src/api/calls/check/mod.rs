@@ -4,8 +4,6 @@ mod batch;
 mod request;
 mod respond;
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
@@ -56,10 +54,10 @@ pub struct CheckParams {
 }
 
 /// A parsed check request, with identifiers converted to subject tokens.
-#[derive(Clone)]
-pub struct Check {
-    pub params: Arc<CheckParams>,
-    pub tokens: Vec<SubjectToken>,
+#[derive(Clone, Copy)]
+pub struct Check<'a> {
+    pub params: &'a CheckParams,
+    pub tokens: &'a [SubjectToken],
 }
 
 static NO_SERVICE: ServiceName = ServiceName::none();
@@ -85,17 +83,17 @@ impl CheckParams {
     }
 }
 
-impl Check {
+impl<'a> Check<'a> {
     /// Evaluates this check with [`State::decide`].
-    pub fn decide(&self, state: &State, at: Millis) -> Result<Verdict, Rejection> {
+    pub fn decide(self, state: &State, at: Millis) -> Result<Verdict, Rejection> {
         state.decide(&self.query(at))
     }
 
-    fn query(&self, at: Millis) -> DecisionQuery<'_> {
-        let params = &*self.params;
+    fn query(self, at: Millis) -> DecisionQuery<'a> {
+        let params = self.params;
         DecisionQuery {
             namespace: &params.namespace,
-            tokens: &self.tokens,
+            tokens: self.tokens,
             purpose: &params.purpose,
             service: if params.speaks_for_service {
                 &params.service
@@ -108,34 +106,35 @@ impl Check {
             region: params.region,
         }
     }
-
-    fn is_in_run_of(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.params, &other.params)
-    }
 }
 
 impl Api {
     pub async fn check(&self, call: Call, request: CheckRequest) -> Result<CheckResponse, Failure> {
         let params = CheckParams::parse(&call, &(&request).into());
         let identifiers = RawIdentifiers(request.identifiers);
-        let params = Arc::new(params?);
+        let params = &params?;
         let deadline = call.deadline.step();
         let read = self.read_with_deadline(&call, deadline, params.need(), |state, at| {
+            let tokens = self.tokens_at(state, &params.namespace, &identifiers)?;
             let check = Check {
-                params: Arc::clone(&params),
-                tokens: self.tokens_at(state, &params.namespace, &identifiers)?,
+                params,
+                tokens: &tokens,
             };
             let reached = check_not_ahead(state, params.schema_version, params.min_revision);
             let verdict = reached.and_then(|()| check.decide(state, at));
-            Ok((check, verdict.map_err(Failure::from)))
+            Ok((tokens, verdict))
         });
-        let (check, verdict) = read.await?;
-        let signer = if check.params.want_stamp && verdict.is_ok() {
+        let (tokens, verdict) = read.await?;
+        let check = Check {
+            params,
+            tokens: &tokens,
+        };
+        let signer = if params.want_stamp && verdict.is_ok() {
             self.authority().signer(deadline).await
         } else {
             None
         };
-        let response = self.check_result(&check, verdict, signer.as_ref())?;
+        let response = self.check_result(check, verdict, signer.as_ref())?;
         let span = traces::current();
         traces::record(&span, "refrain.decision_id", &response.decision_id);
         Ok(response)
@@ -151,10 +150,10 @@ impl Api {
         let mut results = Vec::with_capacity(admit_batch(&call, requests.0.len())?);
         let deadline = call.deadline.step();
         let decided = self.decide_requests(&call, requests, deadline).await?;
-        let emit = |result: Result<&CheckResponse, ItemError>| {
+        let emit = |result: Result<&CheckResponse, Failure>| {
             let result = Some(match result {
                 Ok(response) => batch_check_item::Result::Ok(response.clone()),
-                Err(error) => batch_check_item::Result::Error(error),
+                Err(error) => batch_check_item::Result::Error(error.into()),
             });
             results.push(BatchCheckItem { result });
         };
@@ -178,8 +177,8 @@ impl Api {
         let decided = self.decide_batch(&call, &batch, deadline).await?;
         drop(batch);
         drop(request);
-        let emit = |result: Result<&CheckResponse, ItemError>| {
-            respond::write_item(&mut Writer(&mut encoded), result);
+        let emit = |result: Result<&CheckResponse, Failure>| {
+            respond::write_item(&mut Writer(&mut encoded), result.map_err(ItemError::from));
         };
         let revision = decided.revision;
         self.emit_results(decided, deadline, emit).await;

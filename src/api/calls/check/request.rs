@@ -1,8 +1,11 @@
 //! Check requests that borrow their fields from a decoded or an encoded message.
 
-use std::ops::Range;
+use std::{ops::Range, ptr};
 
-use refrain_domain::{FormRef, IdentifierRef, Revision, wire::read_fields};
+use refrain_domain::{
+    FormRef, IdentifierRef, Revision,
+    wire::{Value, read_fields},
+};
 use refrain_proto::v1::CheckRequest;
 
 use crate::limits;
@@ -22,11 +25,14 @@ pub struct CheckFields<'a> {
     pub region: &'a str,
 }
 
+/// Compares two fields, most of which are empty. On AVX-512, `memcmp` takes a slow path for the
+/// dangling pointer of an empty string.
+fn same(one: &str, other: &str) -> bool {
+    ptr::eq(one, other) || (one.is_empty() && other.is_empty()) || one == other
+}
+
 impl PartialEq for CheckFields<'_> {
     fn eq(&self, other: &Self) -> bool {
-        // Most fields are empty. On AVX-512, `memcmp` takes a slow path for the dangling pointer of
-        // an empty string.
-        let same = |one: &str, other: &str| (one.is_empty() && other.is_empty()) || one == other;
         let Self {
             namespace,
             purpose,
@@ -121,16 +127,17 @@ impl<'a> BatchRef<'a> {
 
     fn push(&mut self, item: &'a [u8]) -> Option<()> {
         let (mut fields, first) = (CheckFields::default(), self.identifiers.len());
+        let previous = self.items.last().map_or(fields, |item| item.0);
         read_fields(item, |number, value| {
             match number {
-                1 => fields.namespace = value.text()?,
+                1 => fields.namespace = text(value, previous.namespace)?,
                 2 if self.identifiers.len() - first < limits::MAX_IDENTIFIERS => {
                     self.identifiers.push(identifier(value.bytes()?)?);
                 }
-                3 => fields.purpose = value.text()?,
+                3 => fields.purpose = text(value, previous.purpose)?,
                 4 => fields.schema_version = value.number()?,
                 5 => fields.min_revision = value.number()?,
-                6 => fields.service = value.text()?,
+                6 => fields.service = text(value, previous.service)?,
                 7 => fields.want_stamp = value.number::<u64>()? != 0,
                 8 => fields.region = value.text()?,
                 _ => return None,
@@ -149,9 +156,26 @@ impl<'a> BatchRef<'a> {
         &self.identifiers[item.1.clone()]
     }
 
-    /// Groups the items from `start` into runs that differ only in their identifiers.
-    pub fn runs(&self, start: usize) -> impl Iterator<Item = &[Item<'a>]> {
-        self.items[start..].chunk_by(|one, next| one.0 == next.0)
+    /// Returns the next items from `start` that are tokenized together. They have the same
+    /// namespace. The group is empty only at the end of the batch.
+    pub fn group(&self, start: usize) -> &[Item<'a>] {
+        let items = &self.items[start..];
+        let is_in_group = |(fields, identifiers): &&Item<'a>| {
+            same(fields.namespace, items[0].0.namespace)
+                && identifiers.start - items[0].1.start < limits::IDENTIFIERS_PER_GROUP
+        };
+        let candidates = items.iter().take(limits::IDENTIFIERS_PER_GROUP);
+        &items[..candidates.take_while(is_in_group).count()]
+    }
+}
+
+/// Reads a string. Comparing it with its likely value is cheaper than validating it.
+#[inline]
+fn text<'a>(value: Value<'a>, likely: &'a str) -> Option<&'a str> {
+    if value.bytes()? == likely.as_bytes() {
+        Some(likely)
+    } else {
+        value.text()
     }
 }
 
@@ -159,7 +183,7 @@ fn identifier(message: &[u8]) -> Option<IdentifierRef<'_>> {
     let mut identifier = IdentifierRef::default();
     read_fields(message, |number, value| {
         match number {
-            1 => identifier.r#type = value.text()?,
+            1 => identifier.r#type = text(value, "email")?,
             2 => identifier.form = Some(FormRef::Value(value.text()?)),
             3 => identifier.form = Some(FormRef::Sha256(value.bytes()?)),
             4 => identifier.form = Some(FormRef::Token(value.text()?)),

@@ -1,30 +1,32 @@
 //! Converts verdicts to responses, and counts them in the metrics and usage statistics.
 
+use std::{convert::Infallible, ptr};
+
 use prost::Message as _;
 use refrain_authority::Signer;
 use refrain_domain::{
-    Decision, Reason, Verdict,
-    decision_id::{DecisionIssuer, DecisionResult, DecisionScope},
+    Decision, Reason, Rejection, Verdict,
+    decision_id::{DecisionIssuer, DecisionResult, DecisionScope, PendingIds},
     wire::Writer,
 };
 use refrain_proto::v1::{CheckResponse, ItemError};
 use tokio::time::Instant;
 
-use super::{Check, Decided};
+use super::{Check, CheckParams, Decided};
 use crate::{Api, convert::responses, status::Failure};
 
 /// Number of stamps to sign before yielding to other tasks.
 const STAMPS_PER_YIELD: usize = 32;
 
-/// Builds responses in one reused message. Publishes its counts after each run of checks, and when
-/// it is dropped.
-struct Responder<'a> {
+/// Number of decision IDs that are computed together.
+const IDS_PER_GROUP: usize = 128;
+
+/// Counts verdicts. Publishes the counts after each run of checks, and when it is dropped.
+struct Tally<'a> {
     api: &'a Api,
-    /// A check from the current run.
-    run: Option<&'a Check>,
+    run: Option<&'a CheckParams>,
     /// The distinct outcomes in the current run.
     outcomes: Vec<Outcome>,
-    response: CheckResponse,
 }
 
 struct Outcome {
@@ -34,38 +36,160 @@ struct Outcome {
     count: u64,
 }
 
-impl<'a> Responder<'a> {
+impl<'a> Tally<'a> {
     fn new(api: &'a Api) -> Self {
         Self {
             api,
             run: None,
             outcomes: Vec::new(),
-            response: CheckResponse::default(),
         }
     }
 
-    fn respond(
-        &mut self,
-        check: &'a Check,
-        verdict: Result<Verdict, Failure>,
-        signer: Option<&Signer>,
-    ) -> Result<&mut CheckResponse, Failure> {
-        let (api, params) = (self.api, &*check.params);
-        if verdict.is_err() {
-            api.record_usage(&params.service, params.schema_version, &verdict);
+    /// Counts a verdict and returns the issuer of its decision ID.
+    fn count(&mut self, check: Check<'a>, verdict: &Verdict) -> &DecisionIssuer {
+        if !self.run.is_some_and(|run| ptr::eq(run, check.params)) {
+            self.publish();
+            self.run = Some(check.params);
         }
-        let verdict = verdict?;
         if let Some(id) = verdict.override_id {
-            api.authority().usage().count_override(id, &params.service);
+            (self.api.authority().usage()).count_override(id, &check.params.service);
         }
-        let outcome = self.count(check, &verdict);
-        let response = &mut self.response;
-        let issuer = &self.outcomes[outcome].issuer;
-        issuer.write(&check.tokens, &mut response.decision_id);
-        verdict.fill_response(response);
-        response.stamp = signer.map_or_else(String::new, |signer| {
-            api.stamp(signer, check, &verdict, &response.decision_id)
+        let result = DecisionResult {
+            node: self.api.authority().node_id(),
+            revision: verdict.revision,
+            evaluated_at: verdict.evaluated_at,
+            decision: verdict.decision,
+        };
+        let known = (self.outcomes.iter())
+            .position(|outcome| outcome.reason == verdict.reason && outcome.result == result);
+        let index = known.unwrap_or_else(|| {
+            let scope = DecisionScope {
+                namespace: &check.params.namespace,
+                tokens: check.tokens,
+                purpose: &check.params.purpose,
+                service: check.params.service.as_str(),
+            };
+            self.outcomes.push(Outcome {
+                result,
+                reason: verdict.reason,
+                issuer: self.api.parts().decision_key.issuer(&scope, &result),
+                count: 0,
+            });
+            self.outcomes.len() - 1
         });
+        self.outcomes[index].count += 1;
+        &self.outcomes[index].issuer
+    }
+
+    fn publish(&mut self) {
+        let Some(params) = self.run.take() else {
+            return;
+        };
+        let mut calls = 0;
+        for outcome in self.outcomes.drain(..) {
+            let (decision, reason) = labels(outcome.result.decision, outcome.reason);
+            (self.api.parts().meters).record_decisions(decision, reason, outcome.count);
+            calls += outcome.count;
+        }
+        let usage = self.api.authority().usage();
+        usage.count_calls(&params.service, params.schema_version, false, calls);
+    }
+}
+
+impl Drop for Tally<'_> {
+    fn drop(&mut self) {
+        self.publish();
+    }
+}
+
+impl Api {
+    /// Calls `emit` with the response or error for each check, in order.
+    pub async fn emit_results(
+        &self,
+        decided: Decided,
+        deadline: Instant,
+        mut emit: impl FnMut(Result<&CheckResponse, Failure>),
+    ) {
+        let needs_signer = (decided.iter().flatten())
+            .any(|(check, verdict)| check.params.want_stamp && verdict.is_ok());
+        let signer = if needs_signer {
+            self.authority().signer(deadline).await
+        } else {
+            None
+        };
+        let group = if needs_signer {
+            STAMPS_PER_YIELD
+        } else {
+            IDS_PER_GROUP
+        };
+        let (mut tally, mut response) = (Tally::new(self), CheckResponse::default());
+        let (mut uncounted, mut unsent) = (decided.iter(), decided.iter());
+        while unsent.len() > 0 {
+            let mut ids = PendingIds::with_capacity(unsent.len().min(group));
+            for item in uncounted.by_ref().take(group) {
+                if let Ok((check, Ok(verdict))) = item {
+                    ids.push(tally.count(check, verdict), check.tokens);
+                }
+            }
+            let mut ids = ids.issue();
+            for item in unsent.by_ref().take(group) {
+                emit(match item {
+                    Ok((check, Ok(verdict))) => {
+                        ids.write_next(&mut response.decision_id);
+                        self.fill_response(check, verdict, signer.as_ref(), &mut response);
+                        Ok(&response)
+                    }
+                    Ok((check, Err(rejection))) => Err(self.rejected(check, rejection.clone())),
+                    Err(failure) => Err(failure.clone()),
+                });
+            }
+            if needs_signer && unsent.len() > 0 {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    /// Records metrics for a verdict and converts it to a response. The response includes a
+    /// decision ID, and a stamp if `signer` is given.
+    pub(crate) fn check_result(
+        &self,
+        check: Check<'_>,
+        verdict: Result<Verdict, Rejection>,
+        signer: Option<&Signer>,
+    ) -> Result<CheckResponse, Failure> {
+        let verdict = verdict.map_err(|rejection| self.rejected(check, rejection))?;
+        let mut response = CheckResponse {
+            decision_id: Tally::new(self).count(check, &verdict).issue(check.tokens),
+            ..CheckResponse::default()
+        };
+        self.fill_response(check, &verdict, signer, &mut response);
+        Ok(response)
+    }
+
+    /// Counts a rejected check in the usage statistics.
+    fn rejected(&self, Check { params, .. }: Check<'_>, rejection: Rejection) -> Failure {
+        let result = Err::<Infallible, _>(rejection.into());
+        self.record_usage(&params.service, params.schema_version, &result);
+        let Err(failure) = result;
+        failure
+    }
+
+    /// Overwrites every field of `response` except its decision ID.
+    fn fill_response(
+        &self,
+        check: Check<'_>,
+        verdict: &Verdict,
+        signer: Option<&Signer>,
+        response: &mut CheckResponse,
+    ) {
+        let params = check.params;
+        verdict.fill_response(response);
+        match signer.filter(|_| params.want_stamp) {
+            Some(signer) => {
+                response.stamp = self.stamp(signer, check, verdict, &response.decision_id);
+            }
+            None => response.stamp.clear(),
+        }
         response.no_override_for.clear();
         if verdict.reason == Reason::OptedOut
             && !params.speaks_for_service
@@ -82,107 +206,6 @@ impl<'a> Responder<'a> {
             speaks_for_service = params.speaks_for_service,
             "decided"
         );
-        Ok(response)
-    }
-
-    /// Counts a verdict and returns the index of its outcome.
-    fn count(&mut self, check: &'a Check, verdict: &Verdict) -> usize {
-        if !self.run.is_some_and(|run| check.is_in_run_of(run)) {
-            self.publish();
-            self.run = Some(check);
-        }
-        let result = DecisionResult {
-            node: self.api.authority().node_id(),
-            revision: verdict.revision,
-            evaluated_at: verdict.evaluated_at,
-            decision: verdict.decision,
-        };
-        let known = (self.outcomes.iter())
-            .position(|outcome| outcome.reason == verdict.reason && outcome.result == result);
-        let index = known.unwrap_or_else(|| {
-            let scope = DecisionScope {
-                namespace: &check.params.namespace,
-                tokens: &check.tokens,
-                purpose: &check.params.purpose,
-                service: check.params.service.as_str(),
-            };
-            self.outcomes.push(Outcome {
-                result,
-                reason: verdict.reason,
-                issuer: self.api.parts().decision_key.issuer(&scope, &result),
-                count: 0,
-            });
-            self.outcomes.len() - 1
-        });
-        self.outcomes[index].count += 1;
-        index
-    }
-
-    fn publish(&mut self) {
-        let Some(Check { params, .. }) = self.run.take() else {
-            return;
-        };
-        let mut calls = 0;
-        for outcome in self.outcomes.drain(..) {
-            let (decision, reason) = labels(outcome.result.decision, outcome.reason);
-            (self.api.parts().meters).record_decisions(decision, reason, outcome.count);
-            calls += outcome.count;
-        }
-        let usage = self.api.authority().usage();
-        usage.count_calls(&params.service, params.schema_version, false, calls);
-    }
-}
-
-impl Drop for Responder<'_> {
-    fn drop(&mut self) {
-        self.publish();
-    }
-}
-
-impl Api {
-    /// Calls `emit` with the response or error for each check, in order.
-    pub async fn emit_results(
-        &self,
-        decided: Decided,
-        deadline: Instant,
-        mut emit: impl FnMut(Result<&CheckResponse, ItemError>),
-    ) {
-        let Decided {
-            checks, verdicts, ..
-        } = decided;
-        let needs_signer = (checks.iter().flatten()).any(|check| check.params.want_stamp);
-        let signer = if needs_signer && verdicts.iter().any(Result::is_ok) {
-            self.authority().signer(deadline).await
-        } else {
-            None
-        };
-        let mut responder = Responder::new(self);
-        let mut signed_since_yield = 0;
-        for (check, verdict) in checks.iter().zip(verdicts) {
-            let response = check.as_ref().map_err(Failure::clone).and_then(|check| {
-                let signer = signer.as_ref().filter(|_| check.params.want_stamp);
-                signed_since_yield += usize::from(signer.is_some());
-                responder.respond(check, verdict, signer)
-            });
-            emit(response.map(|response| &*response).map_err(ItemError::from));
-            if signed_since_yield == STAMPS_PER_YIELD {
-                signed_since_yield = 0;
-                tokio::task::yield_now().await;
-            }
-        }
-    }
-
-    /// Records metrics for a verdict and converts it to a response. The response includes a
-    /// decision ID, and a stamp if `signer` is given.
-    pub fn check_result(
-        &self,
-        check: &Check,
-        verdict: Result<Verdict, Failure>,
-        signer: Option<&Signer>,
-    ) -> Result<CheckResponse, Failure> {
-        let mut responder = Responder::new(self);
-        let response = responder.respond(check, verdict, signer);
-        response.map(std::mem::take)
     }
 }
 

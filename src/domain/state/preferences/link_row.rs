@@ -1,8 +1,6 @@
 //! The packed representation of a link between two identifiers, with its snapshot encoding and
 //! hash.
 
-use sha2::{Digest as _, Sha256};
-
 use super::super::hash::RowTag;
 use super::super::registry::NamespaceId;
 use super::record::Key;
@@ -79,8 +77,6 @@ impl Link {
     }
 
     pub fn hash(&self, key: &Key) -> [u8; 32] {
-        let mut hash = Sha256::new_with_prefix([RowTag::Link as u8]);
-        hash.update(self.row(key));
-        hash.finalize().into()
+        RowTag::Link.hash(&[&self.row(key)])
     }
 }

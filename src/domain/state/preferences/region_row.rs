@@ -1,7 +1,5 @@
 //! The snapshot encoding and hash of a subject's region.
 
-use sha2::{Digest as _, Sha256};
-
 use super::super::hash::RowTag;
 use super::record::Key;
 use crate::region::Region;
@@ -29,7 +27,5 @@ pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Region)> {
 }
 
 pub fn region_hash(key: &Key, region: Region) -> [u8; 32] {
-    let mut hash = Sha256::new_with_prefix([RowTag::Region as u8]);
-    hash.update(row(key, region));
-    hash.finalize().into()
+    RowTag::Region.hash(&[&row(key, region)])
 }

@@ -4,10 +4,7 @@
 use axum::{extract::Request, response::Response};
 use maud::{Markup, html};
 use refrain_api::{
-    calls::check::{Decided, RawChecks},
-    convert,
-    middleware::access::CallPolicy,
-    status::Failure,
+    calls::check::RawChecks, convert, middleware::access::CallPolicy, status::Failure,
 };
 use refrain_auth::Permission;
 use refrain_base::limits;
@@ -16,7 +13,7 @@ use refrain_lists::{
     Mapping, Question, ScrubReader, ScrubRow,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, check_requests, is_row_error},
 };
-use refrain_proto::v1::{CheckRequest, Decision};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
 
 use super::{
     question,
@@ -196,18 +193,21 @@ async fn check_batch(
 ) -> Result<Vec<RowDecision>, Failure> {
     let (web, call) = (&upload.visitor.web, &upload.call);
     call.throttle_items(requests.len()).await?;
-    let decided = web.decide_requests(call, RawChecks(requests), call.deadline().long_call_step());
-    let Decided {
-        checks, verdicts, ..
-    } = decided.await?;
-    let results = checks.into_iter().zip(verdicts).map(|(check, verdict)| {
-        match check.and_then(|converted| web.check_result(&converted, verdict, None)) {
-            Ok(response) => Ok(Ok((response.decision() == Decision::Allow, response))),
+    let deadline = call.deadline().long_call_step();
+    let decided = web.decide_requests(call, RawChecks(requests), deadline);
+    let mut results = Vec::new();
+    let emit = |result: Result<&CheckResponse, Failure>| {
+        results.push(match result {
+            Ok(response) => Ok(Ok((
+                response.decision() == Decision::Allow,
+                response.clone(),
+            ))),
             Err(failure) => match failure.info().reason {
                 reason if is_row_error(reason) => Ok(Err((reason.to_owned(), failure.to_string()))),
                 _ => Err(failure),
             },
-        }
-    });
-    results.collect()
+        });
+    };
+    web.emit_results(decided.await?, deadline, emit).await;
+    results.into_iter().collect()
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::sync::Arc;
 
-use sha2::{Digest as _, Sha256};
+use refrain_sha256::Sha256;
 
 use super::super::hash::Sum;
 use super::super::registry::NamespaceId;
@@ -444,10 +444,9 @@ fn has_extra(record: &Record) -> bool {
 }
 
 fn hash(key: &Key, record: &Record) -> [u8; 32] {
-    let hash = Sha256::new_with_prefix(row(key, record));
     match record.valid_until() {
-        Some(at) => hash.chain_update(at.0.to_be_bytes()).finalize().into(),
-        None => hash.finalize().into(),
+        Some(at) => Sha256::digest(&[&row(key, record), &at.0.to_be_bytes()]),
+        None => Sha256::digest(&[&row(key, record)]),
     }
 }
 
