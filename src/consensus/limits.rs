@@ -25,8 +25,8 @@ pub const CERTIFICATE_WARNING_MS: u64 = 14 * 24 * 60 * 60 * 1_000;
 /// Minimum log size in bytes that justifies a snapshot. A restarting node replays a log of this
 /// size in less than half a second.
 pub const SNAPSHOT_MIN_LOG_BYTES: u64 = 1 << 20;
-/// Minimum pause after a snapshot, as a multiple of the time that the snapshot took. Under
-/// continuous writes, a node therefore spends at most about 5% of its time taking snapshots.
+/// Duration of continuous writes that precedes an early snapshot, as a multiple of the time that
+/// the last one took. A busy node therefore spends at most about 5% of its time taking snapshots.
 pub const SNAPSHOT_COOLDOWN_FACTOR: u32 = 20;
 /// Delay before retrying a snapshot that ran out of disk space despite passing the free space
 /// check.

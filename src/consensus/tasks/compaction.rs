@@ -24,16 +24,17 @@ use crate::{
 ///
 /// A snapshot is taken when the total size of the commands applied since the last snapshot reaches
 /// a threshold. The threshold is `snapshot_log_bytes` or a quarter of the last snapshot's size,
-/// whichever is larger. The threshold is capped at `SNAPSHOT_MIN_LOG_BYTES` once the cooldown after
-/// the last snapshot has elapsed, or when writes pause.
+/// whichever is larger. The threshold is capped at `SNAPSHOT_MIN_LOG_BYTES` when writes pause, or
+/// once they have continued for the cooldown. A short burst of writes therefore causes one
+/// snapshot, after it has ended.
 ///
 /// If a snapshot was postponed for lack of disk space, it is taken once space is available.
 pub async fn compact(core: Arc<Core>) {
     // Poll on a timer to avoid waking up for every applied entry.
     let mut ticks = ticks(STATUS_POLL_INTERVAL);
     let (mut last, mut position) = (0, core.snapshots.position());
-    let (mut started_at, mut took, mut finished_at) =
-        (None::<Instant>, Duration::ZERO, Instant::now());
+    let (mut started_at, mut took, mut busy_since) =
+        (None::<Instant>, STATUS_POLL_INTERVAL, Instant::now());
     let (mut seen, mut last_write_at) = (0, Instant::now());
     loop {
         ticks.tick().await;
@@ -45,7 +46,7 @@ pub async fn compact(core: Arc<Core>) {
         if core.snapshots.position() != position {
             position = core.snapshots.position();
             took = started_at.take().map_or(took, |start| start.elapsed());
-            finished_at = Instant::now();
+            busy_since = Instant::now();
             // Skip a tick to let Raft register the completed snapshot. Until then, Raft ignores
             // requests for another snapshot.
             continue;
@@ -53,8 +54,10 @@ pub async fn compact(core: Arc<Core>) {
         let applied = core.replica.applied_bytes();
         if applied != seen {
             (seen, last_write_at) = (applied, Instant::now());
+        } else if last_write_at.elapsed() > took {
+            busy_since = Instant::now();
         }
-        let cooled_down = finished_at.elapsed() >= took * SNAPSHOT_COOLDOWN_FACTOR
+        let cooled_down = busy_since.elapsed() >= took * SNAPSHOT_COOLDOWN_FACTOR
             || last_write_at.elapsed() > took;
         let max_bytes = (core.parts.timing.snapshot_log_bytes).max(core.snapshots.bytes() / 4);
         let threshold = if started_at.is_none() && cooled_down {
