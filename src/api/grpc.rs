@@ -9,7 +9,6 @@ use axum::http;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::Either, stream::BoxStream};
 use refrain_net::Remote;
-use refrain_proto::RawCodec;
 use refrain_proto::v1::{
     self,
     audit_service_server::{AuditService, AuditServiceServer},
@@ -26,6 +25,7 @@ use refrain_proto::v1::{
     sync_service_server::{SyncService, SyncServiceServer},
     watch_service_server::{WatchService, WatchServiceServer},
 };
+use refrain_proto::{Codec, RawCodec};
 use tonic::{
     Request, Response, Status, Streaming,
     body::Body,
@@ -78,7 +78,7 @@ macro_rules! serve {
     };
 }
 
-/// Dispatches requests to services. `DecisionService` calls bypass the router because they make up
+/// Dispatches requests to services. Checks and opt-outs bypass the router, because they make up
 /// most of the traffic.
 #[derive(Clone)]
 pub struct Dispatcher {
@@ -111,14 +111,17 @@ impl Service<http::Request<Body>> for Dispatcher {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let mut path = request.uri().path().split('/').skip(1);
-        if path.next() != Some(DecisionServiceServer::<Api>::NAME) {
-            Either::Right(self.routes.call(request))
-        } else if path.eq(["BatchCheck"]) {
-            Either::Left(Box::pin(batch_check(self.api.clone(), request)))
-        } else {
-            Either::Left(self.decisions.call(request))
-        }
+        let call = request.uri().path().strip_prefix("/refrain.v1.");
+        Either::Left(match call.and_then(|call| call.split_once('/')) {
+            Some(("DecisionService", "BatchCheck")) => {
+                Box::pin(batch_check(self.api.clone(), request))
+            }
+            Some(("DecisionService", _)) => self.decisions.call(request),
+            Some(("PreferenceService", "SetOptOut")) => {
+                Box::pin(set_opt_out(self.api.clone(), request))
+            }
+            _ => return Either::Right(self.routes.call(request)),
+        })
     }
 }
 
@@ -140,13 +143,35 @@ async fn batch_check(
         let encoded = if request.len() <= max_inline_bytes {
             api.batch_check_encoded(call, request).await
         } else {
-            let api = api.clone();
+            let (api, bytes) = (api.clone(), request.len());
             let check = Box::pin(async move { api.batch_check_encoded(call, request).await });
-            offload.run(check).await.map_err(|_| Failure::Panicked)?
+            // Only decoding precedes the first wait, which is for the read index.
+            let checked = if bytes <= limits::INLINE_BATCH_BYTES {
+                offload.run_after_first_wait(check).await
+            } else {
+                offload.run(check).await
+            };
+            checked.map_err(|_| Failure::Panicked)?
         };
-        encoded.map(Response::new)
+        encoded.map(|encoded| Response::new(encoded.into()))
     });
     let mut grpc = Grpc::new(RawCodec).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
+    Ok(grpc.unary(handler, request).await)
+}
+
+/// Serves `SetOptOut` with a boxed response. The message has room for a whole receipt, and each
+/// layer of the generated service would copy it.
+async fn set_opt_out(
+    api: Api,
+    request: http::Request<Body>,
+) -> Result<http::Response<Body>, Infallible> {
+    let api = &api;
+    let handler = tower::service_fn(move |request| {
+        let opened = api.open(request).map_err(Status::from);
+        let written = opened.map(|(call, request)| api.set_opt_out(call, request));
+        async { Ok::<_, Status>(Response::new(Box::new(written?.await?))) }
+    });
+    let mut grpc = Grpc::new(Codec::default()).max_decoding_message_size(limits::MAX_MESSAGE_BYTES);
     Ok(grpc.unary(handler, request).await)
 }
 

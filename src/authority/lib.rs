@@ -111,17 +111,30 @@ impl Authority {
 
     /// Like [`Self::write`], but with a choice of acknowledgment. If `settings_digest` is set, the
     /// write is rejected unless it matches the namespace's [`TokenSettings`] at the commit.
-    pub async fn write_until(
+    pub fn write_until(
         &self,
         until: AckLevel,
         caller: &Caller,
         body: Body,
         settings_digest: Option<u64>,
         deadline: Instant,
+    ) -> impl Future<Output = Result<CommandOutcome, AccessError>> {
+        let principal = caller.principal().clone();
+        let proposal = EncodedProposal::new(Proposal { principal, body }, settings_digest);
+        self.commit(until, caller, proposal, deadline)
+    }
+
+    async fn commit(
+        &self,
+        until: AckLevel,
+        caller: &Caller,
+        proposal: EncodedProposal,
+        deadline: Instant,
     ) -> Result<CommandOutcome, AccessError> {
-        let authorize = |registry: Option<&Registry>| admission::authorize(caller, &body, registry);
+        let body = proposal.body();
+        let authorize = |registry: Option<&Registry>| admission::authorize(caller, body, registry);
         self.authorize_current(caller, deadline, authorize).await?;
-        let (schema_version, min_revision) = match &body {
+        let (schema_version, min_revision) = match body {
             Body::SetPreference(set) => (set.schema_version, set.min_revision),
             Body::ReportSignal(report) => (report.schema_version, 0),
             Body::ImportChunk(chunk) => (chunk.schema_version, 0),
@@ -134,15 +147,13 @@ impl Authority {
             Box::pin(self.consensus.read(deadline)).await?;
             self.consensus.with_state(reached)?;
         }
-        let _share = match SharedTable::of(&body) {
-            Some(table) => Box::pin(self.reserve_share(caller, table, &body, deadline)).await?,
+        let _share = match SharedTable::of(body) {
+            Some(table) => Box::pin(self.reserve_share(caller, table, body, deadline)).await?,
             None => None,
         };
         if Instant::now() >= deadline {
             return Err(Unavailable::Deadline.into());
         }
-        let principal = caller.principal().clone();
-        let proposal = EncodedProposal::new(Proposal { principal, body }, settings_digest);
         proposal.validate()?;
         let span = traces::step("authority.write");
         let written = self.consensus.write_until(until, proposal, deadline);

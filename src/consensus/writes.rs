@@ -18,7 +18,7 @@ use tracing::Instrument as _;
 use super::core::Core;
 use super::errors::{Unavailable, WriteError};
 use super::peers::traced;
-use super::raft::types::{EncodedCommand, LogId, term_and_index};
+use super::raft::types::{EncodedCommand, LogId, Peer, term_and_index};
 use crate::limits::{HANDOVER_TIMEOUT, LEADER_RETRY_DELAY, READ_ROUND_TIMEOUT};
 
 /// The point at which a write is acknowledged.
@@ -124,15 +124,15 @@ impl Core {
         // Check the feature level here as well as on the leader. A leader that runs an older
         // version would silently ignore unknown fields.
         self.check_level(proposal.body()).await?;
-        match self.leader() {
+        let remote = |leader, peer: &Peer| {
+            (leader != self.node_id()).then(|| (leader, peer.peer_address.clone()))
+        };
+        match self.with_leader(remote) {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
-            Some((leader, _)) if leader == self.node_id() => {
-                self.propose_until(ack_level, proposal).await
-            }
-            Some((leader, peer)) => {
+            Some(None) => self.propose_until(ack_level, proposal).await,
+            Some(Some((leader, address))) => {
                 // Boxed to keep the future of a write on the leader small.
-                let response =
-                    Box::pin(self.forward(ack_level, leader, &peer.peer_address, proposal));
+                let response = Box::pin(self.forward(ack_level, leader, &address, proposal));
                 let response = self
                     .unless_leader_changes(leader, self.handover_grace(), response)
                     .await;

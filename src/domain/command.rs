@@ -554,8 +554,12 @@ impl Command {
 
     /// Decodes a log entry. A node must stop if it encounters an unknown command.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        // With `Bytes` as the source, fields are slices of it instead of separate allocations.
-        Self::load(&persisted::Command::decode(Bytes::copy_from_slice(bytes))?)
+        Self::decode_shared(Bytes::copy_from_slice(bytes))
+    }
+
+    /// Like [`Self::decode`], but the stored fields are slices of `bytes` instead of copies.
+    pub fn decode_shared(bytes: Bytes) -> Result<Self, DecodeError> {
+        Self::load(&persisted::Command::decode(bytes)?)
     }
 }
 

@@ -184,7 +184,7 @@ impl Event {
     }
 
     /// Like [`Self::changes`], but does not allocate.
-    pub(crate) fn iter_changes(&self) -> impl Iterator<Item = (&PurposeName, Change)> + Clone {
+    pub fn iter_changes(&self) -> impl Iterator<Item = (&PurposeName, Change)> + Clone {
         let (own, change, opted_in): (&[_], _, &[_]) = match self.kind {
             EventKind::OptOut | EventKind::Preferences => {
                 (&self.purposes, Change::OptOut, self.opted_in())

@@ -154,10 +154,14 @@ impl Namespace {
 impl PurposeName {
     /// Parses a purpose name. Also accepts `*`.
     pub fn parse(text: &str) -> Result<Self, Rejection> {
+        let mut segments = text.as_bytes().split(|byte| *byte == b'.');
         let valid = text == ROOT
             || (text.len() <= limits::MAX_PURPOSE_BYTES
-                && text.split('.').count() <= limits::MAX_PURPOSE_SEGMENTS
-                && text.split('.').all(is_word));
+                && segments
+                    .by_ref()
+                    .take(limits::MAX_PURPOSE_SEGMENTS)
+                    .all(is_word)
+                && segments.next().is_none());
         if valid {
             Ok(Self(text.into()))
         } else {
@@ -206,7 +210,10 @@ impl PurposeName {
 
 impl IdentifierType {
     pub fn parse(text: &str) -> Result<Self, Rejection> {
-        if text.len() <= limits::MAX_IDENTIFIER_TYPE_BYTES && is_word(text) {
+        // Nearly every check and event has this type.
+        if text == "email" {
+            Ok(const { Self(SmolStr::new_inline("email")) })
+        } else if text.len() <= limits::MAX_IDENTIFIER_TYPE_BYTES && is_word(text.as_bytes()) {
             Ok(Self(text.into()))
         } else {
             Err(Rejection::IdentifierInvalid {
@@ -268,8 +275,8 @@ fn is_word_byte(b: u8) -> bool {
     b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_'
 }
 
-fn is_word(text: &str) -> bool {
-    text.bytes().next().is_some_and(|b| b.is_ascii_lowercase()) && text.bytes().all(is_word_byte)
+fn is_word(text: &[u8]) -> bool {
+    text.first().is_some_and(u8::is_ascii_lowercase) && text.iter().copied().all(is_word_byte)
 }
 
 #[cfg(test)]

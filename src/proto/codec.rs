@@ -1,22 +1,29 @@
-//! gRPC codecs that reject requests with too many repeated items before allocating memory for them.
+//! A gRPC codec that rejects requests with too many repeated items before it allocates them.
 
-use bytes::{Buf as _, BufMut as _, Bytes};
-use prost::{Message, Name};
+use std::marker::PhantomData;
+
+use prost::{Message, Name, bytes::Buf as _};
 use tonic::{
     Status,
-    codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codec::{BufferSettings, DecodeBuf, Decoder},
 };
-use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
+use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use crate::exceeds_item_limits;
+use crate::{RawCodec, exceeds_item_limits};
+
+/// The initial size of a call's two buffers, in bytes. Most messages are much smaller than tonic's
+/// default of 8 KiB.
+const BUFFER_BYTES: usize = 512;
+/// The amount of streamed messages that is sent at once, in bytes. This is tonic's default.
+const FLUSH_BYTES: usize = 32 << 10;
 
 /// The gRPC codec for the public API.
 #[derive(Debug, Clone)]
-pub struct Codec<T, U>(ProstCodec<T, U>);
+pub struct Codec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {
-        Self(ProstCodec::new())
+        Self(PhantomData)
     }
 }
 
@@ -31,11 +38,14 @@ where
     type Decoder = Counting<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        self.0.encoder()
+        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, FLUSH_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Counting(self.0.decoder())
+        Counting(ProstDecoder::new(BufferSettings::new(
+            BUFFER_BYTES,
+            FLUSH_BYTES,
+        )))
     }
 }
 
@@ -65,48 +75,10 @@ fn check_item_limits<U: Name>(encoded: &[u8]) -> Result<(), Status> {
     Ok(())
 }
 
-/// A gRPC codec that leaves encoding and decoding to the handler.
-#[derive(Debug, Clone, Copy)]
-pub struct RawCodec;
-
 impl RawCodec {
     /// Decodes a request with the same limits and errors as [`Codec`].
     pub fn decode_request<U: Name + Default>(encoded: &[u8]) -> Result<U, Status> {
         check_item_limits::<U>(encoded)?;
         U::decode(encoded).map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
-impl tonic::codec::Codec for RawCodec {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for RawCodec {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for RawCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

@@ -8,12 +8,11 @@ mod conversions;
 pub mod descriptors;
 #[cfg(feature = "server")]
 mod items;
+mod raw_codec;
 
+pub use self::raw_codec::RawCodec;
 #[cfg(feature = "server")]
-pub use self::{
-    codec::{Codec, RawCodec},
-    items::exceeds_item_limits,
-};
+pub use self::{codec::Codec, items::exceeds_item_limits};
 /// The gRPC codec for the public API.
 #[cfg(not(feature = "server"))]
 pub use tonic_prost::ProstCodec as Codec;

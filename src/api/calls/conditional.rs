@@ -1,7 +1,7 @@
 //! Conditional preference writes (`if_last_revision`). The precondition ignores changes that the
 //! caller has no permission to see.
 
-use futures::TryFutureExt as _;
+use futures::{TryFutureExt as _, future::Either};
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_domain::{Body, CommandOutcome, Rejection, Revision, SetPreference};
@@ -20,28 +20,44 @@ const IMPOSSIBLE_REVISION: Revision = Revision::MAX;
 
 impl Api {
     /// Writes a preference change.
+    pub fn write_preference<'a>(
+        &'a self,
+        call: &'a Call,
+        deadline: Instant,
+        set: SetPreference,
+        converter: &Converter<'_>,
+        until: AckLevel,
+    ) -> impl Future<Output = Result<CommandOutcome, Failure>> + use<'a> {
+        let (authority, digest) = (self.authority(), converter.digest());
+        let write = move |body| {
+            authority
+                .write_until(until, &call.caller, body, digest, deadline)
+                .err_into()
+        };
+        match set.if_last_revision {
+            None => Either::Left(write(Body::SetPreference(set))),
+            // Boxed to keep the future of an unconditional write small.
+            Some(requested) => Either::Right(Box::pin(
+                self.write_if_unchanged(call, deadline, set, requested, write),
+            )),
+        }
+    }
+
+    /// Writes a preference change if the subject's last visible revision is `requested`.
     ///
     /// The state machine compares `if_last_revision` with the revision of the subject's last change
     /// to any purpose. However, a caller with access to only some purposes sees only the revision
     /// of the last change to those purposes. For such a caller, this method replaces the caller's
     /// revision in the request with the revision that the state machine expects. Errors report the
     /// revision that the caller can see.
-    pub async fn write_preference(
+    async fn write_if_unchanged<F: Future<Output = Result<CommandOutcome, Failure>>>(
         &self,
         call: &Call,
         deadline: Instant,
         mut set: SetPreference,
-        converter: &Converter<'_>,
-        until: AckLevel,
+        requested: Revision,
+        write: impl Fn(Body) -> F,
     ) -> Result<CommandOutcome, Failure> {
-        let write = |body| {
-            self.authority()
-                .write_until(until, &call.caller, body, converter.digest(), deadline)
-                .err_into::<Failure>()
-        };
-        let Some(requested) = set.if_last_revision else {
-            return write(Body::SetPreference(set)).await;
-        };
         let purposes = [&set.denied[..], &set.opt_in].concat();
         let view = View::new(&call.caller, PREFERENCE_PERMISSIONS, purposes);
         if view.sees_all_purposes(Some(&set.namespace)) {
@@ -49,7 +65,7 @@ impl Api {
         }
         loop {
             let revisions = self.last_change_revisions(call, deadline, &set, &view);
-            let (last, visible) = Box::pin(revisions).await?;
+            let (last, visible) = revisions.await?;
             // Submit the write even if the precondition fails. The request may be a retry of a
             // write that was already applied, and only the state machine can detect that.
             let satisfied = visible == requested;

@@ -2,6 +2,7 @@
 
 use std::mem;
 
+use futures::TryFutureExt as _;
 use refrain_auth::Permission;
 use refrain_authority::AckLevel;
 use refrain_domain::{CommandOutcome, Namespace, Rejection, ServiceName, SetPreference};
@@ -19,11 +20,11 @@ use crate::{
 };
 
 impl Api {
-    pub async fn set_opt_out(
+    pub fn set_opt_out(
         &self,
         call: Call,
         request: SetOptOutRequest,
-    ) -> Result<SetOptOutResponse, Failure> {
+    ) -> impl Future<Output = Result<SetOptOutResponse, Failure>> + Send {
         let request = SetPreferencesRequest {
             request_id: request.request_id,
             namespace: request.namespace,
@@ -48,7 +49,7 @@ impl Api {
             reference: request.reference,
         };
         // tonic moves a handler's future several times, so keep it small.
-        Ok(Box::pin(self.set_preferences(call, request)).await?.into())
+        Box::pin(self.set_preferences(call, request)).ok_into()
     }
 
     pub async fn set_opt_in(
@@ -99,12 +100,11 @@ impl Api {
         let written = self.with_converter(&call, subject, deadline, |converter| {
             self.try_set_preferences(&call, &request, &identifiers, converter, deadline)
         });
-        match written.await {
-            Err(failure) if !request.opt_out.is_empty() => {
-                Err(Box::pin(self.salvage_opt_outs(&call, &request, subject, failure)).await)
-            }
-            response => response,
-        }
+        let failure = match written.await {
+            Err(failure) if !request.opt_out.is_empty() => failure,
+            response => return response,
+        };
+        Err(Box::pin(self.salvage_opt_outs(&call, &request, subject, failure)).await)
     }
 
     async fn try_set_preferences(
@@ -157,7 +157,7 @@ impl Api {
             converter.child_tokens(identifiers).await
         };
         let service = ServiceName::parse(&request.service)?;
-        let purposes = convert::purposes(&[&request.opt_out[..], &request.opt_in].concat())?;
+        let purposes = convert::purposes(request.opt_out.iter().chain(&request.opt_in))?;
         let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());
         let signal = convert::signal(request.signal)?;
         let expressed_at = request.expressed_at.as_ref().map(convert::time);

@@ -63,11 +63,13 @@ pub fn page_size(requested: u32) -> Result<usize, Input> {
 }
 
 /// Parses a list of 1 to 64 distinct purposes.
-pub fn purposes(names: &[String]) -> Result<Vec<PurposeName>, Rejection> {
-    if names.len() > limits::MAX_PURPOSES_PER_REQUEST {
+pub fn purposes<'a>(
+    names: impl IntoIterator<Item = &'a String> + Clone,
+) -> Result<Vec<PurposeName>, Rejection> {
+    if names.clone().into_iter().count() > limits::MAX_PURPOSES_PER_REQUEST {
         return Err(Rejection::TooManyPurposes);
     }
-    let purposes = names.iter().map(|name| PurposeName::parse(name));
+    let purposes = names.into_iter().map(|name| PurposeName::parse(name));
     let purposes = purposes.collect::<Result<Vec<_>, _>>()?;
     check_purposes(&purposes)?;
     Ok(purposes)

@@ -18,18 +18,18 @@ pub fn record<B>(meters: &Meters, path: Option<&str>, response: &Response<B>, st
         let call = access::known_call_name(path).unwrap_or(OTHER);
         let status = response.headers().get("grpc-status");
         let code = status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()));
-        ("grpc", call, code_name(code).to_owned())
+        ("grpc", call, code_name(code).into())
     } else {
         let call = response.extensions().get::<CallName>();
         let call = call.map_or(OTHER, |CallName(call)| call);
-        ("http", call, response.status().as_str().to_owned())
+        ("http", call, response.status().as_str().to_owned().into())
     };
     let call = Call {
         transport,
         call: call.to_owned(),
         code,
     };
-    meters.record_call(&call, started.elapsed());
+    meters.record_call(call, started.elapsed());
 }
 
 /// Returns the canonical name of a gRPC status code.

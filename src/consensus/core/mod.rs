@@ -152,7 +152,7 @@ impl Core {
 
     /// Calls `f` with the current leader. Returns `None` if the leader is unknown or is not in this
     /// node's membership list.
-    fn with_leader<T>(&self, f: impl FnOnce(u64, &Peer) -> T) -> Option<T> {
+    pub(super) fn with_leader<T>(&self, f: impl FnOnce(u64, &Peer) -> T) -> Option<T> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader?;

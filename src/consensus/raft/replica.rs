@@ -5,6 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use bytes::Bytes;
 use refrain_domain::{
     Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Reply, Revision, State,
 };
@@ -99,10 +100,10 @@ impl Replica {
     /// Applies the command at log `index` and returns the reply.
     ///
     /// The caller must not change the state in any other way until this returns.
-    pub async fn apply(&self, index: u64, command: &[u8]) -> io::Result<Reply> {
+    pub async fn apply(&self, index: u64, command: Bytes) -> io::Result<Reply> {
         self.applied_bytes
             .fetch_add(command.len() as u64, Ordering::Relaxed);
-        let command = Command::decode(command).map_err(|e| decode_error(index, &e))?;
+        let command = Command::decode_shared(command).map_err(|e| decode_error(index, &e))?;
         let mut copy = {
             let mut state = self.state.write().map_err(|_| poisoned_error())?;
             if !state.is_slow_to_apply(&command.body) {

@@ -78,7 +78,7 @@ impl RaftStateMachine<Types> for StateMachine {
             let index = entry.log_id.index;
             let reply = match entry.payload {
                 EntryPayload::Normal(command) => {
-                    let reply = self.replica.apply(index, &command.0).await?;
+                    let reply = self.replica.apply(index, command.0).await?;
                     // Only the leader has a caller to reply to.
                     (responder.as_ref()).map_or_else(Bytes::new, |_| encode_reply(&reply))
                 }

@@ -4,7 +4,8 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use openraft::{EntryPayload, type_config::alias as of};
-use prost::Message as _;
+use prost::{Message as _, encoding::bytes::encoded_len};
+use refrain_domain::wire::Writer;
 use refrain_proto::persisted::{Blank, LogPayload, log_payload::Kind};
 use refrain_storage::log::LogEntry;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,9 @@ openraft::declare_raft_types!(
         LeaderId = openraft::impls::leader_id_std::LeaderId<Self::Term, Self::NodeId>,
         AsyncRuntime = super::runtime::Runtime,
 );
+
+/// The number of the field `LogPayload.command`.
+const COMMAND_FIELD: u32 = 2;
 
 /// Term and index of a log entry.
 pub type LogId = of::LogIdOf<Types>;
@@ -79,14 +83,20 @@ pub fn term_and_index(id: &LogId) -> (u64, u64) {
 /// Encodes a Raft entry for storage.
 pub fn to_stored(entry: Entry) -> io::Result<LogEntry> {
     let (term, index) = term_and_index(&entry.log_id);
-    let kind = match entry.payload {
-        EntryPayload::Blank => Kind::Blank(Blank {}),
-        EntryPayload::Normal(EncodedCommand(bytes)) => Kind::Command(bytes),
-        EntryPayload::Membership(members) => {
-            Kind::Membership(serde_json::to_string(&members).map_err(io::Error::other)?)
+    let encode = |kind| LogPayload { kind: Some(kind) }.encode_to_vec();
+    let payload = match entry.payload {
+        EntryPayload::Blank => encode(Kind::Blank(Blank {})),
+        // The generated encoder would clone the command, which allocates.
+        EntryPayload::Normal(EncodedCommand(command)) => {
+            let mut payload = Vec::with_capacity(encoded_len(COMMAND_FIELD, &command));
+            Writer(&mut payload).encoded(COMMAND_FIELD, &command);
+            payload
         }
+        EntryPayload::Membership(members) => encode(Kind::Membership(
+            serde_json::to_string(&members).map_err(io::Error::other)?,
+        )),
     };
-    let payload = LogPayload { kind: Some(kind) }.encode_to_vec().into();
+    let payload = payload.into();
     Ok(LogEntry {
         term,
         index,

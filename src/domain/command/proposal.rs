@@ -63,7 +63,8 @@ fn validate_proposal(body: &Body, encoded: &[u8]) -> Result<(), Rejection> {
 
 /// A proposal with its encoding, which is shared by validation, forwarding and the log entry.
 pub struct EncodedProposal {
-    proposal: Proposal,
+    /// Boxed, because every future on the write path would otherwise contain a copy.
+    proposal: Box<Proposal>,
     encoded: Bytes,
 }
 
@@ -81,6 +82,7 @@ impl EncodedProposal {
             ..proposal.store()
         };
         let encoded = stored.encode_to_vec().into();
+        let proposal = Box::new(proposal);
         Self { proposal, encoded }
     }
 

@@ -1,6 +1,8 @@
 //! Stateless validation of commands. Validation runs in the API layer and again when a command is
 //! applied.
 
+use smallvec::SmallVec;
+
 use super::{
     BackfillLinks, Body, Create, ImportRow, LinkIdentifiers, ReportSignal, SetPreference, Signal,
     TokensByNamespace,
@@ -106,7 +108,8 @@ impl Create {
 impl SetPreference {
     fn validate(&self) -> Result<(), Rejection> {
         check_tokens(&self.tokens)?;
-        let purposes: Vec<PurposeName> = self.denied.iter().chain(&self.opt_in).cloned().collect();
+        let purposes: SmallVec<[PurposeName; 2]> =
+            self.denied.iter().chain(&self.opt_in).cloned().collect();
         check_purposes(&purposes)?;
         let consents = !self.opt_in.is_empty() || self.awaits_confirmation();
         let why = if !consents && (self.valid_for_days > 0 || !self.consent_text.is_empty()) {

@@ -9,16 +9,17 @@ use refrain_proto::{
     persisted,
     v1::{Leaf, leaf},
 };
+use uuid::Uuid;
 
 use super::{
     DecodeError, Stored, decode,
-    wire::{Writer, read_fields},
+    wire::{Fields, Value, Writer, read_fields},
 };
 use crate::{
     command::ImportRow,
-    event::Event,
-    ids::Millis,
-    names::{IdentifierType, Namespace, Principal, PurposeName},
+    event::{Detail, Event, EventToken, ListRef},
+    ids::{EventId, Millis, RequestId},
+    names::{Namespace, Principal},
     region::Region,
     token::{SubjectToken, Token, TokenRole},
 };
@@ -39,8 +40,68 @@ impl Event {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode::<Leaf, _>(bytes)
+        read_leaf(bytes).map_or_else(|| decode::<Leaf, _>(bytes), Ok)
     }
+}
+
+/// Decodes a `Leaf`. Returns `None` if it is invalid or has a detail, which is rare.
+fn read_leaf(bytes: &[u8]) -> Option<Event> {
+    let (mut tokens, mut purposes, mut decisions) = (Vec::new(), Vec::new(), Vec::new());
+    let fields = Fields::<34>::read(bytes, |number, value| {
+        match number {
+            5 => {
+                let token = Fields::<3>::of(value)?;
+                tokens.push(EventToken {
+                    subject: read_subject(token.delimited(1))?,
+                    previous: token.varint(2).number()?,
+                });
+            }
+            6 => purposes.push(value.name()?),
+            29 => {
+                let decided = Fields::<3>::of(value)?;
+                decisions.push((decided.delimited(1).name()?, decided.varint(2).variant()?));
+            }
+            // The fields of the `detail` oneof, and any later field.
+            11..=19 | 30 | 34.. => return None,
+            _ => {}
+        }
+        Some(())
+    })?;
+    let event_id = |value: Value<'_>| Some(EventId(Uuid::from_bytes(value.array()?)));
+    let list = |value| {
+        let list = Fields::<4>::of(value)?;
+        Some(ListRef {
+            name: list.delimited(1).name()?,
+            import_id: list.unless_empty(2, read_request_id)?,
+            number: list.varint(3).number()?,
+        })
+    };
+    Some(Event {
+        id: event_id(fields.delimited(1))?,
+        revision: fields.varint(2).number()?,
+        kind: fields.varint(3).variant()?,
+        namespace: fields.unless_empty(4, Value::name)?,
+        tokens,
+        purposes,
+        signal: fields.varint(7).variant()?,
+        principal: fields.delimited(8).name()?,
+        received_at: Millis(fields.varint(9).number()?),
+        evidence_sha256: fields.unless_empty(10, Value::array)?,
+        detail: Detail::None,
+        change_id: fields.unless_empty(20, event_id)?,
+        proposed_by: fields.unless_empty(21, Value::name)?,
+        basis: fields.optional(22, |basis| decode::<leaf::Basis, _>(basis.bytes()?).ok())?,
+        service: fields.delimited(23).name()?,
+        expressed_at: fields.optional(24, Value::number)?.map(Millis),
+        follows: fields.unless_empty(25, event_id)?,
+        region: fields.unless_empty(26, read_region)?,
+        valid_until: fields.optional(27, Value::number)?.map(Millis),
+        consent_text: fields.delimited(28).text()?.to_owned(),
+        decisions,
+        from_parent: fields.varint(31).number::<u64>()? != 0,
+        list: fields.optional(32, list)?,
+        channel: fields.optional(33, Value::variant)?,
+    })
 }
 
 /// Appends an event as a `Leaf`.
@@ -122,31 +183,29 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
     leaf.optional(33, channel.map(|channel| channel as u64));
 }
 
-fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
+pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     message.bytes(1, subject.identifier_type.as_str());
     message.bytes(2, subject.token.to_bytes());
     message.optional_bytes(3, subject.above);
     message.number(4, Stored::<u32>::store(&subject.role));
 }
 
-fn read_subject(message: &[u8]) -> Option<SubjectToken> {
-    let (mut identifier_type, mut token, mut above, mut role) = ("", None, None, 0_u32);
-    read_fields(message, |number, value| {
-        match number {
-            1 => identifier_type = value.text()?,
-            2 => token = Some(value.bytes()?.try_into().ok()?),
-            3 => above = Some(value.bytes()?.try_into().ok()?),
-            4 => role = value.number()?,
-            _ => {}
-        }
-        Some(())
-    })?;
+pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
+    let fields = Fields::<5>::of(message)?;
     Some(SubjectToken {
-        identifier_type: IdentifierType::parse(identifier_type).ok()?,
-        token: Token::from_bytes(token?),
-        above,
-        role: TokenRole::load(&role).ok()?,
+        identifier_type: fields.delimited(1).name()?,
+        token: Token::from_bytes(fields.delimited(2).array()?),
+        above: fields.unless_empty(3, Value::array)?,
+        role: TokenRole::load(&fields.varint(4).number::<u32>()?).ok()?,
     })
+}
+
+pub(super) fn read_request_id(value: Value<'_>) -> Option<RequestId> {
+    RequestId::from_uuid(Uuid::from_bytes(value.array()?)).ok()
+}
+
+pub(super) fn read_region(value: Value<'_>) -> Option<Region> {
+    Region::from_stored(value.text()?)
 }
 
 /// Appends a row as a `persisted::ImportRow`.
@@ -186,8 +245,8 @@ impl Stored<Bytes> for ImportRow {
         let (mut refused, mut expressed_at, mut children) = (false, None, Vec::new());
         let read = read_fields(message, |number, value| {
             match number {
-                1 => tokens.push(read_subject(value.bytes()?)?),
-                2 => purposes.push(PurposeName::parse(value.text()?).ok()?),
+                1 => tokens.push(read_subject(value)?),
+                2 => purposes.push(value.name()?),
                 3 => refused = value.number::<u64>()? != 0,
                 4 => expressed_at = Some(Millis(value.number()?)),
                 5 => children.push(decode::<persisted::Elsewhere, _>(value.bytes()?).ok()?),

@@ -50,7 +50,7 @@ messages! {
     WrappedKey = persisted::WrappedKey { under, nonce, wrapped }
 }
 
-// Events, encoded as journal leaves. `direct::write_leaf` must produce the same bytes.
+// Events, encoded as journal leaves. The `direct` module must agree with this mapping.
 messages! {
     Event = Leaf {
         id, revision, kind, namespace, tokens, purposes, signal, principal, evidence_sha256, detail,

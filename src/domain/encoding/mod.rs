@@ -4,6 +4,7 @@
 mod command;
 pub(crate) mod direct;
 mod fields;
+mod preference;
 mod reply;
 mod values;
 pub mod wire;

@@ -3,6 +3,8 @@
 //! Generated messages allocate for every string and nested list. Each user of this module has a
 //! property test that compares it with the generated code.
 
+use std::str::FromStr;
+
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint,
     encoded_len_varint, skip_field,
@@ -38,6 +40,21 @@ impl<'a> Value<'a> {
     pub fn text(self) -> Option<&'a str> {
         std::str::from_utf8(self.bytes()?).ok()
     }
+
+    #[inline]
+    pub(crate) fn name<T: FromStr>(self) -> Option<T> {
+        self.text()?.parse().ok()
+    }
+
+    #[inline]
+    pub(crate) fn array<const N: usize>(self) -> Option<[u8; N]> {
+        self.bytes()?.try_into().ok()
+    }
+
+    #[inline]
+    pub(crate) fn variant<T: TryFrom<i32>>(self) -> Option<T> {
+        self.number::<i32>()?.try_into().ok()
+    }
 }
 
 /// Calls `visit` with the number and value of each field. Returns `None` if the message is
@@ -63,6 +80,65 @@ pub fn read_fields<'a>(
         visit(number, value)?;
     }
     Some(())
+}
+
+/// The last value of each field whose number is below `N`. An absent field has its default value.
+/// The methods return `None` if a value is invalid.
+pub(crate) struct Fields<'a, const N: usize>([Option<Value<'a>>; N]);
+
+impl<'a, const N: usize> Fields<'a, N> {
+    /// Reads a message. Also passes every field to `visit`, which collects the repeated ones.
+    #[inline]
+    pub fn read(
+        message: &'a [u8],
+        mut visit: impl FnMut(u32, Value<'a>) -> Option<()>,
+    ) -> Option<Self> {
+        let mut fields = [None; N];
+        read_fields(message, |number, value| {
+            if let Some(field) = fields.get_mut(number as usize) {
+                *field = Some(value);
+            }
+            visit(number, value)
+        })?;
+        Some(Self(fields))
+    }
+
+    /// Reads a nested message that has no repeated fields.
+    pub fn of(message: Value<'a>) -> Option<Self> {
+        Self::read(message.bytes()?, |_, _| Some(()))
+    }
+
+    pub fn varint(&self, field: usize) -> Value<'a> {
+        self.0[field].unwrap_or(Value::Varint(0))
+    }
+
+    pub fn delimited(&self, field: usize) -> Value<'a> {
+        self.0[field].unwrap_or(Value::Bytes(&[]))
+    }
+}
+
+#[allow(clippy::option_option, reason = "the outer `None` is an invalid value")]
+impl<'a, const N: usize> Fields<'a, N> {
+    /// Converts a field that has explicit presence.
+    pub fn optional<T>(
+        &self,
+        field: usize,
+        convert: impl FnOnce(Value<'a>) -> Option<T>,
+    ) -> Option<Option<T>> {
+        self.0[field].map_or(Some(None), |value| convert(value).map(Some))
+    }
+
+    /// Converts a string or bytes, which count as absent if they are empty.
+    pub fn unless_empty<T>(
+        &self,
+        field: usize,
+        convert: impl FnOnce(Value<'a>) -> Option<T>,
+    ) -> Option<Option<T>> {
+        match self.delimited(field) {
+            Value::Bytes([]) => Some(None),
+            value => convert(value).map(Some),
+        }
+    }
 }
 
 /// Appends the fields of a message to a buffer. Call the methods in order of field number.

@@ -32,7 +32,7 @@ impl State {
         let mut apply = Apply {
             state: self,
             command,
-            events: Vec::new(),
+            events: Vec::with_capacity(1),
         };
         apply.end_overrides();
         apply.end_idle_imports();

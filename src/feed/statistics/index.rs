@@ -166,10 +166,10 @@ fn tally(event: &Event) -> Option<Tally> {
         .namespace
         .as_ref()
         .filter(|name| is_request && !name.is_probe())?;
-    let (changes, is_row) = (event.changes(), event.signal == Signal::Import);
+    let is_row = event.signal == Signal::Import;
     let purposes = |wanted: Change| {
-        let matching = changes.iter().filter(|(_, change)| *change == wanted);
-        matching.map(|(purpose, _)| (*purpose).clone()).collect()
+        let matching = event.iter_changes().filter(|(_, change)| *change == wanted);
+        matching.map(|(purpose, _)| purpose.clone()).collect()
     };
     // The date in an imported row can be years before the import.
     let stated = event.expressed_at.filter(|_| !is_row);

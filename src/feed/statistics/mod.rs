@@ -63,7 +63,7 @@ impl Feed {
         drop(shared);
         loop {
             let mut shared = Arc::clone(&self.statistics).lock_owned().await;
-            let ((size, _), counted) = (self.head(), shared.revision());
+            let (size, counted) = (self.journal.size(), shared.revision());
             let unsaved = counted.abs_diff(saved.0);
             let is_due = unsaved >= limits::STATISTICS_SAVE_EVENTS
                 || unsaved > 0 && saved.1.elapsed() >= limits::STATISTICS_SAVE_INTERVAL;
@@ -224,18 +224,18 @@ fn leaf_hash(journal: &Journal, revision: Revision) -> Result<Option<Hash>, Feed
 fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(), FeedError> {
     let (mut reads, mut revisions) = (0, RevisionCache::new());
     let batch = events(journal, index.revision + 1, to)?;
-    for event in batch.events {
+    for event in &batch.events {
         if reads >= limits::TRACE_READS_PER_BATCH {
             return Ok(());
         }
         index.skip_to(event.revision);
-        reads += trace_violations(journal, index, &mut revisions, &event)?;
+        reads += trace_violations(journal, index, &mut revisions, event)?;
         let terms = if event.kind == EventKind::OverrideBegan {
             select_event(journal, event.clone(), None)?.and_then(|(_, terms)| terms)
         } else {
             None
         };
-        index.add(&event, terms.as_ref());
+        index.add(event, terms.as_ref());
     }
     index.skip_to(batch.next);
     Ok(())

@@ -1,6 +1,6 @@
 //! Counters and timers.
 
-use std::{sync::atomic::AtomicU64, time::Duration};
+use std::{borrow::Cow, sync::atomic::AtomicU64, time::Duration};
 
 use prometheus_client::{
     encoding::EncodeLabelSet,
@@ -69,7 +69,7 @@ pub struct Call {
     /// too.
     pub call: String,
     /// The gRPC code, such as `NOT_FOUND`, or the HTTP status.
-    pub code: String,
+    pub code: Cow<'static, str>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -133,11 +133,9 @@ impl Meters {
 
     /// Records a completed call. `took` is the time from the start of the call until the response
     /// headers were ready.
-    pub fn record_call(&self, call: &Call, took: Duration) {
-        let labels = MethodLabels {
-            call: call.call.clone(),
-        };
-        self.calls.get_or_create(call).inc();
+    pub fn record_call(&self, call: Call, took: Duration) {
+        self.calls.get_or_create(&call).inc();
+        let labels = MethodLabels { call: call.call };
         self.call_seconds
             .get_or_create(&labels)
             .observe(took.as_secs_f64());

@@ -110,9 +110,9 @@ mod tests {
         let call = Call {
             transport: "grpc",
             call: "DecisionService/Check".to_owned(),
-            code: "OK".to_owned(),
+            code: "OK".into(),
         };
-        meters.record_call(&call, Duration::from_millis(2));
+        meters.record_call(call, Duration::from_millis(2));
         meters.record_decisions("DENY", "OPTED_OUT", 1);
         timer.observe(Duration::from_millis(3));
         let mut page = MetricsPage::with_meters(&meters);

@@ -1,7 +1,9 @@
 //! Sliding-window counters with one-second resolution, bounded memory and deterministic eviction.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::sync::Arc;
+
+use smallvec::SmallVec;
 
 use super::super::registry::NamespaceId;
 use crate::{names::Principal, token::Token};
@@ -61,7 +63,7 @@ struct Shard<K> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyCounts {
     /// Pairs of Unix time in seconds and the count in that second, oldest first.
-    pub seconds: VecDeque<(u64, u64)>,
+    pub seconds: SmallVec<[(u64, u64); 1]>,
     /// Unix time in seconds of the last counted occurrence.
     pub last: u64,
     /// End of the cooldown that starts when the threshold is reached. Occurrences before this time
@@ -97,11 +99,14 @@ impl<K: Key> WindowCounter<K> {
         }
         let shard = Arc::make_mut(self.0.get_mut(key.shard())?);
         shard.evict_expired(now, window);
-        let entry = shard.by_key.entry(key.clone()).or_default();
-        if now < entry.quiet_until {
-            return None;
-        }
-        shard.order.remove(&(entry.last, key.clone()));
+        let entry = match shard.by_key.entry(key.clone()) {
+            Entry::Occupied(known) if now < known.get().quiet_until => return None,
+            Entry::Occupied(known) => {
+                shard.order.remove(&(known.get().last, key.clone()));
+                known.into_mut()
+            }
+            Entry::Vacant(new) => new.insert(KeyCounts::default()),
+        };
         shard.order.insert((now, key.clone()));
         entry.last = now;
         let threshold = entry.add(now, window, u64::from(threshold));
@@ -150,13 +155,12 @@ impl<K: Key> Shard<K> {
 
 impl KeyCounts {
     fn add(&mut self, now: u64, window: u64, threshold: u64) -> Option<u64> {
-        let expired = |(at, _): &(u64, u64)| at.saturating_add(window) <= now;
-        while self.seconds.front().is_some_and(expired) {
-            self.seconds.pop_front();
-        }
-        match self.seconds.back_mut() {
+        let is_expired = |(at, _): &&(u64, u64)| at.saturating_add(window) <= now;
+        let expired = self.seconds.iter().take_while(is_expired).count();
+        self.seconds.drain(..expired);
+        match self.seconds.last_mut() {
             Some((at, count)) if *at == now => *count = count.saturating_add(1),
-            _ => self.seconds.push_back((now, 1)),
+            _ => self.seconds.push((now, 1)),
         }
         let counts = self.seconds.iter().map(|(_, count)| *count);
         let sum = counts.fold(0, u64::saturating_add);

@@ -4,6 +4,7 @@
 //! existing event.
 
 use refrain_base::clock::DAY_MS;
+use smallvec::SmallVec;
 
 use super::super::State;
 use super::super::apply::Apply;
@@ -128,7 +129,7 @@ impl Apply<'_> {
                 self.state.reverses(change, subject),
             )
         });
-        let reversed: Vec<_> = reversed.collect();
+        let reversed: SmallVec<[_; 1]> = reversed.collect();
 
         let event = self.change_event(change, &affected);
         self.state.fold(&event)?;
@@ -195,7 +196,10 @@ impl State {
     /// Removes the purposes for which no record would change, and returns the tokens that the event
     /// lists. A direct statement lists all of its tokens, and any other change only those whose
     /// records change.
-    fn drop_unchanged<'a>(&self, change: &mut SubjectChange<'a>) -> Vec<&'a SubjectToken> {
+    fn drop_unchanged<'a>(
+        &self,
+        change: &mut SubjectChange<'a>,
+    ) -> SmallVec<[&'a SubjectToken; 4]> {
         let (tokens, namespace) = (change.tokens, change.namespace_id);
         let records =
             |subject: &SubjectToken| self.records.get(&Key::new(namespace, subject.token));

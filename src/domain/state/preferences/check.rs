@@ -82,8 +82,8 @@ impl CheckPlan<'_> {
     /// Returns the smallest token among the identifiers that are linked to `subject`.
     pub fn person(&self, subject: &SubjectToken) -> Token {
         let identifier = self.state.identifier(self.namespace, subject);
-        let linked = identifier.map_or_else(Vec::new, |one| self.state.person(one));
-        let tokens = linked.iter().map(|other| other.key.token());
+        let linked = identifier.map(|one| self.state.person(one));
+        let tokens = linked.iter().flatten().map(|other| other.key.token());
         tokens
             .min_by_key(|token| token.bytes)
             .unwrap_or(subject.token)

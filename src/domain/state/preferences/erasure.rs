@@ -132,7 +132,8 @@ impl State {
     fn linked_to(&self, id: NamespaceId, token: Token) -> Vec<Identifier> {
         let partition = self.link_partitions(id, token).first().copied();
         let one = partition.and_then(|partition| self.records.linked(Key::new(partition, token)));
-        let mut person = one.map_or_else(Vec::new, |one| self.person(one.in_partition(id)));
+        let mut person =
+            one.map_or_else(Vec::new, |one| self.person(one.in_partition(id)).into_vec());
         person.retain(|other| other.key.token() != token);
         person
     }

@@ -1,6 +1,8 @@
 //! Annotates events with the resulting decisions, so that consumers do not have to reimplement the
 //! decision rules.
 
+use smallvec::SmallVec;
+
 use super::super::State;
 use super::decide::DecisionQuery;
 use crate::{
@@ -67,9 +69,9 @@ impl State {
     /// - Purposes that list one of the event's purposes in `also_denied_by`.
     /// - The ancestors of all of the above.
     /// - The descendants of the event's purposes, if the event is an opt-in or removes an opt-out.
-    fn affected_purposes(&self, event: &Event) -> Vec<PurposeId> {
+    fn affected_purposes(&self, event: &Event) -> SmallVec<[PurposeId; 8]> {
         let registry = &*self.registry;
-        let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> Vec<PurposeId> {
+        let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> SmallVec<[PurposeId; 8]> {
             names.filter_map(|name| registry.id(name)).collect()
         };
         let changes = event.iter_changes();
@@ -90,7 +92,7 @@ impl State {
         });
         let all = named.iter().copied().chain(related.map(|(id, _)| id));
         let all = all.flat_map(|id| registry.path(id)).chain(descendants);
-        let mut affected_purposes = Vec::new();
+        let mut affected_purposes = SmallVec::new();
         for id in all {
             if affected_purposes.len() == limits::MAX_DECISIONS_PER_EVENT {
                 break;

@@ -1,6 +1,8 @@
 //! Updates records and links from a preference event. This runs for new events and also when a
 //! state is rebuilt from the journal.
 
+use smallvec::SmallVec;
+
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind, Selector};
@@ -80,7 +82,7 @@ struct Update<'a> {
 
 impl<'a> Update<'a> {
     /// Returns an update for each purpose of an event.
-    fn all(registry: &Registry, event: &'a Event) -> Result<Vec<Self>, Rejection> {
+    fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
         let released = (event.purposes.iter()).filter(|_| event.kind == EventKind::Released);
         let released = released.map(|purpose| (purpose, Change::OptOut));
         let updates = released.chain(event.iter_changes()).map(|(name, change)| {

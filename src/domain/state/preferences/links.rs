@@ -3,6 +3,8 @@
 use hashbrown::HashSet;
 use refrain_proto::persisted::UsageSection;
 
+use smallvec::{SmallVec, smallvec};
+
 use super::super::State;
 use super::super::registry::{LINKED_TYPES, NamespaceId, Namespaces};
 use super::super::snapshot::batches;
@@ -16,6 +18,9 @@ use crate::{
     names::Namespace,
     token::{SubjectToken, Token, TokenRole},
 };
+
+/// The identifiers of one person.
+pub type Person = SmallVec<[Identifier; 2]>;
 
 /// Returns an event's linkable identifiers, or `None` if there are fewer than two. Used to backfill
 /// links from events that were recorded before linking was enabled.
@@ -60,7 +65,7 @@ pub enum Linkability {
 pub struct PersonCache(Vec<CachedPerson>);
 
 struct CachedPerson {
-    members: Vec<Identifier>,
+    members: Person,
     /// Whether a search from any member finds the same identifiers. It may not if the result was
     /// truncated, or if a token is stored with two types.
     is_symmetric: bool,
@@ -75,7 +80,7 @@ impl CachedPerson {
 
 impl PersonCache {
     /// Returns the same identifiers as [`State::person`], in arbitrary order.
-    pub fn get(&mut self, state: &State, one: Identifier) -> Vec<Identifier> {
+    pub fn get(&mut self, state: &State, one: Identifier) -> Person {
         let home = one.key.namespace();
         if let Some(person) = self.0.iter().find(|person| person.is_person_of(one)) {
             let members = person.members.iter();
@@ -151,13 +156,13 @@ impl Identifier {
 impl State {
     /// Returns all identifiers of a person, starting with `one`. Follows links in both the
     /// namespace and its imported lists.
-    pub fn person(&self, one: Identifier) -> Vec<Identifier> {
+    pub fn person(&self, one: Identifier) -> Person {
         let home = one.key.namespace();
         if !self.namespaces.has_lists(self.namespaces.owner(home)) {
             return self.records.person(one);
         }
         // `exhausted` contains the members of the rings that cannot add anything to `person`.
-        let (mut person, mut exhausted) = (vec![one], HashSet::new());
+        let (mut person, mut exhausted): (Person, _) = (smallvec![one], HashSet::new());
         let mut visited = 0;
         while let Some(next) = person.get(visited).copied() {
             visited += 1;
@@ -242,8 +247,8 @@ impl State {
 
 impl Records {
     /// Returns all identifiers in the ring of `one`, starting with `one`.
-    pub fn person(&self, one: Identifier) -> Vec<Identifier> {
-        let mut person = vec![one];
+    pub fn person(&self, one: Identifier) -> Person {
+        let mut person: Person = smallvec![one];
         let mut last = self.link(&one.key);
         while let Some(link) = last {
             let key = link.next(one.key.namespace());

@@ -3,11 +3,13 @@
 //! Opt-outs are propagated across links at write time, so a check never has to look up a person's
 //! other identifiers.
 
+use smallvec::SmallVec;
+
 use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::{NamespaceId, Namespaces};
 use super::change::SubjectChange;
-use super::links::{Identifier, Linkability, PersonCache};
+use super::links::{Identifier, Linkability, Person, PersonCache};
 use crate::{
     change::Unlink,
     command::{BackfillLinks, LinkIdentifiers, TokensByNamespace},
@@ -147,8 +149,12 @@ impl State {
 
     /// Groups the tokens by person and returns all linked identifiers of each person. Skips tokens
     /// whose identifier type cannot be linked.
-    pub fn persons(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> Vec<Vec<Identifier>> {
-        let mut persons: Vec<Vec<Identifier>> = Vec::new();
+    pub fn persons(
+        &self,
+        namespace: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> SmallVec<[Person; 1]> {
+        let mut persons: SmallVec<[Person; 1]> = SmallVec::new();
         let linked = tokens.iter();
         for one in linked.filter_map(|subject| self.identifier(namespace, subject)) {
             let known = persons.iter().flatten().any(|member| member.key == one.key);

@@ -7,7 +7,7 @@ use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::NamespaceId;
 use super::change::SubjectChange;
-use super::links::{Identifier, PersonCache};
+use super::links::{Identifier, Person, PersonCache};
 use super::record::{Key, Record, Selector};
 use super::records::SubjectRecords;
 use crate::{
@@ -267,7 +267,7 @@ impl Apply<'_> {
         &mut self,
         namespace: &Namespace,
         partitions: &[NamespaceId],
-        persons: &[Vec<Identifier>],
+        persons: &[Person],
         follows: EventId,
     ) -> Result<(), Rejection> {
         let mut cache = PersonCache::default();

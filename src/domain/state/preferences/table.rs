@@ -87,6 +87,9 @@ impl<V: Clone> CompactMap<V> {
     }
 
     fn changed(&self, key: &Key) -> Option<&Option<V>> {
+        if self.changes.is_empty() {
+            return None;
+        }
         let hash = self.hasher.hash_one(key.token());
         Some(&self.changes.find(hash, |(found, _)| found == key)?.1)
     }

@@ -29,7 +29,8 @@ const SHARDS: usize = 1_024;
 /// The preference records, identifier links and regions of all subjects.
 #[derive(Debug, Clone)]
 pub struct Records {
-    shards: Vec<Arc<Shard>>,
+    /// The array is shared too, because every large batch of checks clones the state.
+    shards: Arc<[Arc<Shard>]>,
     /// The running sum of all row hashes. `None` for a table created with `Records::small`, which
     /// is not hashed.
     sum: Option<Sum>,
@@ -120,7 +121,7 @@ impl Records {
             touched.push(*key);
         }
         let shard = self.shard_of(key);
-        Arc::make_mut(&mut self.shards[shard])
+        Arc::make_mut(&mut Arc::make_mut(&mut self.shards)[shard])
     }
 
     /// Returns the records of a subject, which may be empty.

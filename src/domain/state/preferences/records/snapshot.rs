@@ -83,7 +83,7 @@ impl Records {
             let shard = self.shard_of(key);
             let end = rest.partition_point(|(key, _)| self.shard_of(key) == shard);
             let (in_shard, others) = rest.split_at(end);
-            Arc::make_mut(&mut self.shards[shard]).extend(in_shard);
+            Arc::make_mut(&mut Arc::make_mut(&mut self.shards)[shard]).extend(in_shard);
             rest = others;
         }
         for (key, record) in records {
