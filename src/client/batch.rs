@@ -3,21 +3,25 @@
 use http::uri::PathAndQuery;
 use prost::{
     Message as _,
-    bytes::{Buf as _, BufMut as _, Bytes},
-    encoding::{WireType, encode_key, encode_varint, message},
+    bytes::Bytes,
+    encoding::{
+        DecodeContext, WireType, decode_key, encode_key, encode_varint, message, skip_field,
+    },
 };
-use refrain_proto::v1::{BatchCheckResponse, CheckRequest, Identifier};
-use tonic::{
-    Request, Response, Status,
-    client::Grpc,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
+use refrain_proto::{
+    RawCodec,
+    v1::{
+        BatchCheckItem, BatchCheckResponse, CheckRequest, CheckResponse, Identifier,
+        batch_check_item,
+    },
 };
+use tonic::{Request, Response, Status, client::Grpc};
 
 use super::{
     Client,
+    check::{is_allowed, item_error, miscounted, protocol_error},
     endpoints::Channel,
     error::{Effect, Error},
-    limits::MAX_BATCH_ITEMS,
 };
 
 const PATH: &str = "/refrain.v1.DecisionService/BatchCheck";
@@ -25,9 +29,8 @@ const PATH: &str = "/refrain.v1.DecisionService/BatchCheck";
 const ITEMS: u32 = 1;
 /// The number of the field `CheckRequest.identifiers`.
 const IDENTIFIERS: u32 = 2;
-
-/// Estimated size of an encoded result in bytes, used to preallocate.
-const RESULT_BYTES: usize = 72;
+/// The number of the field `BatchCheckResponse.results`.
+const RESULTS: u32 = 1;
 
 /// An encoded `BatchCheckRequest`.
 #[derive(Clone, Default)]
@@ -77,61 +80,78 @@ impl Client {
         batch
     }
 
+    /// Like [`Self::batch_check`], but calls `visit` with each result instead of allocating it. A
+    /// result is a response and whether it allows processing, or the error of that check.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the call or `visit` fails, or if the response is invalid. The results so far must
+    /// then be discarded.
+    #[doc(hidden)]
+    pub async fn check_each(
+        &self,
+        batch: EncodedBatch,
+        visit: impl FnMut(Result<(bool, &CheckResponse), Error>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let response = self
+            .call(Effect::Read, batch.message.into(), raw_batch_check)
+            .await?;
+        visit_results(&response, &batch.min_revisions, visit)
+    }
+
     pub(super) async fn send_batch(&self, message: Vec<u8>) -> Result<BatchCheckResponse, Error> {
         self.call(Effect::Read, Bytes::from(message), batch_check)
             .await
     }
 }
 
+/// Decodes the results of a `BatchCheckResponse` into one reused message.
+fn visit_results(
+    mut response: &[u8],
+    min_revisions: &[u64],
+    mut visit: impl FnMut(Result<(bool, &CheckResponse), Error>) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let (mut item, mut min_revisions) = (BatchCheckItem::default(), min_revisions.iter());
+    let malformed = |error: prost::DecodeError| protocol_error(&error.to_string());
+    while !response.is_empty() {
+        let (field, wire_type) = decode_key(&mut response).map_err(malformed)?;
+        let context = DecodeContext::default();
+        if field != RESULTS {
+            skip_field(wire_type, field, &mut response, context).map_err(malformed)?;
+            continue;
+        }
+        let min_revision = *min_revisions.next().ok_or_else(miscounted)?;
+        message::merge(wire_type, &mut item, &mut response, context).map_err(malformed)?;
+        match &mut item.result {
+            Some(batch_check_item::Result::Ok(decided)) => {
+                visit(is_allowed(decided, min_revision).map(|allowed| (allowed, &*decided)))?;
+                // Otherwise, the next result would inherit the fields that it omits.
+                decided.clear();
+            }
+            failed => visit(Err(item_error(failed.take())))?,
+        }
+    }
+    min_revisions.next().map_or(Ok(()), |_| Err(miscounted()))
+}
+
 async fn batch_check(
     grpc: &mut Grpc<Channel>,
     request: Request<Bytes>,
 ) -> Result<Response<BatchCheckResponse>, Status> {
+    let response = raw_batch_check(grpc, request).await?;
+    let decoded = BatchCheckResponse::decode(&response.get_ref()[..]);
+    let decoded = decoded.map_err(|error| Status::internal(error.to_string()))?;
+    Ok(response.map(|_| decoded))
+}
+
+async fn raw_batch_check(
+    grpc: &mut Grpc<Channel>,
+    request: Request<Bytes>,
+) -> Result<Response<Bytes>, Status> {
     let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
     grpc.ready().await.map_err(not_ready)?;
     let path = PathAndQuery::from_static(PATH);
-    grpc.unary(request, path, BatchCodec).await
-}
-
-struct BatchCodec;
-
-impl Codec for BatchCodec {
-    type Encode = Bytes;
-    type Decode = BatchCheckResponse;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for BatchCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for BatchCodec {
-    type Item = BatchCheckResponse;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Self::Item>, Status> {
-        // Decoding from a slice is faster than decoding from tonic's buffer.
-        let message = buffer.copy_to_bytes(buffer.remaining());
-        let mut response = BatchCheckResponse::default();
-        (response.results).reserve((message.len() / RESULT_BYTES).min(MAX_BATCH_ITEMS));
-        (response.merge(&message[..])).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Some(response))
-    }
+    grpc.unary(request, path, RawCodec).await
 }
 
 #[cfg(test)]
@@ -163,6 +183,52 @@ mod tests {
             prop_assert_eq!(batch.min_revisions, vec![min_revision; items.len()]);
             let decoded = BatchCheckRequest::decode(&batch.message[..]).unwrap();
             prop_assert_eq!(decoded.items, items);
+        }
+    }
+
+    #[test]
+    fn result_inherits_nothing_from_the_previous_one() {
+        use batch_check_item::Result::{Error, Ok as Decided};
+        use refrain_proto::v1::{Decision, ItemError};
+        let decided = |decision: Decision, event_id: &str, revision| CheckResponse {
+            decision: decision.into(),
+            event_id: event_id.to_owned(),
+            revision,
+            ..CheckResponse::default()
+        };
+        let (allow, deny) = (
+            decided(Decision::Allow, "a", 7),
+            decided(Decision::Deny, "", 7),
+        );
+        for (second, expected) in [
+            (Some(Decided(deny.clone())), Some((false, deny))),
+            (Some(Decided(decided(Decision::Unspecified, "", 7))), None),
+            (Some(Decided(decided(Decision::Allow, "", 0))), None),
+            (Some(Error(ItemError::default())), None),
+            (None, None),
+        ] {
+            let results = [
+                Some(Decided(allow.clone())),
+                second,
+                Some(Decided(allow.clone())),
+            ];
+            let results = results.map(|result| BatchCheckItem { result }).to_vec();
+            let encoded = BatchCheckResponse {
+                results,
+                revision: 7,
+            }
+            .encode_to_vec();
+            let mut seen = Vec::new();
+            let visited = visit_results(&encoded, &[7; 3], |result| {
+                seen.push(result.ok().map(|(allowed, one)| (allowed, one.clone())));
+                Ok(())
+            });
+            visited.unwrap();
+            let allowed = Some((true, allow.clone()));
+            assert_eq!(seen, [allowed.clone(), expected, allowed]);
+            for (encoded, checks) in [(&encoded[..], 2), (&encoded, 4), (&encoded[..5], 1)] {
+                assert!(visit_results(encoded, &vec![7; checks], |_| Ok(())).is_err());
+            }
         }
     }
 }

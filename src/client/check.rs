@@ -9,7 +9,6 @@ use refrain_proto::v1::{
 
 use super::{
     Client,
-    batch::EncodedBatch,
     error::{Effect, Error, Outcome},
 };
 
@@ -146,19 +145,14 @@ impl Client {
     ///
     /// The results are in request order. If the call itself fails, every result is a denial.
     pub async fn batch_check(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
-        self.check_encoded(self.encode_batch(requests)).await
-    }
-
-    /// Like [`Self::batch_check`], for checks that are already encoded.
-    #[doc(hidden)]
-    pub async fn check_encoded(&self, batch: EncodedBatch) -> Vec<Result<Allowed, Denied>> {
+        let batch = self.encode_batch(requests);
         let min_revisions = batch.min_revisions;
         let error = match self.send_batch(batch.message).await {
             Ok(response) if response.results.len() == min_revisions.len() => {
                 let items = response.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| evaluate_item(item, min)).collect();
             }
-            Ok(_) => protocol_error("the number of results does not match the number of checks"),
+            Ok(_) => miscounted(),
             Err(error) => error,
         };
         vec![Err(error.into()); min_revisions.len()]
@@ -179,8 +173,15 @@ impl Client {
 fn evaluate_item(item: BatchCheckItem, min_revision: u64) -> Result<Allowed, Denied> {
     match item.result {
         Some(batch_check_item::Result::Ok(response)) => evaluate_response(response, min_revision),
-        Some(batch_check_item::Result::Error(error)) => Err(Error::from_item(error).into()),
-        None => Err(protocol_error("a batch item has no result").into()),
+        failed => Err(item_error(failed).into()),
+    }
+}
+
+/// Returns the error of a batch item that has no response.
+pub(super) fn item_error(result: Option<batch_check_item::Result>) -> Error {
+    match result {
+        Some(batch_check_item::Result::Error(error)) => Error::from_item(error),
+        _ => protocol_error("a batch item has no result"),
     }
 }
 
@@ -190,25 +191,35 @@ pub(super) fn evaluate_response(
     response: CheckResponse,
     min_revision: u64,
 ) -> Result<Allowed, Denied> {
+    let response = Box::new(response);
+    if is_allowed(&response, min_revision)? {
+        Ok(Allowed(response))
+    } else {
+        let cause = Cause::Decided(response);
+        Err(Denied { cause })
+    }
+}
+
+/// Validates a response, and returns whether it is an ALLOW.
+pub(super) fn is_allowed(response: &CheckResponse, min_revision: u64) -> Result<bool, Error> {
     if response.revision < min_revision {
         return Err(protocol_error(&format!(
             "the response is at revision {}, older than the requested minimum of {min_revision}",
             response.revision
-        ))
-        .into());
+        )));
     }
-    match Decision::try_from(response.decision) {
-        Ok(Decision::Allow) => Ok(Allowed(Box::new(response))),
-        Ok(Decision::Deny) => Err(Denied {
-            cause: Cause::Decided(Box::new(response)),
-        }),
-        Ok(Decision::Unspecified) | Err(_) => {
-            Err(protocol_error("the response contains no decision").into())
-        }
+    match response.decision() {
+        Decision::Allow => Ok(true),
+        Decision::Deny => Ok(false),
+        Decision::Unspecified => Err(protocol_error("the response contains no decision")),
     }
 }
 
-fn protocol_error(message: &str) -> Error {
+pub(super) fn miscounted() -> Error {
+    protocol_error("the number of results does not match the number of checks")
+}
+
+pub(super) fn protocol_error(message: &str) -> Error {
     Error::invalid_response(Outcome::NotApplied, message)
 }
 

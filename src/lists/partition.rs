@@ -1,10 +1,8 @@
 //! Partitions the rows of a list into allowed, denied and rejected rows, based on check results.
 
-use std::borrow::Borrow;
-
 use prost_types::Timestamp;
 use refrain_formats::labels::{pluralize, short_enum_name};
-use refrain_proto::v1::{CheckRequest, CheckResponse};
+use refrain_proto::v1::CheckResponse;
 
 use super::{Person, RawRow, RejectedRow, RowFormat, ScrubRow, phones::NO_COUNTRY};
 
@@ -73,18 +71,6 @@ impl Counts {
 /// the full response. `Err` contains the error's reason code and message.
 pub type RowDecision<R = CheckResponse> = Result<(bool, R), (String, String)>;
 
-/// Builds one check request per person from `template`, moving the identifiers out of `rows`.
-pub fn check_requests(rows: &mut [ScrubRow], template: &CheckRequest) -> Vec<CheckRequest> {
-    let build_request = |row: &mut ScrubRow| match row {
-        ScrubRow::Person(person) => Some(CheckRequest {
-            identifiers: std::mem::take(&mut person.identifiers),
-            ..template.clone()
-        }),
-        ScrubRow::Rejected(..) | ScrubRow::Comment => None,
-    };
-    rows.iter_mut().filter_map(build_request).collect()
-}
-
 /// Returns whether the error code `reason` indicates a problem with the identifiers in a single
 /// row. Other errors, such as an unknown purpose, affect every row.
 pub fn is_row_error(reason: &str) -> bool {
@@ -92,40 +78,50 @@ pub fn is_row_error(reason: &str) -> bool {
 }
 
 impl PartitionedRows {
-    /// Distributes `rows` among the allowed, denied and rejected outputs. `decisions` must be in
-    /// the same order as the requests returned by [`check_requests`].
-    pub fn add(
+    /// Adds rows up to and including the next person, to whom `decision` belongs.
+    pub fn add_next(
         &mut self,
-        rows: Vec<ScrubRow>,
-        decisions: Vec<RowDecision<impl Borrow<CheckResponse>>>,
+        rows: &mut impl Iterator<Item = ScrubRow>,
+        decision: RowDecision<&CheckResponse>,
         row_format: RowFormat,
     ) {
-        let missing = || {
-            Err((
-                "ANSWER_MISSING".to_owned(),
-                "the cluster returned no decision for this row".to_owned(),
-            ))
-        };
-        let mut decisions = decisions.into_iter();
-        for row in rows {
-            match row {
+        match (self.next_person(rows), decision) {
+            (Some(person), Ok((allowed, response))) => {
+                self.add_decision(person, allowed, response, row_format);
+            }
+            (Some(person), Err((reason, message))) => self.reject_person(person, reason, message),
+            (None, _) => {}
+        }
+    }
+
+    /// Adds the rows that follow the last decision. A person among them is rejected.
+    pub fn add_rest(&mut self, mut rows: impl Iterator<Item = ScrubRow>) {
+        while let Some(person) = self.next_person(&mut rows) {
+            let message = "the cluster returned no decision for this row";
+            self.reject_person(person, "ANSWER_MISSING".to_owned(), message.to_owned());
+        }
+    }
+
+    /// Adds the rows that need no decision, until it finds a person.
+    fn next_person(&mut self, rows: &mut impl Iterator<Item = ScrubRow>) -> Option<Person> {
+        loop {
+            match rows.next()? {
                 ScrubRow::Comment => self.counts.comments += 1,
                 ScrubRow::Rejected(rejected, raw) => self.reject(rejected, raw),
-                ScrubRow::Person(person) => match decisions.next().unwrap_or_else(missing) {
-                    Ok((allowed, response)) => {
-                        self.add_decision(person, allowed, response.borrow(), row_format);
-                    }
-                    Err((reason, message)) => self.reject(
-                        RejectedRow {
-                            line: person.line,
-                            reason,
-                            message,
-                        },
-                        person.raw,
-                    ),
-                },
+                ScrubRow::Person(person) => return Some(person),
             }
         }
+    }
+
+    fn reject_person(&mut self, Person { line, raw, .. }: Person, reason: String, message: String) {
+        self.reject(
+            RejectedRow {
+                line,
+                reason,
+                message,
+            },
+            raw,
+        );
     }
 
     fn reject(&mut self, rejected: RejectedRow, raw: RawRow) {
@@ -157,14 +153,13 @@ impl PartitionedRows {
                 self.counts.new_ranges += u64::from(person.has_new_range);
                 self.allowed.extend(person.raw.bytes);
             }
-            (true, Some(error)) => self.reject(RejectedRow {
-                line: person.line,
-                reason: "IDENTIFIER_INVALID".to_owned(),
-                message: format!(
+            (true, Some(error)) => {
+                let message = format!(
                     "cannot determine whether the person has opted out, because one of the row's \
                      identifiers could not be checked: {error}"
-                ),
-            }, person.raw),
+                );
+                self.reject_person(person, "IDENTIFIER_INVALID".to_owned(), message);
+            }
             (false, _) => {
                 self.counts.denied += 1;
                 let reason = short_enum_name(response.reason().as_str_name(), "REASON_");
@@ -173,7 +168,8 @@ impl PartitionedRows {
                     decided.push_str(" by event ");
                     decided.push_str(&response.event_id);
                 }
-                self.denied.extend(row_format.denied(&person.raw, reason, &decided));
+                self.denied
+                    .extend(row_format.denied(&person.raw, reason, &decided));
             }
         }
     }

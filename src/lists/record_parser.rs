@@ -25,7 +25,7 @@ impl Fields {
         self.bytes.is_ascii() || self.iter().all(|field| str::from_utf8(field).is_ok())
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = &[u8]> {
         self.starts.iter().enumerate().map(|(index, start)| {
             let end = self.starts.get(index + 1).copied();
             &self.bytes[*start..end.unwrap_or(self.bytes.len())]
@@ -127,8 +127,8 @@ fn parse_strict(bytes: &[u8], separator: u8, is_final: bool, fields: &mut Fields
             }
             b' ' if at_field_start => fields.bytes.push(byte),
             _ => {
-                let is_text = |byte: &&u8| **byte != separator && !matches!(byte, b'\r' | b'\n');
-                let length = bytes[at..].iter().take_while(is_text).count();
+                let length = memchr::memchr3(separator, b'\r', b'\n', &bytes[at..]);
+                let length = length.unwrap_or(bytes.len() - at);
                 fields.bytes.extend_from_slice(&bytes[at..at + length]);
                 at += length - 1;
                 at_field_start = false;

@@ -19,6 +19,9 @@ use super::{
 /// Size of each read from the input, in bytes.
 const READ_CHUNK_BYTES: usize = 64 << 10;
 
+/// Maximum capacity of a reused string. Without it, every column could grow to the record limit.
+const REUSED_FIELD_BYTES: usize = 256;
+
 /// The UTF-8 byte order mark.
 pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -41,6 +44,8 @@ pub struct Records<'a> {
     pub separator: u8,
     /// The fields of the most recently parsed record.
     fields: Fields,
+    /// The strings of a finished record, which the next record reuses.
+    pub spare_fields: Vec<String>,
 }
 
 /// A parsed CSV record.
@@ -85,6 +90,7 @@ impl<'a> Records<'a> {
             encoding: WINDOWS_1252,
             separator: b',',
             fields: Fields::default(),
+            spare_fields: Vec::new(),
         };
         while records.buffer.len() < RECORD_BYTES_MAX && !records.at_eof {
             records.fill_buffer()?;
@@ -137,13 +143,8 @@ impl<'a> Records<'a> {
     fn consume(&mut self, count: usize) -> Vec<u8> {
         let is_last = self.at_eof && self.consumed + count == self.buffer.len();
         let consumed = &self.buffer[self.consumed..self.consumed + count];
-        for (at, byte) in consumed.iter().enumerate() {
-            let ends = match byte {
-                b'\n' => true,
-                b'\r' => consumed.get(at + 1) != Some(&b'\n'),
-                _ => false,
-            };
-            self.lines += u64::from(ends);
+        for at in memchr::memchr2_iter(b'\n', b'\r', consumed) {
+            self.lines += u64::from(!consumed[at..].starts_with(b"\r\n"));
         }
         if let Some(sha256) = &mut self.sha256 {
             sha256.update(consumed);
@@ -163,7 +164,7 @@ impl<'a> Records<'a> {
             && let ParsedRecord::Record { length, .. } =
                 parse_record(rest, separator, self.at_eof, &mut fields)
         {
-            records.push(self.decode_fields(&fields));
+            records.push(self.decode_fields(&fields, Vec::new()));
             rest = &rest[length..];
         }
         records
@@ -197,6 +198,7 @@ impl<'a> Records<'a> {
             encoding: self.encoding,
             separator: self.separator,
             fields,
+            spare_fields: Vec::new(),
         }
     }
 
@@ -219,10 +221,11 @@ impl<'a> Records<'a> {
     }
 
     fn record(&mut self, length: usize, has_unclosed_quote: bool) -> Record {
+        let spare_fields = std::mem::take(&mut self.spare_fields);
         Record {
             line: self.lines + 1,
             has_guessed_encoding: !self.fields.is_utf8(),
-            fields: self.decode_fields(&self.fields),
+            fields: self.decode_fields(&self.fields, spare_fields),
             raw: self.consume(length),
             has_unclosed_quote,
             is_too_long: false,
@@ -261,9 +264,15 @@ impl<'a> Records<'a> {
         }
     }
 
-    fn decode_fields(&self, fields: &Fields) -> Vec<String> {
-        let text = |field| self.decode(field).trim().to_owned();
-        fields.iter().map(text).collect()
+    fn decode_fields(&self, fields: &Fields, mut texts: Vec<String>) -> Vec<String> {
+        texts.resize_with(fields.iter().len(), String::new);
+        for (text, field) in texts.iter_mut().zip(fields.iter()) {
+            if text.capacity() > REUSED_FIELD_BYTES {
+                *text = String::new();
+            }
+            self.decode(field).trim().clone_into(text);
+        }
+        texts
     }
 
     /// Returns the next non-empty record, or `None` at the end of the input.

@@ -2,7 +2,7 @@
 
 use std::{io, mem};
 
-use refrain::client::{Cause, Client, EncodedBatch, Error};
+use refrain::client::{Client, EncodedBatch, Error};
 use refrain_lists::{
     RowFormat, ScrubReader, ScrubRow, SuppressionList,
     partition::{PartitionedRows, ROWS_PER_BATCH, is_row_error},
@@ -36,24 +36,21 @@ impl Batch {
     /// A row with an invalid identifier is rejected without affecting the other rows. Any other
     /// error fails the whole batch.
     pub async fn check(self, client: Client, form: RowFormat) -> Result<PartitionedRows, Error> {
-        let results = if self.checks.is_empty() {
-            Vec::new()
-        } else {
-            client.check_encoded(self.checks).await
-        };
-        let mut decisions = Vec::with_capacity(results.len());
-        for result in &results {
-            decisions.push(match result.as_ref().map_err(|denied| &denied.cause) {
-                Ok(allowed) => Ok((true, allowed.answer())),
-                Err(Cause::Decided(response)) => Ok((false, &**response)),
-                Err(Cause::Unanswered(error)) if is_row_error(error.reason()) => {
-                    Err((error.reason().to_owned(), error.message().to_owned()))
-                }
-                Err(Cause::Unanswered(error)) => return Err(error.clone()),
+        let (mut rows, mut sorted) = (self.rows.into_iter(), PartitionedRows::default());
+        if !self.checks.is_empty() {
+            let checked = client.check_each(self.checks, |result| {
+                let decision = match result {
+                    Err(error) if is_row_error(error.reason()) => {
+                        Err((error.reason().to_owned(), error.message().to_owned()))
+                    }
+                    result => Ok(result?),
+                };
+                sorted.add_next(&mut rows, decision, form);
+                Ok(())
             });
+            checked.await?;
         }
-        let mut sorted = PartitionedRows::default();
-        sorted.add(self.rows, decisions, form);
+        sorted.add_rest(rows);
         Ok(sorted)
     }
 }

@@ -133,7 +133,7 @@ impl JsonLinesReader {
         let found: Vec<_> = found.collect();
         columns.extend(found);
         let layout = RowLayout::new(&names, columns, &self.mapping);
-        let record = Record {
+        let record = &mut Record {
             line: self.lines,
             fields,
             raw,

@@ -132,9 +132,11 @@ impl ScrubReader {
         self.cancellation.check()?;
         match &mut self.rows {
             Rows::JsonLines(objects) => objects.next(),
-            Rows::Delimited(records, layout) => {
-                Ok(records.next()?.map(|record| parse_row(layout, record)))
-            }
+            Rows::Delimited(records, layout) => Ok(records.next()?.map(|mut record| {
+                let row = parse_row(layout, &mut record);
+                records.spare_fields = record.fields;
+                row
+            })),
         }
     }
 
@@ -232,8 +234,8 @@ impl Preamble {
     }
 
     fn extend(&mut self, mut records: Vec<Record>, has_header: bool, row_format: RowFormat) {
-        let header = if has_header { records.pop() } else { None };
-        for record in records {
+        let mut header = if has_header { records.pop() } else { None };
+        for record in &mut records {
             if !record.fields.iter().any(|field| may_be_identifier(field)) {
                 self.original.extend(&record.raw);
                 self.with_added_columns.extend(&record.raw);
@@ -243,7 +245,7 @@ impl Preamble {
                 self.rows.push(ScrubRow::rejected(record, ROW_ABOVE_FIRST));
             }
         }
-        if let Some(header) = header.map(RawRow::from) {
+        if let Some(header) = header.as_mut().map(RawRow::take) {
             let append = |names: [&str; 2]| row_format.append_cells(&header, names, names);
             self.with_added_columns.extend(append(DENIED_COLUMNS));
             self.with_rejection_columns.extend(append(REJECTED_COLUMNS));

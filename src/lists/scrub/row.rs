@@ -65,18 +65,19 @@ pub struct RawRow {
     pub fields: usize,
 }
 
-impl From<Record> for RawRow {
-    fn from(record: Record) -> Self {
+impl RawRow {
+    /// Moves the bytes out of `record`.
+    pub(super) fn take(record: &mut Record) -> Self {
         Self {
             fields: record.fields.len(),
-            bytes: record.raw,
+            bytes: std::mem::take(&mut record.raw),
         }
     }
 }
 
 impl ScrubRow {
-    pub(super) fn rejected(record: Record, error: RowError) -> Self {
-        Self::Rejected(RejectedRow::new(record.line, error), record.into())
+    pub(super) fn rejected(record: &mut Record, error: RowError) -> Self {
+        Self::Rejected(RejectedRow::new(record.line, error), RawRow::take(record))
     }
 }
 
@@ -116,7 +117,7 @@ impl RowLayout {
 }
 
 /// Extracts the identifiers from a record.
-pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
+pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
     let (columns, width) = (&layout.columns, layout.width);
     if record.is_too_long {
         return ScrubRow::rejected(record, ROW_TOO_LONG);
@@ -135,11 +136,11 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
         countries: layout.countries.for_row(country),
         ..IdentifierCollector::default()
     };
-    collector.scan_identifier_columns(columns, &record);
+    collector.scan_identifier_columns(columns, record);
     let has_column = columns.iter().any(|column| column.1.is_identifier());
     if !collector.identifiers.is_empty() || collector.identifier_error.is_some() || !has_column {
-        collector.scan_other_columns(columns, width, &record);
-        collector.scan_national_numbers(layout, &record);
+        collector.scan_other_columns(columns, width, record);
+        collector.scan_national_numbers(layout, record);
     }
     match (collector.identifiers.len(), collector.identifier_error) {
         (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
@@ -156,7 +157,7 @@ pub fn parse_row(layout: &RowLayout, record: Record) -> ScrubRow {
             identifier_error,
             is_suppressed: false,
             has_new_range: collector.has_new_range,
-            raw: record.into(),
+            raw: RawRow::take(record),
         }),
         _ => {
             let error = "the line has more than 16 identifiers";

@@ -11,7 +11,7 @@ use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_lists::{
     Mapping, Question, ScrubReader, ScrubRow,
-    partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, check_requests, is_row_error},
+    partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, is_row_error},
 };
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
 
@@ -50,9 +50,9 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     convert::region(&template.region)?;
     let mut scrub = upload.blocking(|form| Scrub::open(form, template)).await?;
     while !scrub.rows.is_empty() {
-        let requests = check_requests(&mut scrub.rows, &scrub.template);
+        let requests = scrub.take_requests();
         let decisions = check_batch(&upload, requests).await?;
-        scrub = upload.blocking(|_| scrub.advance(decisions)).await?;
+        scrub = upload.blocking(move |_| scrub.advance(&decisions)).await?;
         upload.progress(scrub.sorted.counts.rows(), None);
     }
     upload.blocking(|form| Ok(render(form, scrub))).await
@@ -89,11 +89,27 @@ impl Scrub {
         scrub.read_batch()
     }
 
+    /// Builds one check per person of the current batch, moving the identifiers out of the rows.
+    fn take_requests(&mut self) -> Vec<CheckRequest> {
+        let build_request = |row: &mut ScrubRow| match row {
+            ScrubRow::Person(person) => Some(CheckRequest {
+                identifiers: std::mem::take(&mut person.identifiers),
+                ..self.template.clone()
+            }),
+            ScrubRow::Rejected(..) | ScrubRow::Comment => None,
+        };
+        self.rows.iter_mut().filter_map(build_request).collect()
+    }
+
     /// Records the decisions for the current batch, and reads the next one.
-    fn advance(mut self, decisions: Vec<RowDecision>) -> Result<Self, UploadError> {
-        let (sorted, rows) = (&mut self.sorted, std::mem::take(&mut self.rows));
+    fn advance(mut self, decisions: &[RowDecision]) -> Result<Self, UploadError> {
+        let (sorted, mut rows) = (&mut self.sorted, self.rows.drain(..));
         let format = self.people.row_format();
-        sorted.add(rows, decisions, format);
+        for decision in decisions {
+            let decision = decision.as_ref().map(|(allowed, one)| (*allowed, one));
+            sorted.add_next(&mut rows, decision.map_err(Clone::clone), format);
+        }
+        sorted.add_rest(rows);
         for (rejected, row) in sorted.rejected.drain(..) {
             let line = rejected.line;
             self.rejections
