@@ -27,6 +27,9 @@ const ALLOCATING: [&str; 3] = [
     "mi_realloc_aligned",
 ];
 
+/// Parts of the names of the SHA-256 compression functions, also in earlier versions.
+const SHA_256: [&str; 3] = ["sha2::", "sha256::compress::", "sha256_block"];
+
 /// Prints one table row per operation for `program`.
 pub async fn report(name: &str, program: &Path, duration: Duration) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
@@ -117,7 +120,7 @@ fn parse(profile: &str) -> (f64, f64) {
                 lines.next();
             }
             None if line.starts_with(|c: char| c.is_ascii_digit() || "+-*".contains(c))
-                && !function.starts_with("sha2::") =>
+                && !SHA_256.iter().any(|name| function.contains(name)) =>
             {
                 instructions += column(line, 1);
             }

@@ -4,13 +4,16 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use axum::{body::Bytes, response::IntoResponse, routing::post};
 use futures::{StreamExt as _, stream::BoxStream};
+use prost::Message;
+use refrain_proto::RawCodec;
 use refrain_proto::v1::{
     BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
     CheckStreamRequest, CheckStreamResponse, Decision, batch_check_item, check_stream_response,
     decision_service_server::{DecisionService, DecisionServiceServer},
 };
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, server::Grpc, service::Routes};
 
 use crate::KillOnDrop;
 
@@ -36,16 +39,9 @@ impl DecisionService for EchoService {
 
     async fn batch_check(
         &self,
-        request: Request<BatchCheckRequest>,
+        _: Request<BatchCheckRequest>,
     ) -> Result<Response<BatchCheckResponse>, Status> {
-        let items = request.into_inner().items.into_iter();
-        let results = items.map(|_| BatchCheckItem {
-            result: Some(batch_check_item::Result::Ok(allow_response())),
-        });
-        Ok(Response::new(BatchCheckResponse {
-            results: results.collect(),
-            revision: 1,
-        }))
+        Err(Status::internal("batches are routed to `allow_batch`"))
     }
 
     type CheckStreamStream = BoxStream<'static, Result<CheckStreamResponse, Status>>;
@@ -64,6 +60,30 @@ impl DecisionService for EchoService {
     }
 }
 
+/// A `BatchCheckRequest` whose items are only counted.
+#[derive(Clone, PartialEq, Message)]
+struct CountedBatch {
+    #[prost(message, repeated, tag = "1")]
+    items: Vec<()>,
+}
+
+/// Answers a batch without the generated messages, as a node does.
+async fn allow_batch(request: axum::extract::Request) -> impl IntoResponse {
+    let handler = tower::service_fn(|request: Request<Bytes>| async move {
+        let batch = CountedBatch::decode(&request.get_ref()[..]);
+        let batch = batch.map_err(|error| Status::internal(error.to_string()))?;
+        let result = Some(batch_check_item::Result::Ok(allow_response()));
+        let one = BatchCheckResponse {
+            results: vec![BatchCheckItem { result }],
+            revision: 0,
+        };
+        // Concatenating messages concatenates their lists.
+        let all = one.encode_to_vec().repeat(batch.items.len());
+        Ok::<_, Status>(Response::new(Bytes::from(all)))
+    });
+    Grpc::new(RawCodec).unary(handler, request).await
+}
+
 /// Prints the listen address to stdout, then serves until the process is killed.
 pub fn serve() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -75,8 +95,10 @@ pub fn serve() -> anyhow::Result<()> {
         std::io::stdout().flush()?;
         let incoming =
             tonic::transport::server::TcpIncoming::from(listener).with_nodelay(Some(true));
+        let routes = Routes::new(DecisionServiceServer::new(EchoService)).into_axum_router();
+        let routes = routes.route("/refrain.v1.DecisionService/BatchCheck", post(allow_batch));
         tonic::transport::Server::builder()
-            .add_service(DecisionServiceServer::new(EchoService))
+            .add_routes(routes.into())
             .serve_with_incoming(incoming)
             .await?;
         Ok(())
