@@ -24,6 +24,7 @@ pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     alarms.extend(recovering(nodes));
     alarms.extend(spooled(nodes));
     alarms.extend(damaged_spools(nodes));
+    alarms.extend(damaged_journals(nodes));
     divergence(nodes, &mut alarms);
     alarms.extend(clock_skew(nodes));
     alarms.extend(low_disk_space(nodes));
@@ -114,6 +115,20 @@ fn damaged_spools<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Strin
              your access logs for requests that returned HTTP 202, and resend those requests. \
              Then delete {DAMAGED_FILE} from the node's data directory",
             NodeId(node.node_id)
+        )
+    })
+}
+
+fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = String> + 'a {
+    let damaged = nodes
+        .iter()
+        .filter(|node| !node.damaged_journal_file.is_empty());
+    damaged.map(|node| {
+        format!(
+            "DAMAGED JOURNAL: node {} cannot read {} and will fail to restart. Copy that file \
+             from another node and then restart this one, or replace the node",
+            NodeId(node.node_id),
+            node.damaged_journal_file
         )
     })
 }
@@ -261,6 +276,15 @@ mod tests {
             alarms[0].starts_with("STATE DIFFERS") && alarms[0].contains("2048"),
             "{alarms:?}"
         );
+    }
+
+    #[test]
+    fn damaged_journal_raises_alarm_that_names_the_file() {
+        let mut damaged = node(1, &[]);
+        damaged.damaged_journal_file = "journal/tile/entries/001".to_owned();
+        let alarms = alarms(None, &[&damaged, &node(2, &[])]);
+        assert_eq!(alarms.len(), 1);
+        assert!(alarms[0].contains("journal/tile/entries/001"), "{alarms:?}");
     }
 
     #[test]

@@ -94,6 +94,8 @@ struct View {
     recent: RecentBundles,
     /// The error that stopped the journal. Once set, all writes are rejected.
     stopped: Option<String>,
+    /// The first file that a read has found damaged.
+    damaged: Option<PathBuf>,
 }
 
 impl View {
@@ -267,6 +269,20 @@ impl Journal {
             self.view_mut().unsynced.push(path);
         }
         Ok(())
+    }
+
+    /// Returns the first file that a read has found damaged since the journal was opened.
+    pub fn damaged_file(&self) -> Option<PathBuf> {
+        self.view().damaged.clone()
+    }
+
+    /// Passes on the result of reading a local file, and records any damage. The caller must not
+    /// hold the view's lock.
+    fn note_damage<T>(&self, read: Result<T, JournalError>) -> Result<T, JournalError> {
+        if let Err(JournalError::Damaged(damaged)) = &read {
+            (self.view_mut().damaged).get_or_insert_with(|| damaged.file.clone());
+        }
+        read
     }
 
     /// Stops the journal after an error that may have left memory and disk inconsistent.

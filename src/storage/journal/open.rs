@@ -64,6 +64,7 @@ impl Journal {
                 unsynced: Vec::new(),
                 recent: RecentBundles::default(),
                 stopped: None,
+                damaged: None,
             }),
         };
         journal.adopt(&found)?;

@@ -56,8 +56,8 @@ impl Journal {
         let Some(expected) = self.view().on_disk(number)? else {
             return Ok(true);
         };
-        let entries = bundle::read(&*self.files, path::entries(number))?;
-        let tile = bundle::read(&*self.files, path::tile(0, number))?;
+        let entries = self.note_damage(bundle::read(&*self.files, path::entries(number)))?;
+        let tile = self.note_damage(bundle::read(&*self.files, path::tile(0, number)))?;
         let checksum = checksums::checksum(&expected.root, &entries, &tile);
         let is_intact = self.view().checksums.matches(number, checksum);
         Ok(!is_intact || test(&entries))
@@ -80,7 +80,9 @@ impl Journal {
         };
         let entries = match (recent, on_disk) {
             (Some(entries), _) => entries,
-            (None, Some(expected)) => expected.read_entries(&*self.files, bundle)?,
+            (None, Some(expected)) => {
+                self.note_damage(expected.read_entries(&*self.files, bundle))?
+            }
             (None, None) => return Ok(Vec::new()),
         };
         let leaves = bundle::leaves(&entries).ok_or_else(|| {

@@ -73,11 +73,11 @@ impl Journal {
             return Ok(());
         };
         let path = path::entries(number);
-        let entries = bundle::read(&*self.files, path.clone())?;
+        let entries = self.note_damage(bundle::read(&*self.files, path.clone()))?;
         if bundle::leaves(&entries).is_some() && mask.redact(&entries).is_none() {
             return Ok(());
         }
-        let hashes = expected.hashes_of(number, &entries)?;
+        let hashes = self.note_damage(expected.hashes_of(number, &entries))?;
         let entries = mask.redact(&entries).unwrap_or(entries);
         self.files.write_durably(&path, &entries)?;
         let checksum = checksums::checksum(&expected.root, &entries, hashes.as_flattened());

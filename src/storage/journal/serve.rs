@@ -79,7 +79,7 @@ impl Journal {
         let Some(expected) = expected else {
             return Ok(None);
         };
-        let hashes = expected.read_hashes(&*self.files, bundle)?;
+        let hashes = self.note_damage(expected.read_hashes(&*self.files, bundle))?;
         Ok(hashes.get(part.within()).map(<[Hash]>::to_vec))
     }
 }

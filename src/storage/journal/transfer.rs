@@ -32,7 +32,7 @@ impl Journal {
     pub fn bundle(&self, number: u64) -> Result<(Bytes, Bytes), JournalError> {
         let expected = self.view().on_disk(number)?;
         let expected = expected.ok_or_else(|| no_bundle(number))?;
-        let bundle = expected.read(&*self.files, number)?;
+        let bundle = self.note_damage(expected.read(&*self.files, number))?;
         Ok((bundle.entries, bundle.evidence))
     }
 
@@ -52,7 +52,9 @@ impl Journal {
         let Some(expected) = expected else {
             return Ok(Vec::new());
         };
-        let events = expected.read(&*self.files, number)?.events();
+        let events = self
+            .note_damage(expected.read(&*self.files, number))?
+            .events();
         let events = events.ok_or_else(|| {
             JournalError::damaged(
                 path::evidence(number),

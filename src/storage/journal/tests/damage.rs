@@ -264,6 +264,29 @@ fn damage_after_open_is_detected_on_read() {
 }
 
 #[test]
+fn damage_found_by_any_read_is_remembered() {
+    type Read = fn(&crate::journal::Journal) -> bool;
+    let reads: [(_, Read); 4] = [
+        (path::entries(1), |journal| {
+            journal.read(300, 300, 0).is_ok()
+        }),
+        (path::entries(1), |journal| journal.entries(300).is_ok()),
+        (path::entries(1), |journal| journal.bundle(1).is_ok()),
+        (path::tile(0, 1), |journal| journal.prove(300, 400).is_ok()),
+    ];
+    for (path, read) in reads {
+        let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
+        let journal = open(&disk, &frontier).unwrap();
+        assert_eq!((read(&journal), journal.damaged_file()), (true, None));
+        put(&disk, &path, Some(b"damaged"));
+        assert_eq!(
+            (read(&journal), journal.damaged_file()),
+            (false, Some(path))
+        );
+    }
+}
+
+#[test]
 fn lost_bundle_is_damage_and_not_refetched() {
     let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
     for path in [path::entries(0), path::tile(0, 0), path::evidence(0)] {
