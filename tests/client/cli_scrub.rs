@@ -5,6 +5,7 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::PathBuf,
     process::{Child, Output, Stdio},
+    time::Duration,
 };
 
 use proptest::{
@@ -19,6 +20,7 @@ use tonic::Code;
 use super::{
     cli::{json, refrain_command, run, status, stderr, stdout},
     fake::{Fake, Fault, error_status, permission_denied},
+    retries::retry_after,
 };
 
 const PURPOSE: &str = "--purpose marketing.email";
@@ -277,6 +279,19 @@ fn stdin_is_filtered_line_by_line() {
     assert_eq!(status(&output), 65);
     let text = stderr(&output);
     assert!(text.contains("allowed 3 of 7 rows"), "{text}");
+}
+
+#[test]
+fn rate_limit_delays_scrub_beyond_the_call_timeout() {
+    let node = Fake::start();
+    opt_out(&node, &["bob"]);
+    let list = List::new("email\nada@example.com\nbob@example.com\n");
+    node.fail([retry_after(Duration::from_secs(3_600))]);
+    assert_eq!(status(&list.scrub(&node, "--region US")), 75);
+    node.fail([retry_after(Duration::from_secs(3))]);
+    let output = list.scrub(&node, "--region US --timeout 3s");
+    assert_eq!(status(&output), 0, "{}", stderr(&output));
+    assert_eq!(list.read("list.allowed.csv"), "email\nada@example.com\n");
 }
 
 #[test]

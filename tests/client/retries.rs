@@ -184,7 +184,7 @@ async fn persistent_rejections_end_at_deadline_as_not_applied() {
 }
 
 /// Returns a rate-limit rejection with the given retry delay.
-fn retry_after(pause: Duration) -> Fault {
+pub fn retry_after(pause: Duration) -> Fault {
     let limited = error_status(Code::ResourceExhausted, "PRINCIPAL_LIMIT", "not_applied");
     let info = limited.get_details_error_info().unwrap();
     let mut details = ErrorDetails::new();

@@ -1,6 +1,6 @@
 //! Reads the rows of a list in batches, and checks each batch against the cluster.
 
-use std::{io, mem};
+use std::{io, mem, time::Duration};
 
 use refrain::client::{Client, EncodedBatch, Error};
 use refrain_lists::{
@@ -10,7 +10,11 @@ use refrain_lists::{
 use tokio::{
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
+    time::{Instant, sleep},
 };
+
+/// Maximum time for which one batch waits for the principal's rate limit.
+const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Consecutive rows, and one check for each person among them.
 pub struct Batch {
@@ -33,12 +37,13 @@ impl Batch {
 
     /// Checks each row, and partitions the rows into three groups: allowed, denied and rejected.
     ///
-    /// A row with an invalid identifier is rejected without affecting the other rows. Any other
-    /// error fails the whole batch.
+    /// A row with an invalid identifier is rejected without affecting the other rows. A rate limit
+    /// delays the batch, and any other error fails it.
     pub async fn check(self, client: Client, form: RowFormat) -> Result<PartitionedRows, Error> {
         let (mut rows, mut sorted) = (self.rows.into_iter(), PartitionedRows::default());
-        if !self.checks.is_empty() {
-            let checked = client.check_each(self.checks, |result| {
+        let (count, started_at) = (rows.len(), Instant::now());
+        while !self.checks.is_empty() {
+            let checked = client.check_each(self.checks.clone(), |result| {
                 let decision = match result {
                     Err(error) if is_row_error(error.reason()) => {
                         Err((error.reason().to_owned(), error.message().to_owned()))
@@ -48,7 +53,13 @@ impl Batch {
                 sorted.add_next(&mut rows, decision, form);
                 Ok(())
             });
-            checked.await?;
+            let Err(error) = checked.await else { break };
+            let is_limited = error.reason() == "PRINCIPAL_LIMIT" && rows.len() == count;
+            let remaining = RATE_LIMIT_TIMEOUT.saturating_sub(started_at.elapsed());
+            match error.retry_after() {
+                Some(delay) if is_limited && delay < remaining => sleep(delay).await,
+                _ => return Err(error),
+            }
         }
         sorted.add_rest(rows);
         Ok(sorted)
