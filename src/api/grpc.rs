@@ -143,15 +143,9 @@ async fn batch_check(
         let encoded = if request.len() <= max_inline_bytes {
             api.batch_check_encoded(call, request).await
         } else {
-            let (api, bytes) = (api.clone(), request.len());
+            let api = api.clone();
             let check = Box::pin(async move { api.batch_check_encoded(call, request).await });
-            // Only decoding precedes the first wait, which is for the read index.
-            let checked = if bytes <= limits::INLINE_BATCH_BYTES {
-                offload.run_after_first_wait(check).await
-            } else {
-                offload.run(check).await
-            };
-            checked.map_err(|_| Failure::Panicked)?
+            offload.run(check).await.map_err(|_| Failure::Panicked)?
         };
         encoded.map(|encoded| Response::new(encoded.into()))
     });

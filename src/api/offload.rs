@@ -8,7 +8,6 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-use futures::future::BoxFuture;
 use refrain_storage::off_thread;
 use tokio::{
     runtime::Handle,
@@ -54,7 +53,6 @@ impl Offloads {
     }
 }
 
-#[derive(Default)]
 struct Wakeup(Notify);
 
 impl Wake for Wakeup {
@@ -86,30 +84,8 @@ impl Offload {
         self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {
-        let future = Box::pin(future.in_current_span());
-        self.drive(future, Arc::default()).await
-    }
-
-    /// Like [`Self::run`], but polls `future` once on the current thread. This saves two thread
-    /// switches if the future does little work before it first waits.
-    pub async fn run_after_first_wait<T: Send + 'static>(
-        self,
-        future: impl Future<Output = T> + Send + 'static,
-    ) -> io::Result<T> {
-        let (mut future, wakeup) = (Box::pin(future.in_current_span()), Arc::<Wakeup>::default());
-        let waker = Waker::from(Arc::clone(&wakeup));
-        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return Ok(output);
-        }
-        wakeup.0.notified().await;
-        self.drive(future, wakeup).await
-    }
-
-    async fn drive<T: Send + 'static>(
-        self,
-        mut future: BoxFuture<'static, T>,
-        wakeup: Arc<Wakeup>,
-    ) -> io::Result<T> {
+        let mut future = Box::pin(future.in_current_span());
+        let wakeup = Arc::new(Wakeup(Notify::new()));
         loop {
             let waker = Waker::from(Arc::clone(&wakeup));
             let polled = self.execute(move || {
@@ -199,18 +175,6 @@ mod tests {
         assert!(futures::FutureExt::now_or_never(call).is_none());
         assert_eq!(lock(&offload.0).jobs.len(), 1);
         assert_eq!(Arc::strong_count(&request), 1);
-    }
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn future_leaves_the_current_thread_at_its_first_wait() {
-        let threads = Offload::new(1).run_after_first_wait(async {
-            let first = thread::current().id();
-            tokio::task::yield_now().await;
-            [first, thread::current().id()]
-        });
-        let [first, second] = threads.await.unwrap();
-        assert_eq!(first, thread::current().id());
-        assert_ne!(second, first);
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
