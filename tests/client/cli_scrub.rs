@@ -282,12 +282,15 @@ fn stdin_is_filtered_line_by_line() {
 }
 
 #[test]
-fn rate_limit_delays_scrub_beyond_the_call_timeout() {
+fn rate_limit_delays_a_scrub_to_a_file_but_fails_one_to_a_pipe() {
     let node = Fake::start();
     opt_out(&node, &["bob"]);
     let list = List::new("email\nada@example.com\nbob@example.com\n");
     node.fail([retry_after(Duration::from_secs(3_600))]);
     assert_eq!(status(&list.scrub(&node, "--region US")), 75);
+    node.fail([retry_after(Duration::from_secs(3))]);
+    let piped = list.scrub(&node, "--region US --timeout 3s --allowed -");
+    assert_eq!(status(&piped), 75);
     node.fail([retry_after(Duration::from_secs(3))]);
     let output = list.scrub(&node, "--region US --timeout 3s");
     assert_eq!(status(&output), 0, "{}", stderr(&output));

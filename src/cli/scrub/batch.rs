@@ -13,9 +13,6 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// Maximum time for which one batch waits for the principal's rate limit.
-const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
-
 /// Consecutive rows, and one check for each person among them.
 pub struct Batch {
     rows: Vec<ScrubRow>,
@@ -38,8 +35,13 @@ impl Batch {
     /// Checks each row, and partitions the rows into three groups: allowed, denied and rejected.
     ///
     /// A row with an invalid identifier is rejected without affecting the other rows. A rate limit
-    /// delays the batch, and any other error fails it.
-    pub async fn check(self, client: Client, form: RowFormat) -> Result<PartitionedRows, Error> {
+    /// delays the batch for up to `max_delay`, and any other error fails it.
+    pub async fn check(
+        self,
+        client: Client,
+        form: RowFormat,
+        max_delay: Duration,
+    ) -> Result<PartitionedRows, Error> {
         let (mut rows, mut sorted) = (self.rows.into_iter(), PartitionedRows::default());
         let (count, started_at) = (rows.len(), Instant::now());
         while !self.checks.is_empty() {
@@ -55,7 +57,7 @@ impl Batch {
             });
             let Err(error) = checked.await else { break };
             let is_limited = error.reason() == "PRINCIPAL_LIMIT" && rows.len() == count;
-            let remaining = RATE_LIMIT_TIMEOUT.saturating_sub(started_at.elapsed());
+            let remaining = max_delay.saturating_sub(started_at.elapsed());
             match error.retry_after() {
                 Some(delay) if is_limited && delay < remaining => sleep(delay).await,
                 _ => return Err(error),

@@ -9,6 +9,7 @@ use std::{
     os::unix::fs::MetadataExt as _,
     path::PathBuf,
     pin::pin,
+    time::Duration,
 };
 
 use clap::Args;
@@ -32,6 +33,9 @@ use super::{
 
 /// Maximum number of concurrent batch checks.
 const MAX_IN_FLIGHT: usize = 4;
+
+/// Maximum time for which one batch waits for the principal's rate limit.
+const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 const ABOUT: &str = "Filter a list, keeping only the people whose data may be used for a given \
     purpose\n\nRun this command each time you use a list, for example before an email campaign. \
@@ -234,9 +238,16 @@ impl ScrubArgs {
             ..PartitionedRows::default()
         };
         let batches = stream::poll_fn(|context| batches.poll_recv(context));
+        // A delayed batch holds back later ones that are already decided. The reader of a pipe
+        // would mistake those decisions for current ones.
+        let max_delay = match targets.allowed.destination() {
+            Some(_) => RATE_LIMIT_TIMEOUT,
+            None => Duration::ZERO,
+        };
         // Run each batch in its own task. Otherwise, a slow write of earlier results would stall
         // the in-flight checks and could make them time out.
-        let sorted = batches.map(|batch| tokio::spawn(batch.check(session.client.clone(), form)));
+        let sorted =
+            batches.map(|batch| tokio::spawn(batch.check(session.client.clone(), form, max_delay)));
         let mut sorted = pin!(sorted.buffered(MAX_IN_FLIGHT));
         let mut next = header;
         loop {
