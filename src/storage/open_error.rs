@@ -133,7 +133,9 @@ impl OpenError {
              opt-outs and would wrongly allow processing\n  6. on a healthy node, run `refrain \
              cluster add` with this node's address\nIf no other node has the data, keep \
              {data_dir}. Restore a backup into a new directory with `refrain restore`, then run \
-             step 2 with --endpoint set to the restored node."
+             step 2 with --endpoint set to the restored node. This loses the writes that were \
+             committed after the backup. If the damaged file is in journal/ and the restored \
+             directory has it, copy that file into {data_dir} instead and start this node again."
         )
     }
 }
@@ -208,6 +210,8 @@ mod tests {
             "refrain cluster remove 000000000000002a",
             "start this node with --join",
             "refrain cluster add",
+            "loses the writes",
+            "copy that file into /data",
         ] {
             let (_, after) = rest
                 .split_once(part)

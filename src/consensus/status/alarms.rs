@@ -122,13 +122,14 @@ fn damaged_spools<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Strin
 fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = String> + 'a {
     let damaged = nodes
         .iter()
-        .filter(|node| !node.damaged_journal_file.is_empty());
+        .filter(|node| !node.damaged_journal_files.is_empty());
     damaged.map(|node| {
         format!(
-            "DAMAGED JOURNAL: node {} cannot read {} and will fail to restart. Copy that file \
-             from another node and then restart this one, or replace the node",
+            "DAMAGED JOURNAL: node {} cannot read {} and will fail to restart. Copy each file from \
+             another node, or from a backup restored into a new directory. Then restart the node, \
+             which verifies its other files too",
             NodeId(node.node_id),
-            node.damaged_journal_file
+            node.damaged_journal_files.join(", ")
         )
     })
 }
@@ -281,7 +282,7 @@ mod tests {
     #[test]
     fn damaged_journal_raises_alarm_that_names_the_file() {
         let mut damaged = node(1, &[]);
-        damaged.damaged_journal_file = "journal/tile/entries/001".to_owned();
+        damaged.damaged_journal_files = vec!["journal/tile/entries/001".to_owned()];
         let alarms = alarms(None, &[&damaged, &node(2, &[])]);
         assert_eq!(alarms.len(), 1);
         assert!(alarms[0].contains("journal/tile/entries/001"), "{alarms:?}");

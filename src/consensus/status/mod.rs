@@ -122,7 +122,9 @@ pub fn describe(core: &Core) -> DescribeReply {
         replaced: core.replaced.count(),
         kept_opt_outs: *core.spool.count().borrow() as u64,
         spool_damaged: core.spool.is_damaged(),
-        damaged_journal_file: (journal.damaged_file().unwrap_or_default().display()).to_string(),
+        damaged_journal_files: (journal.damaged_files().iter())
+            .map(|file| file.display().to_string())
+            .collect(),
         certificate_expires_ms: core.certificate_expires_at().map_or(0, |expiry| expiry.0),
         // Raft may apply an entry once a quorum has flushed it to disk, even if this node has not.
         // Report only the entries that this node has both applied and flushed.

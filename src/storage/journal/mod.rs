@@ -73,6 +73,9 @@ pub struct Journal {
     view: RwLock<View>,
 }
 
+/// Maximum number of damaged files that a node reports.
+const MAX_DAMAGED_FILES: usize = 16;
+
 /// The journal's in-memory state.
 struct View {
     tree: Tree,
@@ -94,8 +97,8 @@ struct View {
     recent: RecentBundles,
     /// The error that stopped the journal. Once set, all writes are rejected.
     stopped: Option<String>,
-    /// The first file that a read has found damaged.
-    damaged: Option<PathBuf>,
+    /// The files that reads have found damaged, up to [`MAX_DAMAGED_FILES`].
+    damaged: Vec<PathBuf>,
 }
 
 impl View {
@@ -271,8 +274,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Returns the first file that a read has found damaged since the journal was opened.
-    pub fn damaged_file(&self) -> Option<PathBuf> {
+    /// Returns the first files that reads have found damaged since the journal was opened.
+    pub fn damaged_files(&self) -> Vec<PathBuf> {
         self.view().damaged.clone()
     }
 
@@ -280,7 +283,10 @@ impl Journal {
     /// hold the view's lock.
     fn note_damage<T>(&self, read: Result<T, JournalError>) -> Result<T, JournalError> {
         if let Err(JournalError::Damaged(damaged)) = &read {
-            (self.view_mut().damaged).get_or_insert_with(|| damaged.file.clone());
+            let files = &mut self.view_mut().damaged;
+            if files.len() < MAX_DAMAGED_FILES && !files.contains(&damaged.file) {
+                files.push(damaged.file.clone());
+            }
         }
         read
     }

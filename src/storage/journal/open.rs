@@ -64,7 +64,7 @@ impl Journal {
                 unsynced: Vec::new(),
                 recent: RecentBundles::default(),
                 stopped: None,
-                damaged: None,
+                damaged: Vec::new(),
             }),
         };
         journal.adopt(&found)?;

@@ -277,12 +277,13 @@ fn damage_found_by_any_read_is_remembered() {
     for (path, read) in reads {
         let (disk, frontier) = prepared(2 * WIDTH, 2 * WIDTH);
         let journal = open(&disk, &frontier).unwrap();
-        assert_eq!((read(&journal), journal.damaged_file()), (true, None));
+        assert!(read(&journal) && journal.damaged_files().is_empty());
         put(&disk, &path, Some(b"damaged"));
-        assert_eq!(
-            (read(&journal), journal.damaged_file()),
-            (false, Some(path))
-        );
+        put(&disk, &path::entries(0), None);
+        for _ in 0..2 {
+            assert!(!read(&journal) && journal.bundle(0).is_err());
+        }
+        assert_eq!(journal.damaged_files(), [path, path::entries(0)]);
     }
 }
 
