@@ -134,7 +134,7 @@ impl OpenError {
              cluster add` with this node's address\nIf no other node has the data, keep \
              {data_dir}. Restore a backup into a new directory with `refrain restore`, then run \
              step 2 with --endpoint set to the restored node. This loses the writes that were \
-             committed after the backup. If the damaged file is in journal/ and the restored \
+             committed after the backup. If the file is in journal/ and the restored \
              directory has it, copy that file into {data_dir} instead and start this node again."
         )
     }
