@@ -127,7 +127,7 @@ fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Str
         format!(
             "DAMAGED JOURNAL: node {} cannot read {} and will fail to restart. Copy each file from \
              another node, or from a backup restored into a new directory. Then restart the node, \
-             which verifies its other files too",
+             which verifies its other files too. If no copy exists, keep the node running",
             NodeId(node.node_id),
             node.damaged_journal_files.join(", ")
         )
