@@ -22,6 +22,7 @@ use super::{
     check::{is_allowed, item_error, miscounted, protocol_error},
     endpoints::Channel,
     error::{Effect, Error},
+    limits::MAX_BATCH_ITEMS,
 };
 
 const PATH: &str = "/refrain.v1.DecisionService/BatchCheck";
@@ -31,6 +32,9 @@ const ITEMS: u32 = 1;
 const IDENTIFIERS: u32 = 2;
 /// The number of the field `BatchCheckResponse.results`.
 const RESULTS: u32 = 1;
+
+/// Estimated size of an encoded result in bytes, used to preallocate.
+const RESULT_BYTES: usize = 72;
 
 /// An encoded `BatchCheckRequest`.
 #[derive(Clone, Default)]
@@ -139,8 +143,9 @@ async fn batch_check(
     request: Request<Bytes>,
 ) -> Result<Response<BatchCheckResponse>, Status> {
     let response = raw_batch_check(grpc, request).await?;
-    let decoded = BatchCheckResponse::decode(&response.get_ref()[..]);
-    let decoded = decoded.map_err(|error| Status::internal(error.to_string()))?;
+    let (message, mut decoded) = (&response.get_ref()[..], BatchCheckResponse::default());
+    (decoded.results).reserve((message.len() / RESULT_BYTES).min(MAX_BATCH_ITEMS));
+    (decoded.merge(message)).map_err(|error| Status::internal(error.to_string()))?;
     Ok(response.map(|_| decoded))
 }
 
