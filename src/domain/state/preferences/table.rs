@@ -9,12 +9,12 @@ use super::super::registry::NamespaceId;
 use super::record::Key;
 use crate::token::Token;
 
-/// The changes are merged once there is one for this many sorted entries.
-const ENTRIES_PER_CHANGE: usize = 16;
+/// The changes are merged once there is about one for this many sorted entries.
+const ENTRIES_PER_CHANGE: usize = 20;
 
 /// The same ratio while a clone, such as a snapshot in progress, shares the array. A merge then
 /// cannot free the old array, so it doubles the map's memory.
-const SHARED_ENTRIES_PER_CHANGE: usize = 4;
+const SHARED_ENTRIES_PER_CHANGE: usize = 5;
 
 /// The number of changes below which a merge is not worthwhile.
 const MIN_CHANGES: usize = 14;
@@ -166,7 +166,10 @@ impl<V: Clone> CompactMap<V> {
             Some(sorted) if Arc::strong_count(sorted) > 1 => SHARED_ENTRIES_PER_CHANGE,
             _ => ENTRIES_PER_CHANGE,
         };
-        self.changes.len() >= MIN_CHANGES.max(self.len / ratio)
+        // Merge when the table is full, at 7/8 of a power of two. All shards grow at the same
+        // rate, so any other threshold makes all their tables double shortly before a merge.
+        let capacity = (self.len / ratio).next_power_of_two() / 8 * 7;
+        self.changes.len() >= MIN_CHANGES.max(capacity)
     }
 
     fn change(&mut self, key: Key, value: Option<V>) {
@@ -337,6 +340,15 @@ mod tests {
         drop(snapshot);
         table.insert(spread_key(1_150, 1), 0);
         assert!(table.changes.is_empty());
+    }
+
+    #[test]
+    fn changes_stay_small_at_every_size() {
+        let mut table = CompactMap::default();
+        for n in 0..10_000 {
+            table.insert(spread_key(n, 1), ());
+            assert!(table.changes.capacity() <= MIN_CHANGES.max(table.len() / 11));
+        }
     }
 
     #[test]
