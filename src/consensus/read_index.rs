@@ -14,7 +14,7 @@ use openraft::{Raft, RaftState};
 use tokio::time::timeout;
 
 use super::errors::Unavailable;
-use super::peers::{Peers, network::PeerLink};
+use super::peers::{Peers, link::PeerLink};
 use super::raft::state_machine::StateMachine;
 use super::raft::types::{LogId, Peer, StoredMembership, Types, Vote, term_and_index};
 use crate::limits::CONFIRM_HEDGE_DELAY;

@@ -13,7 +13,7 @@ use refrain_proto::peer::{LogPosition, RaftKind};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    network::{PeerLink, await_reply, to_rpc_error},
+    link::{PeerLink, await_reply, to_rpc_error},
     pipe::OpenStream,
 };
 use crate::{

@@ -5,6 +5,7 @@ mod appends;
 pub mod bulk;
 pub mod cadence;
 mod holds;
+pub mod link;
 pub mod log_loss;
 pub mod network;
 pub mod pipe;

@@ -19,7 +19,7 @@ use refrain_domain::Feature;
 use tokio::time::timeout;
 
 use super::timer::ticks;
-use crate::{core::Core, peers::network::PeerLink, raft::types::Vote, read_index};
+use crate::{core::Core, peers::link::PeerLink, raft::types::Vote, read_index};
 
 /// Watches for missed heartbeats, and starts an election once the leader appears to be gone.
 pub async fn run(core: Arc<Core>) {

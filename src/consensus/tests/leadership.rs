@@ -9,7 +9,7 @@ use refrain_domain::{AddNamespace, Body, Decision, Millis, Namespace, RequestId}
 use super::cluster::{Node, cluster, default_deadline};
 use super::disk_space::wait_for_health;
 use super::proposals::proposal;
-use crate::{Unavailable, WriteError, peers::network::PeerLink};
+use crate::{Unavailable, WriteError, peers::link::PeerLink};
 
 /// Free space that is too low to accept writes.
 const FULL: Option<u64> = Some(10 << 20);
