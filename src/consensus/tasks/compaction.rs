@@ -33,9 +33,7 @@ pub async fn compact(core: Arc<Core>) {
     // Poll on a timer to avoid waking up for every applied entry.
     let mut ticks = ticks(STATUS_POLL_INTERVAL);
     let (mut last, mut position) = (0, core.snapshots.position());
-    let (mut started_at, mut took, mut busy_since) =
-        (None::<Instant>, STATUS_POLL_INTERVAL, Instant::now());
-    let (mut seen, mut last_write_at) = (0, Instant::now());
+    let mut cooldown = Cooldown::new(Instant::now());
     loop {
         ticks.tick().await;
         if let Some(index) = purge_target(&core)
@@ -45,22 +43,14 @@ pub async fn compact(core: Arc<Core>) {
         }
         if core.snapshots.position() != position {
             position = core.snapshots.position();
-            took = started_at.take().map_or(took, |start| start.elapsed());
-            busy_since = Instant::now();
+            cooldown.record_snapshot(Instant::now());
             // Skip a tick to let Raft register the completed snapshot. Until then, Raft ignores
             // requests for another snapshot.
             continue;
         }
         let applied = core.replica.applied_bytes();
-        if applied != seen {
-            (seen, last_write_at) = (applied, Instant::now());
-        } else if last_write_at.elapsed() > took {
-            busy_since = Instant::now();
-        }
-        let cooled_down = busy_since.elapsed() >= took * SNAPSHOT_COOLDOWN_FACTOR
-            || last_write_at.elapsed() > took;
         let max_bytes = (core.parts.timing.snapshot_log_bytes).max(core.snapshots.bytes() / 4);
-        let threshold = if started_at.is_none() && cooled_down {
+        let threshold = if cooldown.poll(applied, Instant::now()) {
             max_bytes.min(SNAPSHOT_MIN_LOG_BYTES)
         } else {
             max_bytes
@@ -68,11 +58,55 @@ pub async fn compact(core: Arc<Core>) {
         if applied - last >= threshold || core.snapshots.space().can_retry(SnapshotOperation::Build)
         {
             last = applied;
-            started_at = Some(Instant::now());
+            cooldown.started_at = Some(Instant::now());
             if core.raft.trigger().snapshot().await.is_err() {
                 return;
             }
         }
+    }
+}
+
+/// Decides when a snapshot may be taken early.
+struct Cooldown {
+    /// The start of the snapshot in progress.
+    started_at: Option<Instant>,
+    /// The duration of the last snapshot.
+    took: Duration,
+    busy_since: Instant,
+    applied_bytes: u64,
+    last_write_at: Instant,
+}
+
+impl Cooldown {
+    fn new(now: Instant) -> Self {
+        Self {
+            started_at: None,
+            took: STATUS_POLL_INTERVAL,
+            busy_since: now,
+            applied_bytes: 0,
+            last_write_at: now,
+        }
+    }
+
+    fn record_snapshot(&mut self, now: Instant) {
+        self.took = self
+            .started_at
+            .take()
+            .map_or(self.took, |start| now - start);
+        self.busy_since = now;
+    }
+
+    /// Records the total size of the applied commands, and returns whether the cooldown is over.
+    fn poll(&mut self, applied_bytes: u64, now: Instant) -> bool {
+        if applied_bytes != self.applied_bytes {
+            (self.applied_bytes, self.last_write_at) = (applied_bytes, now);
+        }
+        let is_idle = now - self.last_write_at > self.took;
+        if is_idle {
+            self.busy_since = now;
+        }
+        let has_elapsed = now - self.busy_since >= self.took * SNAPSHOT_COOLDOWN_FACTOR;
+        self.started_at.is_none() && (is_idle || has_elapsed)
     }
 }
 
@@ -153,4 +187,27 @@ async fn fetch(core: &Core, bundle: u64, links: &mut BTreeMap<u64, BulkLink>) ->
         }
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cooldown_ends_after_a_pause_or_after_continuous_writes() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut cooldown = Cooldown::new(start);
+        cooldown.started_at = Some(start);
+        assert!(!cooldown.poll(0, at(2)), "a snapshot is in progress");
+        cooldown.record_snapshot(at(2));
+        assert!(cooldown.poll(0, at(100)));
+
+        assert!(!cooldown.poll(1, at(101)), "idle time must not count");
+        assert!(!cooldown.poll(1, at(103)));
+        assert!(cooldown.poll(1, at(104)));
+
+        let end = (105..200).find(|second| cooldown.poll(*second, at(*second)));
+        assert_eq!(end, Some(104 + 2 * u64::from(SNAPSHOT_COOLDOWN_FACTOR)));
+    }
 }
