@@ -24,6 +24,7 @@ const PURPOSE: &str = "sale";
 const RATE: &str = "1000";
 /// Maximum number of rows in the scrubbed list.
 const SCRUB_ROWS: u64 = 1_000_000;
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Results for one data set size.
 pub struct SizeResult {
@@ -153,18 +154,14 @@ async fn measure(cluster: &mut Cluster, before: u64, people: u64) -> anyhow::Res
     let erase = ["evidence", "erase"];
     finish(refrain(cluster, &[&erase, &person[..]].concat())?)?;
     let during_snapshots = p99(&finish(bench)?)?;
-    let new = cluster.nodes.iter().zip(snapshots);
-    let new: Vec<f64> = new
-        .flat_map(|(node, old)| snapshot_durations(node).split_off(old))
-        .collect();
-    ensure!(new.len() >= 3, "not every node took a snapshot");
+    let snapshot = longest_new_snapshot(cluster, &snapshots).await?;
     Ok(SizeResult {
         people,
         import,
         scrub,
         memory,
         p99: [at_rest, during_snapshots],
-        snapshot: new.into_iter().fold(0.0, f64::max),
+        snapshot,
         start,
         elections,
     })
@@ -246,6 +243,21 @@ fn snapshot_durations(node: &Node) -> Vec<f64> {
         took.split_whitespace().next()?.parse::<f64>().ok()
     });
     took.map(|ms| ms / 1e3).collect()
+}
+
+/// Waits until each node has taken more snapshots than its entry in `counts`. Returns the longest
+/// duration among the new ones, in seconds.
+async fn longest_new_snapshot(cluster: &Cluster, counts: &[usize]) -> anyhow::Result<f64> {
+    let (deadline, mut longest) = (Instant::now() + SNAPSHOT_TIMEOUT, 0.0);
+    for (node, &count) in cluster.nodes.iter().zip(counts) {
+        while snapshot_durations(node).len() <= count {
+            ensure!(Instant::now() < deadline, "not every node took a snapshot");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        let new = snapshot_durations(node).split_off(count);
+        longest = new.into_iter().fold(longest, f64::max);
+    }
+    Ok(longest)
 }
 
 /// Waits until the nodes have finished the snapshots that the import triggered.
