@@ -9,6 +9,10 @@ use bytes::Bytes;
 
 use super::{Change, LogEnds, LogEntry, MAX_PAYLOAD_BYTES, Position};
 
+/// Maximum size of the entries that are cached while the log is opened. The latest snapshot usually
+/// covers the older ones, so they are rarely read.
+const RECOVERED_BYTES: usize = 1 << 20;
+
 /// Approximate memory overhead per entry in bytes, excluding the payload.
 const ENTRY_OVERHEAD: usize = 64;
 
@@ -100,7 +104,7 @@ impl View {
     pub fn push_recovered(&mut self, entry: LogEntry) {
         self.on_disk = entry.index + 1;
         self.push(entry);
-        self.evict();
+        self.evict(self.recent_limit.min(RECOVERED_BYTES));
     }
 
     pub fn ends(&self) -> LogEnds {
@@ -169,7 +173,7 @@ impl View {
             self.on_disk = first;
         }
         entries.iter().cloned().for_each(|entry| self.push(entry));
-        self.evict();
+        self.evict(self.recent_limit);
         Ok(())
     }
 
@@ -227,7 +231,7 @@ impl View {
     pub fn mark_synced(&mut self, epoch: u64, last: u64) {
         if epoch == self.epoch && last < self.next() {
             self.on_disk = self.on_disk.max(last + 1);
-            self.evict();
+            self.evict(self.recent_limit);
         }
     }
 
@@ -254,11 +258,11 @@ impl View {
         epoch == self.epoch && start >= self.first
     }
 
-    fn evict(&mut self) {
+    fn evict(&mut self, limit: usize) {
         let mut remaining = self.recent_bytes;
         let in_database = self.on_disk.min(self.ring_only.unwrap_or(u64::MAX));
         let old = self.recent.iter().take_while(|entry| {
-            let is_old = remaining > self.recent_limit && entry.index < in_database;
+            let is_old = remaining > limit && entry.index < in_database;
             remaining -= if is_old { size(entry) } else { 0 };
             is_old
         });
@@ -279,6 +283,22 @@ fn size(entry: &LogEntry) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn opening_caches_only_the_newest_entries() {
+        let mut view = View::new(None, usize::MAX);
+        let payload = Bytes::from(vec![0; RECOVERED_BYTES / 3]);
+        for index in 0..10 {
+            let (term, payload) = (1, payload.clone());
+            view.push_recovered(LogEntry {
+                term,
+                index,
+                payload,
+            });
+        }
+        let (on_disk, cached) = view.read(&(0..10), usize::MAX);
+        assert_eq!((on_disk, cached.len()), (0..8, 2));
+    }
 
     #[test]
     fn term_lookup_survives_truncation_and_purge() {
