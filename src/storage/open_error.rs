@@ -132,10 +132,11 @@ impl OpenError {
              would form a separate, empty cluster. That cluster would have no record of existing \
              opt-outs and would wrongly allow processing\n  6. on a healthy node, run `refrain \
              cluster add` with this node's address\nIf no other node has the data, keep \
-             {data_dir}. Restore a backup into a new directory with `refrain restore`, then run \
-             step 2 with --endpoint set to the restored node. This loses the writes that were \
-             committed after the backup. If the file is in journal/ and the restored \
-             directory has it, copy that file into {data_dir} instead and start this node again."
+             {data_dir}. Restore a backup into a new directory with `refrain restore`. If the \
+             damaged file is in journal/tile or journal/evidence and the restored directory has \
+             it, copy that file into {data_dir} and start this node again. Otherwise, run step 2 \
+             with --endpoint set to the restored node. That loses the writes that were committed \
+             after the backup."
         )
     }
 }
