@@ -9,7 +9,8 @@ use super::super::registry::NamespaceId;
 use super::record::Key;
 use crate::token::Token;
 
-/// The changes are merged once there is about one for this many sorted entries.
+/// The changes are merged once there is about one for this many sorted entries. Rounding to the
+/// table's capacity makes it 11 to 23.
 const ENTRIES_PER_CHANGE: usize = 20;
 
 /// The same ratio while a clone, such as a snapshot in progress, shares the array. A merge then
@@ -104,7 +105,10 @@ impl<V: Clone> CompactMap<V> {
 
     pub fn get_mut(&mut self, key: &Key) -> Option<&mut V> {
         if self.changed(key).is_some() {
-            return self.change_mut(*key).as_mut();
+            // `change_mut` would grow a full table.
+            let hash = self.hasher.hash_one(key.token());
+            let (_, value) = self.changes.find_mut(hash, |(found, _)| found == key)?;
+            return value.as_mut();
         }
         let at = self.sorted.as_ref()?.find(key)?;
         // If a clone shares the array, copy only this entry.
@@ -348,6 +352,11 @@ mod tests {
         for n in 0..10_000 {
             table.insert(spread_key(n, 1), ());
             assert!(table.changes.capacity() <= MIN_CHANGES.max(table.len() / 11));
+        }
+        let _snapshot = table.clone();
+        for n in (0..10_000).chain(0..10) {
+            table.insert(spread_key(n, 1), ());
+            assert!(table.changes.capacity() <= table.len() / 3);
         }
     }
 
