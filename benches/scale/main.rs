@@ -37,7 +37,7 @@ pub struct SizeResult {
     /// restart.
     memory: [f64; 2],
     /// 99th percentile check latency in milliseconds. Measured first with no snapshot running, and
-    /// then while every node is taking a snapshot.
+    /// then for 15 seconds after triggering a snapshot on every node.
     p99: [f64; 2],
     /// Longest snapshot duration of any node, in seconds.
     snapshot: f64,

@@ -72,6 +72,7 @@ struct Cooldown {
     started_at: Option<Instant>,
     /// The duration of the last snapshot.
     took: Duration,
+    /// The end of the last snapshot or of the last pause in writes, whichever is later.
     busy_since: Instant,
     applied_bytes: u64,
     last_write_at: Instant,

@@ -9,8 +9,8 @@ use bytes::Bytes;
 
 use super::{Change, LogEnds, LogEntry, MAX_PAYLOAD_BYTES, Position};
 
-/// Maximum size of the entries that are cached while the log is opened. The latest snapshot usually
-/// covers the older ones, so they are rarely read.
+/// Maximum total size of the entries cached during recovery. The latest snapshot usually covers
+/// the older ones, so they are rarely read.
 const RECOVERED_BYTES: usize = 1 << 20;
 
 /// Approximate memory overhead per entry in bytes, excluding the payload.
