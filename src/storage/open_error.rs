@@ -133,7 +133,7 @@ impl OpenError {
              opt-outs and would wrongly allow processing\n  6. on a healthy node, run `refrain \
              cluster add` with this node's address\nIf no other node has the data, keep \
              {data_dir}. Restore a backup into a new directory with `refrain restore`. If the \
-             damaged file is in journal/tile or journal/evidence and the restored directory has \
+             file is in journal/tile or journal/evidence and the restored directory has \
              it, copy that file into {data_dir} and start this node again. Otherwise, run step 2 \
              with --endpoint set to the restored node. That loses the writes that were committed \
              after the backup."
@@ -211,8 +211,8 @@ mod tests {
             "refrain cluster remove 000000000000002a",
             "start this node with --join",
             "refrain cluster add",
-            "loses the writes",
             "copy that file into /data",
+            "loses the writes",
         ] {
             let (_, after) = rest
                 .split_once(part)
