@@ -196,3 +196,12 @@ async fn output_cannot_overwrite_the_list_through_a_hard_link() {
         .await;
     assert_eq!(fixture.read("list.csv").unwrap(), "email\na@example.com\n");
 }
+
+#[tokio::test]
+async fn repeated_import_prints_its_id() {
+    let fixture = Fixture::with_list("Email\nb@example.com\n").await;
+    fixture.run(IMPORT, 0).await;
+    let output = fixture.run(IMPORT, 0).await;
+    let (_, id) = output.split_once("import ID ").expect(&output);
+    assert_contains(&fixture.run("imports -o json", 0).await, &[&id[..36]]);
+}

@@ -96,6 +96,9 @@ impl ImportTotals {
         }
         if self.changed > 0 {
             details.extend(undo::instructions(&import.import_id, session));
+        } else if imported > 0 {
+            // A repeated import keeps the opt-outs in effect if the earlier one is undone.
+            details.push(format!("import ID {}", import.import_id));
         }
         let paint = session.output.paint;
         let mut lines = vec![format!(
