@@ -20,11 +20,11 @@ test_typescript() (
 test_go() (
     cd clients/go
     gofmt -d . ../../tests/conformance/drivers | (! grep .)
-    go vet .
+    go vet ./...
     go vet ../../tests/conformance/drivers/driver.go
-    staticcheck -checks all .
+    staticcheck -checks all ./...
     staticcheck ../../tests/conformance/drivers/driver.go
-    go test .
+    go test ./...
 )
 
 # Uses the environment in which `clients/python/check` has installed the Python client.

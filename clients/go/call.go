@@ -3,11 +3,13 @@ package refrain
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"math/rand"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"os"
@@ -16,7 +18,12 @@ import (
 	"time"
 )
 
-const maxResponseBytes = 16 << 20
+const (
+	maxResponseBytes = 16 << 20
+	// tlsRequired is a node's response to a plaintext request on a TLS port.
+	tlsRequired   = "this port requires TLS: use https://"
+	plaintextHint = "the TLS handshake failed: if this port does not use TLS, use http://"
+)
 
 // errIdle cancels a stream that has been silent for too long.
 var errIdle = errors.New("no data received")
@@ -117,8 +124,13 @@ func (c *Client) open(ctx context.Context, index int, r request, body []byte) (*
 		return nil, failure
 	}
 	// A failure before the connection is established proves that no node received the request.
-	var connected atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	var connected, plaintext atomic.Bool
+	trace := &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
+			plaintext.Store(suggestsPlaintext(err))
+		},
+	}
 	outgoing, err := http.NewRequestWithContext(
 		httptrace.WithClientTrace(ctx, trace), r.method, c.urls[index]+r.path, bytes.NewReader(body))
 	if err != nil {
@@ -145,6 +157,9 @@ func (c *Client) open(ctx context.Context, index int, r request, body []byte) (*
 			if failure.Temporary {
 				failure.Reason = "CONNECTION_FAILED"
 				failure.Message = fmt.Sprintf("cannot connect to %s: %v", outgoing.URL.Host, err)
+				if plaintext.Load() {
+					failure.Message += "; " + plaintextHint
+				}
 			}
 		}
 		return nil, failure
@@ -156,7 +171,23 @@ func (c *Client) open(ctx context.Context, index int, r request, body []byte) (*
 	if err != nil {
 		return nil, interrupted(ctx, err)
 	}
+	if outgoing.URL.Scheme == "http" && received.StatusCode == http.StatusBadRequest &&
+		strings.TrimSpace(string(data)) == tlsRequired {
+		// Another node may still accept plaintext while TLS is being rolled out.
+		return nil, &Error{
+			Reason: "CONNECTION_FAILED", Outcome: NotApplied, Temporary: true,
+			Message: fmt.Sprintf("cannot connect to %s: %s", outgoing.URL.Host, tlsRequired),
+		}
+	}
 	return nil, fromResponse(received, data)
+}
+
+// suggestsPlaintext reports whether a handshake failed as it does on a port without TLS. A node
+// closes the connection, and other servers respond in plaintext.
+func suggestsPlaintext(err error) bool {
+	var network *net.OpError
+	return errors.Is(err, io.EOF) || errors.As(err, new(tls.RecordHeaderError)) ||
+		errors.As(err, &network) && network.Op == "read" && !errors.Is(err, net.ErrClosed)
 }
 
 func readBody(received *http.Response) ([]byte, error) {

@@ -131,3 +131,43 @@ func TestGuardAdmitsARequestOnlyAfterAnAllow(t *testing.T) {
 		equal(t, admitted, test.status == 200)
 	}
 }
+
+// zeroChecker returns zero values, as generated mocks do by default.
+type zeroChecker struct{ Checker }
+
+func (zeroChecker) Check(context.Context, CheckRequest) (Answer, error) { return Answer{}, nil }
+
+func TestGuardRejectsANilErrorWithoutAnAllow(t *testing.T) {
+	guard := Guard{Purpose: "sale", Identify: func(*http.Request) Person { return ada }}
+	request, response := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
+	guard.WrapWith(zeroChecker{}, http.NotFoundHandler()).ServeHTTP(response, request)
+	equal(t, response.Code, 503)
+}
+
+func TestErasureSendsItsOptionsAndRejectsAPreviewResponse(t *testing.T) {
+	client := fakeNode(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		_, options, _ := strings.Cut(string(body), "],")
+		equal(t, options, `"linked":true,"related_namespaces":true,"scope":"s"}`)
+		fmt.Fprint(w, `{"namespaces":["default"],"scope":"s","event_id":"","revision":0}`)
+	})
+	_, err := client.ErasePerson(context.Background(), ErasePersonRequest{
+		Person: ada, Linked: true, RelatedNamespaces: true, Scope: "s", RequestID: "key",
+	})
+	failure := err.(*Error)
+	equal(t, failure.Reason, reasonAnswerInvalid)
+	equal(t, failure.Outcome, Unknown)
+	equal(t, failure.RequestID, "key")
+}
+
+func TestTLSMismatchIsNamed(t *testing.T) {
+	client := fakeNode(t, func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "this port requires TLS: use https://", http.StatusBadRequest)
+	})
+	client.urls = append(client.urls, strings.Replace(client.urls[0], "http", "https", 1))
+	for index, advice := range []string{"use https://", "use http://"} {
+		_, failure := client.open(context.Background(), index, request{method: "GET"}, nil)
+		equal(t, strings.HasSuffix(failure.Message, advice), true)
+		equal(t, failure.Outcome, NotApplied)
+	}
+}

@@ -17,8 +17,7 @@ const (
 	NotApplied Outcome = "not_applied"
 	// OptOutsTaken means that only the call's opt-outs were recorded.
 	OptOutsTaken Outcome = "opt_outs_taken"
-	// Unknown means that the write may have been applied. Retry an opt-out or opt-in with the same
-	// request ID.
+	// Unknown means that the write may have been applied. Retry it with the same request ID.
 	Unknown Outcome = "unknown"
 )
 

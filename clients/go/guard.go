@@ -9,6 +9,12 @@ import (
 	"strings"
 )
 
+// Checker is the part of [Client] that a [Guard] uses. Package refraintest provides a stub.
+type Checker interface {
+	Check(ctx context.Context, check CheckRequest) (Answer, error)
+	ReportSignal(ctx context.Context, person Person) (Signal, error)
+}
+
 // Guard is net/http middleware that calls a handler only after an ALLOW. It responds with 403
 // after a DENY or if the person cannot be identified, and with 503 if there is no decision.
 //
@@ -30,11 +36,16 @@ type answerKey struct{}
 
 // Wrap returns the guarded handler.
 func (g Guard) Wrap(next http.Handler) http.Handler {
+	return g.WrapWith(g.Client, next)
+}
+
+// WrapWith is like [Guard.Wrap], but calls checker instead of g.Client, which may then be nil.
+func (g Guard) WrapWith(checker Checker, next http.Handler) http.Handler {
 	if g.OnRefusal == nil {
 		g.OnRefusal = refuse
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, err := g.check(r)
+		answer, err := g.check(checker, r)
 		if err != nil {
 			g.OnRefusal(w, r, err)
 			return
@@ -49,11 +60,11 @@ func AnswerFrom(ctx context.Context) (Answer, bool) {
 	return answer, ok
 }
 
-func (g Guard) check(r *http.Request) (Answer, error) {
+func (g Guard) check(checker Checker, r *http.Request) (Answer, error) {
 	person := g.Identify(r)
 	// Some proxies join repeated headers with commas.
 	if g.ForwardGPC && slices.Contains(splitHeader(r.Header, "Sec-GPC", ","), "1") {
-		signal, err := g.Client.ReportSignal(r.Context(), person)
+		signal, err := checker.ReportSignal(r.Context(), person)
 		if err != nil {
 			return Answer{}, err
 		}
@@ -61,7 +72,14 @@ func (g Guard) check(r *http.Request) (Answer, error) {
 			return Answer{}, &Error{Reason: "SIGNAL_SPOOLED", Message: "the privacy signal is not in effect yet", Outcome: Unknown}
 		}
 	}
-	answer, err := g.Client.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+	answer, err := checker.Check(r.Context(), CheckRequest{Person: person, Purpose: g.Purpose})
+	// A Checker other than Client could return a nil error without an ALLOW.
+	if err == nil && answer.Decision == "deny" {
+		return answer, &DeniedError{answer}
+	}
+	if err == nil && answer.Decision != "allow" {
+		return Answer{}, invalidAnswer("the checker returned no decision", NotApplied)
+	}
 	if err == nil && answer.Reason != "essential" && CookieDenies(r.Header, g.Purpose, true) {
 		// The decision ID is omitted, because it would prove an ALLOW.
 		denial := Answer{Decision: "deny", Reason: "BROWSER_OPT_OUT", Revision: answer.Revision, EvaluatedAt: answer.EvaluatedAt}

@@ -100,3 +100,30 @@ func (c *Client) SiteLink(ctx context.Context, r SiteLinkRequest) (SiteLink, err
 	}
 	return link, nil
 }
+
+// PageLinkRequest asks for a link to the preference center.
+type PageLinkRequest struct {
+	Person Person `json:"identifiers"`
+	// Minutes is the link's lifetime, up to 1,440. The default is 30.
+	Minutes uint32 `json:"minutes,omitempty"`
+}
+
+// PageLink opens a person's preference center.
+type PageLink struct {
+	// Path is relative to the nodes' public URL.
+	Path      string    `json:"path"`
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+func (l *PageLink) valid() bool { return (*SiteLink)(l).valid() }
+
+// PageLink creates a link to the preference center. Anyone with the link can act as the person, so
+// send it to their own address, or redirect them to it after they sign in.
+func (c *Client) PageLink(ctx context.Context, r PageLinkRequest) (PageLink, error) {
+	create := request{method: http.MethodPost, path: "page-links", body: r}
+	var link PageLink
+	if err := c.call(ctx, create, &link); err != nil {
+		return PageLink{}, err
+	}
+	return link, nil
+}

@@ -88,10 +88,7 @@ func (c *Client) change(ctx context.Context, r OptOutRequest, choice string, con
 	for _, purpose := range r.Purposes {
 		body.Preferences[purpose] = choice
 	}
-	if r.RequestID == "" {
-		r.RequestID = c.NewRequestID()
-	}
-	header := map[string]string{"Idempotency-Key": r.RequestID}
+	header := c.writeHeader(r.RequestID)
 	if r.IfLastRevision != nil {
 		header["If-Match"] = fmt.Sprintf(`"%d"`, *r.IfLastRevision)
 	}
@@ -101,6 +98,13 @@ func (c *Client) change(ctx context.Context, r OptOutRequest, choice string, con
 	}
 	c.observe(change)
 	return change, nil
+}
+
+func (c *Client) writeHeader(requestID string) map[string]string {
+	if requestID == "" {
+		requestID = c.NewRequestID()
+	}
+	return map[string]string{"Idempotency-Key": requestID}
 }
 
 // Signal is the result of [Client.ReportSignal].

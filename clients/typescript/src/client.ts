@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { DeniedError, fromProblem, invalidAnswer, invalidSetting, RefrainError } from "./errors.js";
-import { identifiers, type Person } from "./identifier.js";
+import { type Identifier, identifiers, type Person } from "./identifier.js";
 import { isObject, type Json, toCamelCase, toSnakeCase } from "./json.js";
 import { Nodes, type Request } from "./nodes.js";
 import type * as api from "./types.js";
@@ -114,14 +114,41 @@ export class Client {
 
   /** Creates a link for the browser script on your website. */
   async siteLink(person: Person, options: api.SiteLinkOptions = {}): Promise<api.SiteLink> {
-    const { abortSignal, minutes } = options;
-    const body = { identifiers: identifiers(person), minutes, for_site: true };
-    const response = await this.#nodes.call(
-      { method: "POST", path: "page-links", body, abortSignal },
-      ({ path, expires_at }) =>
-        typeof path === "string" && path.startsWith("/u/") && typeof expires_at === "string",
-    );
-    return toCamelCase(response) as api.SiteLink;
+    return this.#pageLink(person, options, true);
+  }
+
+  /**
+   * Creates a link to the preference center. Anyone with the link can act as the person, so send it
+   * to their own address, or redirect them to it after they sign in.
+   */
+  async pageLink(person: Person, options: api.PageLinkOptions = {}): Promise<api.PageLink> {
+    return this.#pageLink(person, options, false);
+  }
+
+  /** Makes an opt-out for any of two or more identifiers apply to all of them. */
+  async linkIdentifiers(
+    person: readonly Identifier[],
+    options: api.WriteOptions = {},
+  ): Promise<api.IdentifierLink> {
+    const body = { identifiers: identifiers(person) };
+    const request = { method: "POST", path: "identifiers:link", body };
+    return toCamelCase(await this.#write(request, options, isLink)) as api.IdentifierLink;
+  }
+
+  /**
+   * Erases a person, or previews the erasure. Only an opt-out of all purposes remains for each
+   * identifier. This cannot be undone.
+   */
+  async erasePerson(person: Person, options: api.EraseOptions = {}): Promise<api.Erasure> {
+    const { abortSignal, requestId, ...fields } = options;
+    // Unknown options are sent, so that the node rejects a misspelled `preview`.
+    const body = { ...toSnakeCase(fields), identifiers: identifiers(person) };
+    const request = { method: "POST", path: "people:erase", body, abortSignal };
+    const response =
+      fields.preview === true
+        ? await this.#nodes.call(request, hasErasureScope)
+        : await this.#write(request, { abortSignal, requestId }, isErasure);
+    return toCamelCase(response) as api.Erasure;
   }
 
   /** Records a Global Privacy Control signal. */
@@ -183,6 +210,21 @@ export class Client {
     return { ...this.#caller, ...toSnakeCase(fields), identifiers: identifiers(person) };
   }
 
+  async #pageLink(
+    person: Person,
+    options: api.PageLinkOptions,
+    forSite: boolean,
+  ): Promise<api.PageLink> {
+    const { abortSignal, minutes } = options;
+    const body = { identifiers: identifiers(person), minutes, for_site: forSite };
+    const response = await this.#nodes.call(
+      { method: "POST", path: "page-links", body, abortSignal },
+      ({ path, expires_at }) =>
+        typeof path === "string" && path.startsWith("/u/") && typeof expires_at === "string",
+    );
+    return toCamelCase(response) as api.PageLink;
+  }
+
   async #change(
     person: Person,
     purposes: Purposes,
@@ -224,7 +266,24 @@ export class Client {
 }
 
 function isChange(body: Json): boolean {
-  return typeof body.event_id === "string" && typeof body.revision === "number";
+  return isText(body.event_id) && typeof body.revision === "number";
+}
+
+function isLink(body: Json): boolean {
+  const isUnchanged = body.changed === false && typeof body.revision === "number";
+  return isText(body.request_id) && (isUnchanged || isChange(body));
+}
+
+function hasErasureScope(body: Json): boolean {
+  return isText(body.scope) && Array.isArray(body.namespaces);
+}
+
+function isErasure(body: Json): boolean {
+  return hasErasureScope(body) && isChange(body) && isText(body.confirmation);
+}
+
+function isText(value: unknown): boolean {
+  return typeof value === "string" && value !== "";
 }
 
 /** Requires more than a decision, because other services also respond with `"allow"`. */

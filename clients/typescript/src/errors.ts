@@ -3,7 +3,7 @@ import { isObject, parse } from "./json.js";
 
 /**
  * The effect of a failed call. After `opt_outs_taken`, only the call's opt-outs were recorded.
- * After `unknown`, retry an opt-out or opt-in with the same request ID.
+ * After `unknown`, retry the write with the same request ID.
  */
 export type Outcome = "not_applied" | "opt_outs_taken" | "unknown";
 

@@ -1,8 +1,11 @@
 import type { Client } from "./client.js";
 import { cookieDenies, splitHeader } from "./cookie.js";
-import { DeniedError, RefrainError } from "./errors.js";
+import { DeniedError, invalidAnswer, RefrainError } from "./errors.js";
 import type { Person } from "./identifier.js";
 import type { Answer } from "./types.js";
+
+/** The part of `Client` that the guard uses. `refrain-client/testing` provides a stub. */
+export type Checker = Pick<Client, "check" | "reportSignal">;
 
 /** The part of an Express, Connect or `node:http` request that the guard uses. */
 export interface GuardRequest {
@@ -32,7 +35,7 @@ export interface GuardOptions<Req, Res> {
  * `DeniedError` with the reason `BROWSER_OPT_OUT`.
  */
 export function guard<Req extends GuardRequest, Res extends GuardResponse>(
-  client: Client,
+  client: Checker,
   purpose: string,
   identify: (request: Req) => Person | undefined | Promise<Person | undefined>,
   { forwardGpc = false, onRefusal = refuse }: GuardOptions<Req, Res> = {},
@@ -46,6 +49,9 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
         throw new RefrainError("SIGNAL_SPOOLED", "the privacy signal is not in effect yet");
       }
       const answer = await client.check(person, purpose);
+      // A checker other than `Client` could resolve without an ALLOW.
+      if (answer?.decision === "deny") throw new DeniedError(answer);
+      if (answer?.decision !== "allow") throw invalidAnswer("the checker returned no decision");
       const { reason, revision, evaluatedAt } = answer;
       const { cookie } = request.headers;
       if (reason !== "essential" && cookieDenies(cookie, purpose, { signedIn: true })) {

@@ -8,6 +8,9 @@ import { isObject, type Json, parse } from "./json.js";
 import type { ClientOptions } from "./types.js";
 
 export const MAX_RESPONSE_LENGTH = 16 << 20;
+/** A node's response to a plaintext request on a TLS port. */
+const TLS_REQUIRED = "this port requires TLS: use https://";
+const PLAINTEXT_HINT = "the TLS handshake failed: if this port does not use TLS, use http://";
 
 export interface Request {
   method: string;
@@ -175,14 +178,20 @@ export class Nodes {
       });
       const { statusCode = 0 } = response;
       if (statusCode === 200 || statusCode === 202) return response;
-      throw fromResponse(statusCode, await read(response), response.headers["retry-after"]);
+      const text = await read(response);
+      if (!isTls && statusCode === 400 && text.trim() === TLS_REQUIRED) {
+        throw connectionFailed(url, TLS_REQUIRED);
+      }
+      throw fromResponse(statusCode, text, response.headers["retry-after"]);
     } catch (error) {
       if (isConnected || abortSignal?.aborted) throw interrupted(error, timeout, abortSignal);
       const { code, message } = error as NodeJS.ErrnoException;
-      const cause = timeout.aborted ? "timed out" : message || code;
-      throw new RefrainError("CONNECTION_FAILED", `cannot connect to ${url.host}: ${cause}`, {
-        temporary: true,
-      });
+      if (timeout.aborted) throw connectionFailed(url, "timed out");
+      // A node without TLS closes the connection, and other servers respond in plaintext.
+      const suggestsPlaintext =
+        code === "ECONNRESET" || /wrong version number|packet length too long/.test(message);
+      if (isTls && suggestsPlaintext) throw connectionFailed(url, `${code}; ${PLAINTEXT_HINT}`);
+      throw connectionFailed(url, message || String(code));
     }
   }
 
@@ -199,6 +208,11 @@ export class Nodes {
     }
     return { authorization: `Bearer ${token.trim()}` };
   }
+}
+
+function connectionFailed(url: URL, cause: string): RefrainError {
+  const message = `cannot connect to ${url.host}: ${cause}`;
+  return new RefrainError("CONNECTION_FAILED", message, { temporary: true });
 }
 
 async function read(response: http.IncomingMessage): Promise<string> {

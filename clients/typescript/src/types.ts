@@ -38,7 +38,10 @@ export interface CheckOptions extends ReadOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** The idempotency key. By default, the client generates one. */
+  /**
+   * The idempotency key. By default, the client generates one. Identifier links and erasures
+   * require a UUIDv7, such as one from `newRequestId`.
+   */
   requestId?: string;
 }
 
@@ -65,6 +68,19 @@ export interface OptInOptions extends OptOutOptions {
 export interface SiteLinkOptions extends CallOptions {
   /** The link's lifetime, up to 1,440. The default is 30. */
   minutes?: number;
+}
+
+export type PageLinkOptions = SiteLinkOptions;
+
+export interface EraseOptions extends WriteOptions {
+  /** Also erases the linked identifiers. */
+  linked?: boolean;
+  /** Also covers the namespace's parent, siblings and children. */
+  relatedNamespaces?: boolean;
+  /** Describes the erasure without performing it. */
+  preview?: boolean;
+  /** A preview's `scope`. The call fails unless it would erase the same identifiers. */
+  scope?: string;
 }
 
 export interface WatchOptions extends CallOptions {
@@ -107,6 +123,42 @@ export interface SiteLink {
   /** Relative to the nodes' public URL. */
   path: string;
   expiresAt: string;
+}
+
+/** Opens a person's preference center. */
+export type PageLink = SiteLink;
+
+export interface IdentifierLink {
+  /** False if the identifiers were already linked. There is then no `eventId`. */
+  changed: boolean;
+  eventId?: string;
+  revision: number;
+  requestId: string;
+  /** Whether a shared address joined two accounts into one person. */
+  joinedAccounts?: boolean;
+}
+
+/** In a preview, `eventId` and `confirmation` are empty, and `revision` is 0. */
+export interface Erasure {
+  namespaces: string[];
+  /** One entry per covered identifier. */
+  identifierTypes: string[];
+  /** The number of linked identifiers that are not covered. */
+  otherIdentifiers: number;
+  /** The number of related namespaces that are not covered. */
+  otherNamespaces: number;
+  /** The namespaces that lack a link, and so retain any data about some linked identifiers. */
+  incompleteNamespaces: string[];
+  /** The numbers of earlier events. Absent while the node is indexing its journal. */
+  events?: { removed: number; kept: number };
+  scope: string;
+  /** The time by which every running node removes the events. */
+  removedBy: string;
+  eventId: string;
+  revision: number;
+  /** A signed HTML document that names the person. */
+  confirmation: string;
+  requestId: string;
 }
 
 /** One use of a person's data. */

@@ -6,7 +6,17 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 import { test } from "node:test";
-import { account, Client, cookieDenies, DeniedError, email, guard } from "../dist/index.js";
+import { StubClient } from "refrain-client/testing";
+import {
+  account,
+  Client,
+  cookieDenies,
+  DeniedError,
+  email,
+  guard,
+  RefrainError,
+} from "../dist/index.js";
+import { Nodes } from "../dist/nodes.js";
 
 const ada = email("ada@example.com");
 const answer = (decision) => ({ decision, reason: "r", revision: 1, decision_id: "d" });
@@ -190,5 +200,61 @@ test("the guard forwards GPC if any value is 1", async (t) => {
     const middleware = guard(client, "sale", () => ada, { forwardGpc: true });
     await middleware({ headers: { "sec-gpc": value } }, {}, () => {});
     assert.equal(requests.length, calls, String(value));
+  }
+});
+
+test("the guard admits only a checker's explicit ALLOW", async () => {
+  const purpose = "marketing.email";
+  const allowing = () => new StubClient().allow(purpose);
+  for (const [checker, expected, gpc] of [
+    [new StubClient(), "STUB_UNCONFIGURED"],
+    [new StubClient().allow("marketing"), "STUB_UNCONFIGURED"],
+    [allowing().deny(purpose, [ada, account(7)]), "DeniedError"],
+    [new StubClient().allow(purpose, ada), "STUB_UNCONFIGURED"],
+    [allowing().deny(purpose, account(8)), "admitted"],
+    [allowing().fail(purpose), "CONNECTION_FAILED"],
+    [allowing(), "STUB_UNCONFIGURED", "1"],
+    [allowing().onSignal("recorded"), "admitted", "1"],
+    [allowing().onSignal("spooled"), "SIGNAL_SPOOLED", "1"],
+    [{ check: async () => answer("deny") }, "DeniedError"],
+    [{ check: async () => false }, "ANSWER_INVALID"],
+  ]) {
+    const seen = [];
+    const onRefusal = (error) => seen.push(error.reason ?? error.name);
+    const options = { onRefusal, forwardGpc: true };
+    const middleware = guard(checker, purpose, () => [account(7), ada], options);
+    await middleware({ headers: { "sec-gpc": gpc } }, {}, () => seen.push("admitted"));
+    assert.deepEqual(seen, [expected]);
+    if (gpc) assert.deepEqual(checker.signals, [[account(7), ada]]);
+  }
+});
+
+test("the stub returns each configured result of a batch", async () => {
+  const stub = new StubClient()
+    .allow("sale")
+    .fail("sale", ada, new RefrainError("OVERLOADED", "busy"));
+  const results = await stub.checkMany([ada, account(7), []], "sale", { region: "DE" });
+  const reasons = results.map((result) => (result.error ?? result.answer).reason);
+  assert.deepEqual(reasons, ["OVERLOADED", "default_allow", "IDENTIFIERS_REQUIRED"]);
+  assert.deepEqual(stub.checks[0], { person: ada, purpose: "sale", region: "DE" });
+});
+
+test("an erasure sends its options and rejects a preview response", async (t) => {
+  const preview = { namespaces: ["default"], scope: "s", event_id: "", revision: 0 };
+  const { client, requests } = await fakeNode(t, () => preview);
+  const { scope } = await client.erasePerson(ada, { preview: true });
+  const erasure = client.erasePerson(ada, { scope, relatedNamespaces: true, requestId: "key" });
+  await assert.rejects(erasure, { reason: "ANSWER_INVALID", outcome: "unknown", requestId: "key" });
+  assert.deepEqual(requests[1].body, { identifiers: [ada], scope, related_namespaces: true });
+});
+
+test("a TLS mismatch is named", async (t) => {
+  const url = await listen(t, (_, response) => {
+    response.writeHead(400).end("this port requires TLS: use https://\n");
+  });
+  const nodes = new Nodes({ endpoints: [url, url.replace("http", "https")] });
+  for (const [index, message] of [/TLS.*use https:/, /TLS.*use http:/].entries()) {
+    const attempt = nodes.open(index, { method: "GET", path: "" }, t.signal);
+    await assert.rejects(attempt, { message, outcome: "not_applied" });
   }
 });

@@ -17,6 +17,8 @@ type reply = map[string]any
 
 type step struct {
 	Call, Person, Purpose string
+	Linked, Preview       bool
+	Scope                 string
 	People                []string
 	From                  uint64
 	Minutes               uint32
@@ -38,7 +40,10 @@ func outcome(result string, value any, err error) reply {
 		return reply{"result": "deny"}
 	}
 	if errors.As(err, &failure) {
-		return reply{"result": "error", "reason": failure.Reason, "outcome": failure.Outcome}
+		return reply{
+			"result": "error", "reason": failure.Reason, "outcome": failure.Outcome,
+			"message": err.Error(),
+		}
 	}
 	must(err)
 	return reply{"result": result, "value": value}
@@ -85,6 +90,22 @@ func run(client *refrain.Client, s step) reply {
 	case "site_link":
 		link, err := client.SiteLink(ctx, refrain.SiteLinkRequest{Person: person, Minutes: s.Minutes})
 		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
+	case "page_link":
+		request := refrain.PageLinkRequest{Person: person, Minutes: s.Minutes}
+		link, err := client.PageLink(ctx, request)
+		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
+	case "link_identifiers":
+		var request refrain.LinkIdentifiersRequest
+		for _, address := range s.People {
+			request.Person = append(request.Person, refrain.Email(address))
+		}
+		link, err := client.LinkIdentifiers(ctx, request)
+		return outcome("ok", link.Changed, err)
+	case "erase":
+		erasure, err := client.ErasePerson(ctx, refrain.ErasePersonRequest{
+			Person: person, Linked: s.Linked, Preview: s.Preview, Scope: s.Scope,
+		})
+		return outcome("ok", []any{len(erasure.IdentifierTypes), erasure.Confirmation != ""}, err)
 	case "signal":
 		signal, err := client.ReportSignal(ctx, person)
 		if signal.Spooled {

@@ -17,10 +17,10 @@ let events;
 function failure(error) {
   if (error instanceof DeniedError) return { result: "deny" };
   if (!(error instanceof RefrainError)) throw error;
-  return { result: "error", reason: error.reason, outcome: error.outcome };
+  return { result: "error", reason: error.reason, outcome: error.outcome, message: error.message };
 }
 
-async function run({ call, person, people, purpose, min_revision: minRevision, from, minutes }) {
+async function run({ call, person, people, purpose, min_revision: minRevision, from, ...options }) {
   const ok = (value) => ({ result: "ok", value });
   const id = email(person);
   switch (call) {
@@ -39,9 +39,17 @@ async function run({ call, person, people, purpose, min_revision: minRevision, f
       return ok((await client.preferences(id)).preferences.map((one) => one.purpose));
     case "link":
       return ok(await client.unsubscribeLink(id, purpose));
-    case "site_link": {
-      const { path, expiresAt } = await client.siteLink(id, { minutes });
+    case "site_link":
+    case "page_link": {
+      const method = call === "site_link" ? "siteLink" : "pageLink";
+      const { path, expiresAt } = await client[method](id, options);
       return ok([path, Date.parse(expiresAt) / 1000]);
+    }
+    case "link_identifiers":
+      return ok((await client.linkIdentifiers(people.map(email))).changed);
+    case "erase": {
+      const { identifierTypes, confirmation } = await client.erasePerson(id, options);
+      return ok([identifierTypes.length, Boolean(confirmation)]);
     }
     case "signal":
       return ok((await client.reportSignal(id)).spooled ? "spooled" : null);
