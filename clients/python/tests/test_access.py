@@ -58,6 +58,13 @@ def test_certificate_from_unknown_ca_is_rejected(secured: tuple[str, Path]) -> N
         assert client.check(random_person(), "sale").reason == "CONNECTION_FAILED"
 
 
+def test_watch_names_tls_mismatch(secured: tuple[str, Path], node: Node) -> None:
+    mismatches = {secured[0].replace("https", "http"): "requires TLS", f"https://{node.address}": "not use TLS"}
+    for address, message in mismatches.items():
+        with Client(address, deadline=1) as client, pytest.raises(Error, match=message):
+            client.watch()
+
+
 def test_logs_and_reprs_omit_identifiers_and_tokens(
     secured: tuple[str, Path], caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -26,6 +26,23 @@ def test_opt_out_denies_and_opt_in_allows(client: Client) -> None:
     assert client.check(ada, "marketing.email")
 
 
+def test_async_client_handles_changed_address_and_erasure(node: Node) -> None:
+    async def scenario() -> None:
+        old, new = random_person(), random_person()
+        async with AsyncClient(node.address, deadline=TIMEOUT) as client:
+            assert "sale" in (await client.report_signal(old)).purposes
+            assert (await client.link_identifiers([old, new])).changed
+            assert "sale" in [preference.purpose for preference in (await client.preferences(new)).preferences]
+            assert (await client.unsubscribe_link(new, "marketing")).path.startswith("/u/")
+            assert (await client.page_link(new)).path.startswith("/u/")
+            preview = await client.erase_person(new, linked=True, preview=True)
+            assert await client.check(old, "marketing")
+            assert (await client.erase_person(new, linked=True, scope=preview.scope)).confirmation
+            assert (await client.check(old, "marketing")).reason == "OPTED_OUT"
+
+    asyncio.run(scenario())
+
+
 def test_report_with_decision_id_is_not_a_violation(node: Node) -> None:
     ada = random_person()
     with new_client(node.address, service="reporter") as client:

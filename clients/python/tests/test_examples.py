@@ -3,12 +3,13 @@ import importlib
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import django
 import django.test
 import pytest
 from fastapi.testclient import TestClient
-from harness import ROOT, Node, code_blocks, wait_until
+from harness import ROOT, Node, binary, code_blocks, run, wait_until
 from support import TIMEOUT
 
 from refrain import Client, Denied, account
@@ -54,3 +55,10 @@ def test_documented_examples_run(node: Node) -> None:
     assert "Unclosed" not in output
     for expected in ["ended: OPTED_OUT", *re.findall(r"print\(.*\)  # (.*)", code)]:
         assert expected in output
+
+
+def test_testing_guide_passes(tmp_path: Path, dead: str) -> None:
+    for index, example in enumerate(code_blocks((ROOT / "docs/guides/testing.md").read_text(), "python")):
+        (tmp_path / f"test_{index}.py").write_text(example.replace("127.0.0.1:7400", dead))
+    (tmp_path / "refrain").symlink_to(binary())
+    assert "2 passed" in run(sys.executable, "-m", "pytest", cwd=tmp_path, PATH=str(tmp_path))

@@ -6,14 +6,17 @@ from ._cookie import cookie_denies
 from ._decision import Decision, Decisions, Denied
 from ._error import Error
 from ._frames import Scrubbed
+from ._guard import AsyncChecker, Checker, PermitSource, requires
 from ._identifier import Identifier, Person, account, device, email, phone
 from ._permit import Permit
 from ._reports import Processing
 from ._watch import AsyncWatch, Watch
 
 __all__ = [
+    "AsyncChecker",
     "AsyncClient",
     "AsyncWatch",
+    "Checker",
     "Client",
     "Decision",
     "Decisions",
@@ -21,6 +24,7 @@ __all__ = [
     "Error",
     "Identifier",
     "Permit",
+    "PermitSource",
     "Person",
     "Processing",
     "Scrubbed",
@@ -30,4 +34,5 @@ __all__ = [
     "device",
     "email",
     "phone",
+    "requires",
 ]

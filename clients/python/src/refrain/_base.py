@@ -1,26 +1,20 @@
 """Code shared by the blocking and asyncio clients."""
 
-import inspect
 import os
-from collections.abc import Callable, Sequence
-from functools import wraps
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, TypeVar, Unpack, cast
 
-from ._background import run, run_async
 from ._changes import Changes, names
-from ._checks import CheckOptions, check, check_request
-from ._cookie import CookieHeader, cookie_denies
-from ._decision import Decision, Denied
+from ._checks import CheckOptions, check, check_many, check_request
+from ._decision import Decision, Decisions
+from ._failure_log import FailureLog
 from ._feed import Feed
-from ._identifier import Person, messages
+from ._guard import Guarding
+from ._identifier import Person
 from ._nodes import Nodes
 from ._renewal import Renewal
 from ._settings import Settings, endpoint
 from ._watch import Inbox
-from .v1.preference_pb2 import CreatePageLinkRequest, CreatePageLinkResponse
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 
 class Session:
@@ -30,16 +24,18 @@ class Session:
         self.nodes = Nodes(settings)
         self.changes = Changes(self.nodes)
         self.renewal = Renewal(self.nodes)
+        self._failures = FailureLog()
         self._watches: set[Inbox] = set()
 
     async def check(self, person: Person, purpose: str, options: CheckOptions) -> Decision:
-        return (await check(self.nodes, check_request(self.nodes.settings, person, purpose, options)))[0]
+        decision, _ = await check(self.nodes, check_request(self.nodes.settings, person, purpose, options))
+        self._failures.record(purpose, [decision])
+        return decision
 
-    async def site_link(self, person: Person, minutes: int) -> CreatePageLinkResponse:
-        request = CreatePageLinkRequest(
-            namespace=self.nodes.settings.namespace, identifiers=messages(person), minutes=minutes, for_site=True
-        )
-        return (await self.nodes.call("PreferenceService/CreatePageLink", request, CreatePageLinkResponse))[0]
+    async def check_many(self, people: list[Person], purpose: str, options: CheckOptions) -> Decisions:
+        decisions = await check_many(self.nodes, people, purpose, options)
+        self._failures.record(purpose, decisions)
+        return decisions
 
     async def watch(self, from_revision: int, purposes: str | Sequence[str]) -> Inbox:
         inbox = Inbox(Feed(self.nodes, from_revision, names(purposes)))
@@ -55,7 +51,7 @@ class Session:
             inbox.close()
 
 
-class BaseClient:
+class BaseClient(Guarding):
     def __init__(
         self,
         endpoints: str | Sequence[str],
@@ -100,43 +96,3 @@ class BaseClient:
         only the opt-outs that were recorded before that timestamp.
         """
         return self._session.changes.new_request_id()
-
-    def requires(
-        self,
-        purpose: str,
-        person: Callable[..., Person],
-        *,
-        cookie: Callable[..., CookieHeader] | None = None,
-        **options: Unpack[CheckOptions],
-    ) -> Callable[[F], F]:
-        """Decorates a sync or async function so that it runs only if the check returns ALLOW.
-
-        The decorated function raises `Denied` on DENY, or `Error` if the check fails. The `person` callback receives
-        the function's arguments and returns the identifiers to check.
-
-        The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
-        is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
-        """
-
-        def enforce(decision: Decision, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-            decision.require()
-            if cookie is None or decision.reason == "ESSENTIAL":
-                return
-            if cookie_denies(cookie(*args, **kwargs), purpose, signed_in=True):
-                raise Denied("BROWSER_OPT_OUT")
-
-        def decorate(function: F) -> F:
-            if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-                raise TypeError("cannot guard a generator, which keeps running after the check; use a permit inside it")
-
-            def guarded(*args: Any, **kwargs: Any) -> Any:
-                enforce(run(self._session.check(person(*args, **kwargs), purpose, options)), args, kwargs)
-                return function(*args, **kwargs)
-
-            async def guarded_async(*args: Any, **kwargs: Any) -> Any:
-                enforce(await run_async(self._session.check(person(*args, **kwargs), purpose, options)), args, kwargs)
-                return await function(*args, **kwargs)
-
-            return cast(F, wraps(function)(guarded_async if inspect.iscoroutinefunction(function) else guarded))
-
-        return decorate

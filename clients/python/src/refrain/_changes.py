@@ -1,4 +1,4 @@
-"""Opt-outs and opt-ins. Retries reuse the request ID, so each change is applied at most once."""
+"""Calls that read or change a person's record. Retries reuse the request ID, so each change is applied at most once."""
 
 import secrets
 import time
@@ -9,8 +9,22 @@ from uuid import UUID
 
 from ._identifier import Person, messages
 from ._nodes import Nodes
-from .v1.preference_pb2 import Evidence, SetOptInRequest, SetOptInResponse, SetOptOutRequest, SetOptOutResponse
-from .v1.types_pb2 import Signal
+from .v1.preference_pb2 import (
+    ErasePersonRequest,
+    ErasePersonResponse,
+    Evidence,
+    GetPreferencesRequest,
+    GetPreferencesResponse,
+    LinkIdentifiersRequest,
+    LinkIdentifiersResponse,
+    ReportSignalRequest,
+    ReportSignalResponse,
+    SetOptInRequest,
+    SetOptInResponse,
+    SetOptOutRequest,
+    SetOptOutResponse,
+)
+from .v1.types_pb2 import SIGNAL_GPC, Signal
 
 
 class OptOutOptions(TypedDict, total=False):
@@ -30,6 +44,24 @@ class OptInOptions(OptOutOptions, total=False):
     valid_for_days: int
     consent_text: str
     confirm: bool
+
+
+class PreferencesOptions(TypedDict, total=False):
+    """Optional fields of `GetPreferencesRequest`."""
+
+    linked: bool
+    region: str
+    min_revision: int
+
+
+class EraseOptions(TypedDict, total=False):
+    """Optional fields of `ErasePersonRequest`."""
+
+    request_id: str
+    linked: bool
+    related_namespaces: bool
+    preview: bool
+    scope: str
 
 
 def names(value: str | Sequence[str]) -> list[str]:
@@ -62,13 +94,46 @@ class Changes:
         self._newest_ms = max(self._newest_ms, response.received_at.ToMilliseconds())
         return response
 
-    def _fields(self, person: Person, purposes: str | Sequence[str], options: OptOutOptions) -> dict[str, Any]:
+    async def preferences(self, person: Person, options: PreferencesOptions) -> GetPreferencesResponse:
+        request = GetPreferencesRequest(identifiers=messages(person), **self._caller(), **options)
+        response, _ = await self._nodes.call("PreferenceService/GetPreferences", request, GetPreferencesResponse)
+        for preference in response.preferences:
+            self._newest_ms = max(self._newest_ms, preference.received_at.ToMilliseconds())
+        return response
+
+    async def report_signal(self, person: Person, request_id: str) -> ReportSignalResponse:
+        request = ReportSignalRequest(
+            request_id=request_id or self.new_request_id(),
+            identifiers=messages(person),
+            signal=SIGNAL_GPC,
+            **self._caller(),
+        )
+        response, _ = await self._nodes.call("PreferenceService/ReportSignal", request, ReportSignalResponse)
+        self._newest_ms = max(self._newest_ms, response.received_at.ToMilliseconds())
+        return response
+
+    async def link_identifiers(self, person: Person, request_id: str) -> LinkIdentifiersResponse:
+        request = LinkIdentifiersRequest(
+            request_id=request_id or self.new_request_id(),
+            namespace=self._nodes.settings.namespace,
+            identifiers=messages(person),
+        )
+        return (await self._nodes.call("PreferenceService/LinkIdentifiers", request, LinkIdentifiersResponse))[0]
+
+    async def erase_person(self, person: Person, options: EraseOptions) -> ErasePersonResponse:
+        request = ErasePersonRequest(namespace=self._nodes.settings.namespace, identifiers=messages(person), **options)
+        # A preview is a read. Without a request ID, its errors have the outcome `not_applied`.
+        request.request_id = "" if request.preview else request.request_id or self.new_request_id()
+        return (await self._nodes.call("PreferenceService/ErasePerson", request, ErasePersonResponse))[0]
+
+    def _caller(self) -> dict[str, Any]:
         settings = self._nodes.settings
+        return {"namespace": settings.namespace, "service": settings.service, "schema_version": settings.schema_version}
+
+    def _fields(self, person: Person, purposes: str | Sequence[str], options: OptOutOptions) -> dict[str, Any]:
         expressed_at = options.get("expressed_at")
         return {
-            "namespace": settings.namespace,
-            "service": settings.service,
-            "schema_version": settings.schema_version,
+            **self._caller(),
             **options,
             "request_id": options.get("request_id") or self.new_request_id(),
             "identifiers": messages(person),

@@ -6,31 +6,45 @@ from typing import Self, Unpack
 from . import _frames
 from ._background import run, run_to_completion
 from ._base import BaseClient
-from ._changes import OptInOptions, OptOutOptions
-from ._checks import CheckOptions, check_many, check_request
+from ._changes import EraseOptions, OptInOptions, OptOutOptions, PreferencesOptions, names
+from ._checks import CheckOptions, check_request
 from ._decision import Decision, Decisions
 from ._frames import Frame, Scrubbed
-from ._identifier import Person
+from ._guard import session_check
+from ._identifier import Identifier, Person
+from ._links import page_link, unsubscribe_link
 from ._permit import Permit
 from ._reports import Processing, report_processing
 from ._watch import Watch
 from .v1.monitor_pb2 import ReportProcessingResponse
-from .v1.preference_pb2 import CreatePageLinkResponse, Evidence, SetOptInResponse, SetOptOutResponse
+from .v1.preference_pb2 import (
+    CreateLinkResponse,
+    CreatePageLinkResponse,
+    ErasePersonResponse,
+    Evidence,
+    GetPreferencesResponse,
+    LinkIdentifiersResponse,
+    ReportSignalResponse,
+    SetOptInResponse,
+    SetOptOutResponse,
+)
 
 
 class Client(BaseClient):
     """A blocking client. Create one per application and share it across threads and forked processes."""
 
+    @session_check
     def check(self, person: Person, purpose: str, **options: Unpack[CheckOptions]) -> Decision:
         """Checks whether the person's data may be used for the purpose.
 
-        The decision is truthy only for ALLOW. If the call fails, the decision is falsy and its `error` is set.
+        The decision is truthy only for ALLOW. If the call fails, the decision is falsy, its `error` is set and a
+        warning is logged.
         """
         return run(self._session.check(person, purpose, options))
 
     def check_many(self, people: Iterable[Person], purpose: str, **options: Unpack[CheckOptions]) -> Decisions:
         """Returns one decision per person, in input order. Large inputs are split into batches."""
-        return run(check_many(self._session.nodes, list(people), purpose, options))
+        return run(self._session.check_many(list(people), purpose, options))
 
     def permit(self, person: Person, purpose: str, **options: Unpack[CheckOptions]) -> Permit:
         """Returns a permit for long-running work. The client repeats the check in the background until the permit ends.
@@ -57,12 +71,44 @@ class Client(BaseClient):
         """Records an opt-in. `evidence` describes how the person gave consent. Raises `Error` on failure."""
         return run(self._session.changes.opt_in(person, purposes, evidence, options))
 
+    def preferences(self, person: Person, **options: Unpack[PreferencesOptions]) -> GetPreferencesResponse:
+        """Returns the person's preferences for display. Use `check` for decisions. Raises `Error` on failure."""
+        return run(self._session.changes.preferences(person, options))
+
+    def report_signal(self, person: Person, *, request_id: str = "") -> ReportSignalResponse:
+        """Records a Global Privacy Control signal (`Sec-GPC: 1`). Raises `Error` on failure."""
+        with run_to_completion(self._session.changes.report_signal(person, request_id)) as future:
+            return future.result()
+
+    def link_identifiers(self, identifiers: Sequence[Identifier], *, request_id: str = "") -> LinkIdentifiersResponse:
+        """Links 2 to 16 identifiers of one person, so that they share their opt-outs. Raises `Error` on failure."""
+        with run_to_completion(self._session.changes.link_identifiers(identifiers, request_id)) as future:
+            return future.result()
+
+    def erase_person(self, person: Person, **options: Unpack[EraseOptions]) -> ErasePersonResponse:
+        """Erases the person irreversibly, leaving an opt-out of all purposes. Raises `Error` on failure.
+
+        `preview=True` only describes the erasure. Save the response's `confirmation`, which Refrain does not store.
+        """
+        return run(self._session.changes.erase_person(person, options))
+
+    def unsubscribe_link(self, person: Person, purposes: str | Sequence[str]) -> CreateLinkResponse:
+        """Creates a one-click unsubscribe link (RFC 8058) that never expires. Raises `Error` on failure."""
+        return run(unsubscribe_link(self._session.nodes, person, names(purposes)))
+
+    def page_link(self, person: Person, *, minutes: int = 0) -> CreatePageLinkResponse:
+        """Creates a preference center link, whose holder can act as the person. Raises `Error` on failure.
+
+        `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes.
+        """
+        return run(page_link(self._session.nodes, person, minutes, for_site=False))
+
     def site_link(self, person: Person, *, minutes: int = 0) -> CreatePageLinkResponse:
         """Creates a link that identifies a signed-in person to the browser script. Raises `Error` on failure.
 
         `minutes` is the link's lifetime, up to 1,440. If it is 0, the lifetime is 30 minutes.
         """
-        return run(self._session.site_link(person, minutes))
+        return run(page_link(self._session.nodes, person, minutes, for_site=True))
 
     def report_processing(self, uses: Iterable[Processing]) -> ReportProcessingResponse:
         """Reports up to 1,000 uses of data, and returns their violations. Requires the `service` setting.

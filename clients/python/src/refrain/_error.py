@@ -1,5 +1,7 @@
 """The client's error type, and conversions from gRPC and transport errors."""
 
+import ssl
+
 from google.protobuf.message import DecodeError
 from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from grpclib.const import Status
@@ -57,9 +59,26 @@ def from_item(item: ItemError) -> Error:
     return Error(item.reason, item.message, code)
 
 
-def from_transport(cause: Exception) -> Error:
+def connect_failure(cause: OSError, *, uses_tls: bool) -> str:
+    """Describes a failure to connect, with a hint if the server may not use TLS."""
+    if isinstance(cause, ssl.SSLError) and getattr(cause, "reason", "") in (
+        "WRONG_VERSION_NUMBER",
+        "RECORD_LAYER_FAILURE",
+    ):
+        return "the server does not use TLS: use http://, or configure a certificate on the node"
+    if uses_tls and isinstance(cause, ConnectionResetError | ssl.SSLEOFError):
+        return (
+            "the server closed the connection during the TLS handshake; it may be shutting down, "
+            "or it may not use TLS (use http://)"
+        )
+    return str(cause) or "timed out"
+
+
+def from_transport(cause: Exception, *, needs_tls: bool = False) -> Error:
     if isinstance(cause, TimeoutError):
         return Error("CLIENT_DEADLINE", "timed out waiting for a response", "DEADLINE_EXCEEDED", "unknown")
+    if needs_tls and not isinstance(cause, GRPCError):
+        return Error("CONNECTION_BROKEN", "this port requires TLS: use https://", "UNAVAILABLE", "unknown")
     if not isinstance(cause, GRPCError):
         return Error("CONNECTION_BROKEN", f"connection lost: {type(cause).__name__}", "UNAVAILABLE", "unknown")
     code = cause.status.name

@@ -94,7 +94,7 @@ class Feed:
                         if self._advance(item):
                             await deliver(item.event)
             except TRANSPORT_ERRORS as cause:
-                raise from_transport(cause) from None
+                raise from_transport(cause, needs_tls=channel.needs_tls) from None
 
     def _advance(self, item: WatchResponse) -> bool:
         """Advances the resume position and returns whether the item is a new event."""

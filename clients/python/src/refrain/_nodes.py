@@ -8,11 +8,11 @@ from time import monotonic
 from typing import TypeVar
 
 from google.protobuf.message import Message
-from grpclib.client import Channel
 from grpclib.const import Cardinality
 from grpclib.exceptions import GRPCError
 
-from ._error import TRANSPORT_ERRORS, Error, closed, from_transport
+from ._channel import Channel
+from ._error import TRANSPORT_ERRORS, Error, closed, connect_failure, from_transport
 from ._settings import Settings
 
 A = TypeVar("A", bound=Message)
@@ -117,7 +117,7 @@ class Nodes:
                 # The connection may be dead, so stop using it. Delay the close to let in-flight calls finish.
                 del self._channels[index]
                 asyncio.get_running_loop().call_later(self.settings.deadline, channel.close)
-            raise from_transport(cause) from None
+            raise from_transport(cause, needs_tls=channel.needs_tls) from None
         if received is None:
             raise from_transport(EOFError())
         return received
@@ -132,11 +132,18 @@ class Nodes:
                 await channel.__connect__()
         except OSError as cause:
             endpoint = self.settings.endpoints[index]
-            message = f"cannot connect to {endpoint.host}:{endpoint.port}: {str(cause) or 'timed out'}"
+            detail = connect_failure(cause, uses_tls=endpoint.tls is not None)
+            message = f"cannot connect to {endpoint.host}:{endpoint.port}: {detail}"
             raise Error("CONNECTION_FAILED", message, "UNAVAILABLE") from None
         if self.closed:
             channel.close()
             raise closed()
+
+
+def _is_timeout(error: Error) -> bool:
+    if error.reason == "CONNECTION_FAILED":
+        return error.message.endswith("timed out")
+    return error.reason == "CLIENT_DEADLINE"
 
 
 def _final_error(errors: list[Error], request_id: str, *, is_write: bool) -> Error:
@@ -144,7 +151,7 @@ def _final_error(errors: list[Error], request_id: str, *, is_write: bool) -> Err
 
     If any attempt might have applied the write, a `not_applied` outcome is changed to `unknown`.
     """
-    error = next((failure for failure in reversed(errors) if failure.reason != "CLIENT_DEADLINE"), errors[-1])
+    error = next((failure for failure in reversed(errors) if not _is_timeout(failure)), errors[-1])
     error.request_id = request_id
     if not is_write:
         error.outcome = "not_applied"

@@ -11,9 +11,9 @@ from celery.signals import task_received
 
 from ._background import log
 from ._checks import CheckOptions
-from ._client import Client
 from ._decision import Denied
 from ._error import Error
+from ._guard import PermitSource
 from ._identifier import Person
 from ._interrupt import run_while
 from ._permit import Permit
@@ -31,7 +31,7 @@ def current_permit() -> Permit:
 
 
 def guarded(
-    client: Client,
+    client: PermitSource,
     purpose: str,
     person: Callable[..., Person],
     *,

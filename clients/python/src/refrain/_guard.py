@@ -1,0 +1,119 @@
+"""The `requires` decorator and the interfaces that guards accept."""
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable, Iterable
+from functools import wraps
+from typing import Any, Protocol, TypeVar, Unpack, cast
+
+from ._background import run, run_async
+from ._checks import CheckOptions
+from ._cookie import CookieHeader, cookie_denies
+from ._decision import Decision, Decisions, Denied
+from ._identifier import Person
+from ._permit import Permit
+
+F = TypeVar("F", bound=Callable[..., Any])
+_session_checks: set[object] = set()
+
+
+class Checker(Protocol):
+    """A source of decisions, such as `Client` or `testing.StubClient`."""
+
+    def check(self, person: Person, purpose: str, **options: Unpack[CheckOptions]) -> Decision: ...
+
+
+class AsyncChecker(Protocol):
+    """A source of decisions, such as `AsyncClient` or `testing.AsyncStubClient`."""
+
+    def check(self, person: Person, purpose: str, **options: Unpack[CheckOptions]) -> Awaitable[Decision]: ...
+
+
+class PermitSource(Protocol):
+    """The methods that `celery.guarded` needs, as in `Client` or `testing.StubClient`."""
+
+    def check_many(self, people: Iterable[Person], purpose: str, **options: Unpack[CheckOptions]) -> Decisions: ...
+
+    def permit(self, person: Person, purpose: str, **options: Unpack[CheckOptions]) -> Permit: ...
+
+
+def session_check(method: F) -> F:
+    """Marks a method that only forwards to `Session.check`, which an async guard can await without a thread.
+
+    The mark is on the method and not on the client, so that guards honor a `check` that a test has replaced.
+    """
+    _session_checks.add(method)
+    return method
+
+
+def requires(
+    checker: Checker | AsyncChecker,
+    purpose: str,
+    person: Callable[..., Person],
+    *,
+    cookie: Callable[..., CookieHeader] | None = None,
+    **options: Unpack[CheckOptions],
+) -> Callable[[F], F]:
+    """Decorates a function as `Client.requires` does, with decisions from any object that has a `check` method."""
+
+    def enforce(decision: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
+        # The `require` method of an unconfigured mock would allow everyone.
+        if not isinstance(decision, Decision):
+            raise TypeError(f"check must return a Decision, not {type(decision).__name__}")
+        decision.require()
+        if cookie is None or decision.reason == "ESSENTIAL":
+            return
+        if cookie_denies(cookie(*args, **kwargs), purpose, signed_in=True):
+            raise Denied("BROWSER_OPT_OUT")
+
+    def decorate(function: F) -> F:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("cannot guard a generator, which keeps running after the check; use a permit inside it")
+
+        def guarded(*args: Any, **kwargs: Any) -> Any:
+            result = checker.check(person(*args, **kwargs), purpose, **options)
+            enforce(run(_resolve(result)) if inspect.isawaitable(result) else result, args, kwargs)
+            return function(*args, **kwargs)
+
+        async def guarded_async(*args: Any, **kwargs: Any) -> Any:
+            enforce(await _check_async(checker.check, person(*args, **kwargs), purpose, options), args, kwargs)
+            return await function(*args, **kwargs)
+
+        return cast(F, wraps(function)(guarded_async if inspect.iscoroutinefunction(function) else guarded))
+
+    return decorate
+
+
+async def _check_async(check: Any, person: Person, purpose: str, options: CheckOptions) -> object:
+    """Calls a blocking or async `check` without blocking the event loop."""
+    if getattr(check, "__func__", None) in _session_checks:
+        return await run_async(check.__self__._session.check(person, purpose, options))
+    if inspect.iscoroutinefunction(check):
+        return await check(person, purpose, **options)
+    return await _resolve(await asyncio.to_thread(check, person, purpose, **options))
+
+
+async def _resolve(result: object) -> object:
+    return await result if inspect.isawaitable(result) else result
+
+
+class Guarding:
+    """A mixin that adds `requires` to a class with a `check` method."""
+
+    def requires(
+        self,
+        purpose: str,
+        person: Callable[..., Person],
+        *,
+        cookie: Callable[..., CookieHeader] | None = None,
+        **options: Unpack[CheckOptions],
+    ) -> Callable[[F], F]:
+        """Decorates a sync or async function so that it runs only if the check returns ALLOW.
+
+        The decorated function raises `Denied` on DENY, or `Error` if the check fails. The `person` callback receives
+        the function's arguments and returns the identifiers to check.
+
+        The `cookie` callback receives the same arguments and returns the request's `Cookie` header. Unless the purpose
+        is essential, an opt-out in the browser script's cookie then raises `Denied` with the reason BROWSER_OPT_OUT.
+        """
+        return requires(cast(Checker | AsyncChecker, self), purpose, person, cookie=cookie, **options)

@@ -1,0 +1,74 @@
+import asyncio
+from collections.abc import Callable
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+from celery import Celery
+
+from refrain import AsyncChecker, AsyncClient, Checker, Client, Denied, Error, account, requires
+from refrain.celery import current_permit, guarded
+from refrain.testing import AsyncStubClient, StubClient
+
+
+def assert_guarded(call: Callable[[int], object], stub: StubClient | AsyncStubClient) -> None:
+    with pytest.raises(Error, match="STUB_UNCONFIGURED"):
+        call(1)
+    stub.allow("sale").deny("sale", account("2")).fail("sale", account(3))
+    assert call(1) == "ran"
+    with pytest.raises(Denied, match="OPTED_OUT"):
+        call(2)
+    with pytest.raises(Error, match="CONNECTION_FAILED"):
+        call(3)
+    assert stub.checks == [(account(number), "sale") for number in (1, 1, 2, 3)]
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("patched", [None, Client, AsyncClient])
+@pytest.mark.parametrize("kind", [StubClient, AsyncStubClient])
+def test_guard_follows_stub(
+    kind: type[StubClient | AsyncStubClient],
+    patched: type[Client | AsyncClient] | None,
+    is_async: bool,
+    dead: str,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    stub = kind()
+    checker: Checker | AsyncChecker = patched(dead) if patched else stub
+    guard = requires(checker, "sale", account)
+    handler, async_handler = guard(lambda _: "ran"), guard(respond)
+    monkeypatch.setattr(checker, "check", stub.check)
+    assert_guarded((lambda number: asyncio.run(async_handler(number))) if is_async else handler, stub)
+
+
+async def respond(_: int) -> str:
+    return "ran"
+
+
+def test_celery_guard_follows_stub() -> None:
+    def job(_: int) -> str:
+        assert current_permit().wait(0)
+        return "ran"
+
+    stub = StubClient()
+    with Celery(broker="memory://", set_as_current=False) as app:
+        register = app.task(base=guarded(stub, "sale", account), shared=False)
+        assert_guarded(register(job), stub)
+
+
+def test_guard_rejects_unconfigured_mock() -> None:
+    with pytest.raises(TypeError, match="must return a Decision"):
+        requires(Mock(), "sale", account)(lambda _: "ran")(1)
+
+
+def test_stub_applies_no_rules() -> None:
+    stub = AsyncStubClient().allow("marketing", account(1))
+    assert not asyncio.run(stub.check(account(1), "marketing.email"))
+    decisions = asyncio.run(stub.check_many([account(1), [account(1), account(2)]], "marketing"))
+    assert [decision.reason for decision in decisions] == ["DEFAULT_ALLOW", "STUB_UNCONFIGURED"]
+
+
+@pytest.mark.parametrize("args", [(account(1), "sale"), ("sale", "ada@example.com")])
+def test_stub_rejects_invalid_configuration(args: Any) -> None:
+    with pytest.raises(TypeError, match="expected a purpose"):
+        StubClient().deny(*args)
