@@ -163,16 +163,21 @@ fn with_handshake_hint(error: io::Error) -> io::Error {
 
 /// Returns a hint if a handshake error suggests that the server does not use TLS.
 ///
-/// A plaintext server either sends a non-TLS reply or closes the connection. A closed connection is
-/// ambiguous, because the server could also be shutting down.
+/// A plaintext server either sends a non-TLS reply or closes the connection, with a reset if it has
+/// not read the whole greeting. A closed connection is ambiguous, because the server could also be
+/// shutting down.
 pub(crate) fn handshake_hint(error: &io::Error) -> Option<&'static str> {
+    let is_closed = matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+    );
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(_)) => {
             Some("the server does not use TLS: use http://, or configure a certificate on the node")
         }
-        _ if error.kind() == io::ErrorKind::UnexpectedEof => Some(
+        _ if is_closed => Some(
             "the server closed the connection during the TLS handshake; it may be shutting down, \
-             or it may not use TLS",
+             or it may not use TLS (use http://)",
         ),
         _ => None,
     }
