@@ -52,8 +52,9 @@ class Exchange:
     def request_id(self):
         if not self.is_grpc:
             return self.headers.get("idempotency-key")
-        # In opt-outs and opt-ins, the ID is the first field.
-        return self.body[7:43].decode() if "/SetOpt" in self.headers[":path"] else None
+        # In these writes, the ID is the first field.
+        writes = ("SetOptOut", "SetOptIn", "LinkIdentifiers", "ReportSignal", "ErasePerson")
+        return self.body[7:43].decode() if self.headers[":path"].endswith(writes) else None
 
     async def forward(self):
         reader, writer = await asyncio.open_connection(*self.node.split(":"))

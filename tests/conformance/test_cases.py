@@ -72,10 +72,14 @@ class Session:
                 url = f"http://{self.nodes[0].address}{self.last['value']}"
                 form = {"content-type": "application/x-www-form-urlencoded"}
                 assert fetch(url, "POST", b"List-Unsubscribe=One-Click", form)[0] == 200
-            case {"site_link_minutes": minutes}:
+            case {"site_link_minutes": minutes} | {"page_link_minutes": minutes}:
                 path, expires_at = self.last["value"]
-                assert base64.urlsafe_b64decode(path.removeprefix("/u/")[:4])[0] == SITE_LINK_FORMAT
+                link_format = base64.urlsafe_b64decode(path.removeprefix("/u/")[:4])[0]
+                assert (link_format == SITE_LINK_FORMAT) == ("site_link_minutes" in step)
+                assert fetch(f"http://{self.nodes[0].address}{path}")[0] == 200
                 assert -CALL_TIMEOUT < expires_at - time.time() - minutes * 60 <= 1
+            case {"message": text}:
+                assert text in self.last["message"]
             case {"nodes": count}:
                 assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
             case {"max_timeout_ms": limit}:
@@ -106,6 +110,11 @@ def test_case(client, case, fault, cluster, request, tmp_path):
         match case.get("endpoints"):
             case "closed":
                 settings["endpoints"] = [f"http://{stack.enter_context(closed_address())}"]
+            case "http_to_tls":
+                settings["endpoints"] = [f"http://{request.getfixturevalue('secure').address}"]
+            case "https_to_plaintext":
+                settings["endpoints"] = [f"https://{nodes[0].address}"]
+                settings["ca_file"] = str(request.getfixturevalue("secure").directory.parent / "secure/ca.pem")
             case "secure" | "untrusted" as authority:
                 node = request.getfixturevalue("secure")
                 (tmp_path / "token").write_text(case.get("token") or (node.directory.parent / "token").read_text())

@@ -30,8 +30,19 @@ def run(call, purpose, person="", people=(), min_revision=0, **other):
             value = client.opt_out([*map(refrain.email, people)] or person, purpose).revision
         case "opt_in":
             value = client.opt_in(person, purpose, evidence="form").revision
-        case "site_link":
-            link = client.site_link(person, minutes=other.get("minutes", 0))
+        case "preferences":
+            value = [one.purpose for one in client.preferences(person).preferences]
+        case "link":
+            value = client.unsubscribe_link(person, purpose).path
+        case "signal":
+            client.report_signal(person)
+        case "link_identifiers":
+            value = client.link_identifiers([*map(refrain.email, people)]).changed
+        case "erase":
+            erasure = client.erase_person(person, **other)
+            value = [len(erasure.identifier_types), bool(erasure.confirmation)]
+        case "site_link" | "page_link":
+            link = getattr(client, call)(person, minutes=other.get("minutes", 0))
             value = [link.path, link.expires_at.seconds]
         case "report":
             value = len(client.report_processing([refrain.Processing(person, purpose)]).violations)
@@ -50,5 +61,5 @@ for line in sys.stdin:
     except refrain.Denied:
         reply = {"result": "deny"}
     except refrain.Error as error:
-        reply = {"result": "error", "reason": error.reason, "outcome": error.outcome}
+        reply = {"result": "error", "reason": error.reason, "outcome": error.outcome, "message": str(error)}
     print(json.dumps(reply), flush=True)

@@ -15,7 +15,12 @@ fn text(value: &Value) -> String {
 }
 
 fn failure(error: &Error) -> Value {
-    json!({ "result": "error", "reason": error.reason(), "outcome": error.outcome().as_str() })
+    json!({
+        "result": "error",
+        "reason": error.reason(),
+        "outcome": error.outcome().as_str(),
+        "message": error.to_string(),
+    })
 }
 
 fn decision(result: &Result<Allowed, Denied>) -> Value {
@@ -99,15 +104,37 @@ async fn run(
             };
             success(client.create_link(request).await, |link| link.path.into())
         }
-        "site_link" => {
+        kind @ ("site_link" | "page_link") => {
             let request = v1::CreatePageLinkRequest {
                 identifiers,
                 minutes: u32::try_from(call["minutes"].as_u64().unwrap_or(0))?,
-                for_site: true,
+                for_site: kind == "site_link",
                 ..Default::default()
             };
             success(client.create_page_link(request).await, |link| {
                 json!([link.path, link.expires_at.map(|time| time.seconds)])
+            })
+        }
+        "link_identifiers" => {
+            let people = call["people"].as_array().context("no people")?;
+            let request = v1::LinkIdentifiersRequest {
+                identifiers: people.iter().map(text).map(identifier::email).collect(),
+                ..Default::default()
+            };
+            success(client.link_identifiers(request).await, |done| {
+                done.changed.into()
+            })
+        }
+        "erase" => {
+            let request = v1::ErasePersonRequest {
+                identifiers,
+                linked: call["linked"] == true,
+                preview: call["preview"] == true,
+                scope: text(&call["scope"]),
+                ..Default::default()
+            };
+            success(client.erase_person(request).await, |done| {
+                json!([done.identifier_types.len(), !done.confirmation.is_empty()])
             })
         }
         "signal" => {
