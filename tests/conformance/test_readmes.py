@@ -1,4 +1,4 @@
-"""Follows each client's README in a project outside the checkout."""
+"""Follows each client's README and the testing guide in a project outside the checkout."""
 
 import re
 import shutil
@@ -84,3 +84,20 @@ def test_go_example_compiles_and_runs(project, tmp_path):
     function = f"func example(ctx context.Context, client *refrain.Client) error {{\n{example}return nil }}"
     (tmp_path / "main.go").write_text(f"{start}{call}\n{function}")
     assert run("go", "run", ".", cwd=tmp_path, env=environment) == "skip: opted_out\n"
+
+
+@pytest.mark.parametrize(
+    ("project", "language", "suffix", "command", "success"),
+    [
+        ("typescript", "js", ".test.mjs", "node --test --test-reporter=tap", "\nok "),
+        ("go", "go", "_test.go", "go test -v", "--- PASS"),
+    ],
+    indirect=["project"],
+    ids=["typescript", "go"],
+)
+def test_testing_guide_passes(project, language, suffix, command, success, tmp_path):
+    *_, environment = project
+    examples = code_blocks((ROOT / "docs/guides/testing.md").read_text(), language)
+    for name, example in zip(("stub", "node"), examples, strict=True):
+        (tmp_path / f"{name}{suffix}").write_text(example)
+    assert run(*command.split(), cwd=tmp_path, env=environment).count(success) == 2

@@ -36,5 +36,6 @@ mod site_audit;
 mod spool;
 mod sso;
 mod sync;
+mod testing_guide;
 mod traces;
 mod upgrade;
