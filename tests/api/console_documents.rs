@@ -1,4 +1,4 @@
-//! Opt-outs that staff enter in the console, and the signed confirmation of a person's choices.
+//! The People page: staff entries, address changes, other namespaces and signed documents.
 
 use std::{
     collections::BTreeMap,
@@ -7,11 +7,14 @@ use std::{
 };
 
 use http_body_util::BodyExt as _;
-use refrain::proto::v1::{Decision, ListPurposesRequest};
+use refrain::{
+    node::auth::Permission,
+    proto::v1::{AddNamespaceRequest, Decision, ListPurposesRequest},
+};
 use serde_json::json;
 use test_support::{
-    builders::{new_purpose, purpose_request},
-    http::{get, json as call, open},
+    builders::{new_purpose, purpose_request, with_token},
+    http::{Response, get, json as call, open},
 };
 
 use super::{
@@ -19,7 +22,7 @@ use super::{
     console::Browser,
     console_lists::post_file,
     parent_namespace::add_company_and_brand,
-    principals::ADA,
+    principals::{ADA, grant, with_principals},
     rest::lookups::email,
     support::Node,
 };
@@ -89,6 +92,7 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
     for text in [
         "Shop (name entered by local)",
         "Only the records of <code>brand</code>",
+        "<code>/u/verify</code>",
         ADA,
     ] {
         assert!(page.contains(text), "{text}: {page}");
@@ -155,6 +159,79 @@ async fn control_and_bidirectional_characters_do_not_reach_pages_or_documents() 
         (sale.default_deny, sale.description),
         (Some(true), format!("a{text}z"))
     );
+}
+
+async fn change_address(node: &Node, new: &str, extra: &str) -> Response {
+    let form = format!("{ADA_FORM}&new_type=email&new={new}&{extra}");
+    Browser::new(node)
+        .post("/console/person/address", &form)
+        .await
+}
+
+#[tokio::test]
+async fn new_address_inherits_opt_outs_but_not_consent() {
+    let (node, new) = (Node::start().await, "new@example.com");
+    set(&node, "sale", "out").await;
+    set(&node, "analytics", "in").await;
+    (change_address(&node, new, "").await).assert_contains("Nothing has changed yet");
+    assert_eq!(node.check(new, "sale").await.event_id, "");
+    for (address, text) in [
+        ("invalid", "Invalid identifier"),
+        ("ADA@example.com", "the address that you looked up"),
+        (new, "opt-outs apply to the new address"),
+        (new, "was already linked"),
+    ] {
+        (change_address(&node, address, "confirmed=yes").await).assert_contains(text);
+    }
+    assert_eq!(node.check(new, "sale").await.decision(), Decision::Deny);
+    assert_eq!(node.check(new, "analytics").await.event_id, "");
+}
+
+#[tokio::test]
+async fn address_in_use_needs_acknowledgment_and_keeps_newer_consent() {
+    let (node, old) = (Node::start().await, "old@example.com");
+    node.opt_out(old, "sale").await;
+    set(&node, "analytics", "out").await;
+    set(&node, "sale", "in").await;
+    let (browser, path) = (Browser::new(&node), "/console/person/address");
+    let form = format!("who={old}&new_type=email&new={ADA}&confirmed=yes");
+    (browser.post(path, &form).await).assert_contains("already has a record");
+    assert_eq!(node.check(old, "analytics").await.event_id, "");
+    let linked = browser.post(path, &format!("{form}&same_person=yes")).await;
+    linked.assert_contains("did not carry over");
+    assert_ne!(node.check(old, "analytics").await.event_id, "");
+}
+
+#[tokio::test]
+async fn lookup_reveals_only_permitted_namespaces() {
+    let clerk = vec![
+        grant(&[Permission::Check], Some(&["default", "shop"]), None),
+        grant(&[Permission::Check], Some(&["clinic"]), Some(&["sale"])),
+    ];
+    let root = vec![grant(&Permission::ALL, None, None)];
+    let node = with_principals([("root".to_owned(), root), ("clerk".to_owned(), clerk)]).await;
+    let root = Browser::signed_in(&node, "root").await;
+    for name in ["shop", "clinic", "bank"] {
+        let add = AddNamespaceRequest {
+            namespace: name.to_owned(),
+            ..Default::default()
+        };
+        node.registry()
+            .add_namespace(with_token("root", add))
+            .await
+            .unwrap();
+        let form = format!("{ADA_FORM}&namespace={name}&what=all");
+        (root.post("/console/person/opt-out", &form).await).assert_status(200);
+    }
+    (root.post("/console/person", ADA_FORM).await).assert_contains("3 other namespaces");
+    let clerk = Browser::signed_in(&node, "clerk").await;
+    let page = clerk.post("/console/person", ADA_FORM).await;
+    page.assert_contains("View in shop");
+    for hidden in ["clinic", "bank", "did not search", "Add or replace"] {
+        assert!(!page.body.contains(hidden), "{hidden}");
+    }
+    let form = format!("{ADA_FORM}&new_type=account&new=7&confirmed=yes");
+    (clerk.post("/console/person/address", &form).await).assert_status(403);
 }
 
 type Files = BTreeMap<String, Vec<u8>>;

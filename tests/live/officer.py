@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from browser import ADA, ALL_SCREENS, FOLDER, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect
 
 FORMULA = "=HYPERLINK(1) " + XSS_PAYLOAD
+REQUESTED = (datetime.now(UTC) - timedelta(days=3)).date().isoformat()
 
 
 def check(window, label):
@@ -45,7 +46,7 @@ def check_document(window, name, data):
 def sale_opt_outs_last_quarter(ida):
     follow(ida, "Reports")
     follow(ida, "Last quarter")
-    expect(cells(ida, "By purpose", "sale")).to_have_text(["sale", "5", "0", "0", "6", "0"])
+    expect(cells(ida, "By purpose", "Sale of data")).to_have_text(["Sale of data", "5", "0", "0", "6", "0"])
 
 
 def service_that_ignored_an_opt_out(ida):
@@ -96,17 +97,16 @@ def reports_survive_a_restart(ida):
 
 
 def staff_entry(ida):
-    requested = (datetime.now(UTC) - timedelta(days=3)).date().isoformat()
     ida.look_up(ADA)
     ida.page.get_by_label("Received by").select_option(label="Letter")
     ida.page.get_by_label("Ticket reference").fill(FORMULA)
-    ida.page.get_by_label("Date of request").fill(requested)
+    ida.page.get_by_label("Date of request").fill(REQUESTED)
     ida.press("Opt out of all")
     ida.expect_text(f"Opted out of all non-essential purposes for the email address {ADA}")
     receipt = ida.download("Download the receipt")
     (FOLDER / "receipt.json").write_bytes(receipt)
     event = json.loads(receipt)["refrain:event"]
-    assert (event["signal"], event["channel"], event["expressed_at"][:10]) == ("operator", "letter", requested), event
+    assert (event["signal"], event["channel"], event["expressed_at"][:10]) == ("operator", "letter", REQUESTED), event
     assert b"HYPERLINK" not in receipt
     ida.page.get_by_text("View reference").click()
     ida.page.get_by_label("Reason for access").fill("complaint")
@@ -132,6 +132,8 @@ def confirmation_and_dossier(ida):
         ida.expect_text(text)
     check_document(ida, "confirmation.html", confirmation)
     expect(ida.page.get_by_role("row", name="Sale")).to_contain_text("Opted out")
+    expect(ida.page.get_by_role("row", name="Sale")).to_contain_text(REQUESTED)
+    expect(ida.page.get_by_role("link")).to_have_attribute("href", "https://privacy.example.com/u/verify")
     forged = confirmation.replace(b"ada@", b"eve@")
     for file, expected in ((forged, "could not be verified"), (confirmation, ADA)):
         ida.page.goto(URL + "/u/verify")
@@ -162,7 +164,7 @@ def undone_import(ida, ole):
     ole.open("/approvals")
     ole.press("Approve")
     ole.look_up("reader7@example.com")
-    expect(ole.timeline("Import undone")).to_contain_text("opt-out removed for marketing.email")
+    expect(ole.timeline("Import undone")).to_contain_text("opt-out removed for Marketing email")
     check(ole, "undone import")
 
 
@@ -185,12 +187,13 @@ def dates_in_other_time_zones(browser):
 
 def override(ida, ole):
     ida.open("/overrides")
-    for label, value in (("Purposes", "marketing"), ("Services", "newsletter"), ("Reason", FORMULA)):
+    ida.page.get_by_label("Marketing", exact=True).check()
+    for label, value in (("Services", "newsletter"), ("Reason", FORMULA)):
         ida.page.get_by_label(label).fill(value)
     ida.press("Request approval")
     ida.expect_text("once someone else approves it")
     ole.open("/approvals")
-    ole.expect_text("newsletter may use the data of every person who opted out of marketing")
+    ole.expect_text("newsletter may use the data of every person who opted out of Marketing")
     check(ole, "dangerous approval")
     ole.page.get_by_label("I understand").check()
     ole.press("Suspend opt-outs")
@@ -244,6 +247,35 @@ def audit_log(ida):
     assert row["source"] == "Staff: Letter" and row["description"].startswith("Opted out of all purposes"), row
 
 
+def changed_address(ida):
+    new = "lovelace@example.com"
+    call("PUT", "/admin/v1/namespaces/outlet", {})
+    request = {"identifiers": email(new), "preferences": {"ai_training": "out"}}
+    for namespace in ("default", "outlet"):
+        call("PATCH", f"/v1/{namespace}/preferences", request)
+    ida.look_up(ADA)
+    ida.page.get_by_text("Add or replace an address").click()
+    ida.page.get_by_label("New address").fill(new)
+    ida.press("Preview change")
+    ida.expect_text(f"will also apply to {ADA}, unless that address has newer consent: AI training")
+    check_page(ida, "address preview")
+    ida.page.get_by_label("Both records belong to the same person").check()
+    ida.press("Link address")
+    ida.expect_text("All of the person's opt-outs apply to the new address")
+    expect(ida.page.get_by_role("heading", name=new)).to_be_visible()
+    expect(ida.timeline("AI training").last).to_contain_text(f"For {new}")
+    for entry in ("Staff: Letter", "old-crm", "newsletter used"):
+        expect(ida.timeline(entry)).to_contain_text("For a linked email address")
+    expect(ida.page.locator("main")).not_to_contain_text("ai_training")
+    check_page(ida, "changed address")
+    assert REQUESTED.encode() in ida.download("Download confirmation", "button")
+    ida.press("View in outlet")
+    ida.expect_text("Opted out of 1 purpose")
+    assert "lovelace" not in ida.page.url
+    ida.look_up(ADA)
+    expect(ida.timeline("newsletter used")).to_contain_text(f"For {ADA}")
+
+
 with chromium() as browser:
     ida, ole = Window(browser, "ida"), Window(browser, "ole")
     questions(ida)
@@ -257,3 +289,4 @@ with chromium() as browser:
     override(ida, ole)
     reports(ida)
     audit_log(ida)
+    changed_address(ida)

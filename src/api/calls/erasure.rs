@@ -296,7 +296,10 @@ impl Api {
         response = with_scope(response, &scope.collect());
         response.events = erasure.counts.map(event_counts);
         response.other_identifiers = erasure.other_identifiers;
-        let (page, summary) = confirmation(&response, first, identifiers);
+        let pages = self.parts().pages.current();
+        let brand = pages.brand(first.namespace.as_ref().map_or("", Namespace::as_str));
+        let public_url = brand.public_url.as_deref();
+        let (page, summary) = confirmation(&response, first, identifiers, public_url);
         let summary: Vec<_> = summary
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
@@ -343,6 +346,7 @@ fn confirmation(
     response: &ErasePersonResponse,
     event: &Event,
     identifiers: &[Identifier],
+    public_url: Option<&str>,
 ) -> (String, Vec<(&'static str, String)>) {
     const TITLE: &str = "Confirmation of erasure";
     let named = identifiers.iter().map(|identifier| match &identifier.form {
@@ -393,8 +397,14 @@ fn confirmation(
                     dl { @for (name, value) in summary[1..].iter().chain(&details) { dt { (name) } dd { (value) } } }
                 }
                 footer {
-                    "This file is digitally signed. To verify it, keep the original and run "
-                    code { "refrain verify FILE --keys KEYS" } "."
+                    "This file is digitally signed. To verify it, keep the original and "
+                    @if let Some(base) = public_url {
+                        @let url = format!("{}/u/verify", base.trim_end_matches('/'));
+                        "upload it at " a href=(url) { (url) } "."
+                    } @else {
+                        "upload it at " code { "/u/verify" }
+                        " on the website that our unsubscribe links lead to."
+                    }
                 }
             }
         }

@@ -17,7 +17,8 @@ use sha2::{Digest as _, Sha256};
 use super::{PersonQuery, lookup::kind_noun, render};
 use crate::{
     console::{
-        components::{DAY, Notice, names, parse_day, unix_timestamp},
+        components::{DAY, Notice, parse_day, unix_timestamp},
+        titles::Titles,
         visitor::{SERVICE, Visitor},
     },
     download::download,
@@ -131,6 +132,7 @@ pub fn opt_in_form(
     let mut texts: Vec<&str> = texts.map(|purpose| purpose.consent_text.as_str()).collect();
     texts.sort_unstable();
     texts.dedup();
+    let titles = Titles::new(visitor);
     html! {
         details {
             summary { "Opt this person in" }
@@ -143,13 +145,14 @@ pub fn opt_in_form(
                     legend { "Purposes" }
                     @for purpose in &denied {
                         label.tick {
-                            input type="checkbox" name="purpose" value=(purpose); (purpose)
+                            input type="checkbox" name="purpose" value=(purpose);
+                            (titles.text(purpose))
                         }
                     }
                 }
                 label { "Evidence of consent"
                     small { "Describe the consent text that was shown to the person and how \
-                        they gave consent (up to 4,096 bytes). The description is stored \
+                        they gave consent (up to about 600 words). The description is stored \
                         in encrypted form." }
                     textarea name="statement" required maxlength="4096" {}
                 }
@@ -243,9 +246,10 @@ pub async fn submit_opt_out(visitor: Visitor, fields: Fields) -> Response {
         html! {
             p {
                 @if response.changed { "Opted out of " } @else { "Already opted out of " }
-                @if purposes == ["*"] { "all non-essential purposes" } @else { (names(&purposes)) }
+                @if purposes == ["*"] { "all non-essential purposes" }
+                @else { (Titles::new(&visitor).list(&purposes)) }
                 " for the " (kind_noun(&person.kind)) " " strong { (person.value) }
-                ". The opt-out is in effect on all nodes."
+                ". The opt-out is now in effect."
                 @if fields.has("requested_on") {
                     " The request is dated " (fields.get("requested_on")) "."
                 }
@@ -290,7 +294,7 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
     };
     let notice = Notice::from_result(response.await, |response| {
         html! {
-            p { "Opted in to " (names(&purposes)) "." }
+            p { "Opted in to " (Titles::new(&visitor).list(&purposes)) "." }
             (receipt_link(response.revision, response.receipt.as_ref()))
         }
     });

@@ -8,13 +8,17 @@ use refrain_proto::v1::{
     Change, Decision, GetPreferencesResponse, Preference, Purpose, PurposeDecision, Reason,
 };
 
-use crate::console::components::{capitalize, names, table, time};
+use crate::console::{
+    components::{capitalize, names, table, time},
+    titles::Titles,
+};
 
 /// Renders the collapsed purpose tree. Its checkboxes belong to the opt-out form.
 pub fn render(
     preferences: &GetPreferencesResponse,
     purposes: &[Purpose],
     can_opt_out: bool,
+    titles: &Titles,
 ) -> Markup {
     let by_name: HashMap<&str, &Purpose> = purposes
         .iter()
@@ -32,10 +36,10 @@ pub fn render(
                     label.tick {
                         input type="checkbox" name="purpose" value=(decision.purpose)
                             form="opt-out";
-                        (purpose_label(&decision.purpose, purpose))
+                        (purpose_label(&titles.text(&decision.purpose), purpose))
                     }
                 } @else {
-                    (purpose_label(&decision.purpose, purpose))
+                    (purpose_label(&titles.text(&decision.purpose), purpose))
                 }
             }
         };
@@ -46,7 +50,7 @@ pub fn render(
             decision.reason() == Reason::DefaultDeny && !purpose.regions.is_empty()
         });
         let reason = html! {
-            (explanation(decision, record))
+            (explanation(decision, record, titles))
             @if let Some(purpose) = regional { small.more { "The result may change to Yes if the \
                 service specifies the person's region. Defaults for this purpose: "
                 (labels::describe_default(purpose)) "." } }
@@ -71,7 +75,7 @@ pub fn render(
                     }
                 }
             }
-            (records(&preferences.preferences))
+            (records(&preferences.preferences, titles))
         }
     }
 }
@@ -88,6 +92,18 @@ pub struct Choice {
 /// Returns whether `name` is a descendant of the purpose `ancestor`.
 pub fn is_below(name: &str, ancestor: &str) -> bool {
     (name.strip_prefix(ancestor)).is_some_and(|rest| rest.starts_with('.'))
+}
+
+pub fn has_record(preferences: &GetPreferencesResponse) -> bool {
+    preferences.last_revision > 0 || !preferences.preferences.is_empty()
+}
+
+/// Returns the purposes of the choices with this reason, without their descendants.
+pub fn topmost(choices: &[Choice], reason: Reason) -> Vec<&str> {
+    let chosen = || choices.iter().filter(|choice| choice.reason == reason);
+    let names = chosen().map(|choice| choice.purpose.as_str());
+    let names = names.filter(|name| !chosen().any(|other| is_below(name, &other.purpose)));
+    names.collect()
 }
 
 /// Returns the person's choices. The purposes in `by_descendant` are left out: an opt-out of a
@@ -133,7 +149,7 @@ pub fn deciding_record<'a>(
 
 /// Renders all of the person's preference records, including those that do not currently affect a
 /// decision.
-fn records(preferences: &[Preference]) -> Markup {
+fn records(preferences: &[Preference], titles: &Titles) -> Markup {
     let rows = preferences.iter().map(|record| {
         let status = match record.change() {
             _ if record.unconfirmed => "Opted in (unconfirmed)",
@@ -141,7 +157,7 @@ fn records(preferences: &[Preference]) -> Markup {
             Change::OptOut | Change::Unspecified => "Opted out",
         };
         vec![
-            names([&record.purpose]),
+            titles.list([&record.purpose]),
             html! {
                 (status)
                 @if record.valid_until.is_some() { " until " (time(record.valid_until.as_ref())) }
@@ -168,17 +184,17 @@ fn records(preferences: &[Preference]) -> Markup {
     }
 }
 
-fn purpose_label(name: &str, purpose: Option<&&Purpose>) -> Markup {
+fn purpose_label(title: &str, purpose: Option<&&Purpose>) -> Markup {
     let description = purpose
         .map(|purpose| purpose.description.as_str())
         .unwrap_or_default();
     html! {
-        (name)
+        (title)
         @if !description.is_empty() { small.more { (description) } }
     }
 }
 
-fn explanation(decision: &PurposeDecision, record: Option<&Preference>) -> Markup {
+fn explanation(decision: &PurposeDecision, record: Option<&Preference>, titles: &Titles) -> Markup {
     let explanation = labels::describe_reason(decision.reason());
     html! {
         (capitalize(explanation))
@@ -189,8 +205,7 @@ fn explanation(decision: &PurposeDecision, record: Option<&Preference>) -> Marku
                 " via a browser signal"
             }
             ", " (time(record.received_at.as_ref()))
-            @if record.purpose == "*" { ", for all purposes" }
-            @else if record.purpose != decision.purpose { ", for " code { (record.purpose) } }
+            @if record.purpose != decision.purpose { ", for " (titles.list([&record.purpose])) }
         }
         @if let Some(at) = &decision.ask_again_at {
             small.more { "Do not ask for consent again before " (labels::day(at)) "." }

@@ -3,7 +3,10 @@
 //! A document contains the identifier that the user entered. It is rendered and signed for each
 //! download and is never stored.
 
-use std::io::{Cursor, Write as _};
+use std::{
+    io::{Cursor, Write as _},
+    sync::Arc,
+};
 
 use axum::response::Response;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
@@ -13,6 +16,7 @@ use refrain_api::{
 };
 use refrain_auth::Permission::{Audit, Check, Evidence, OptOut};
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
+use refrain_config::pages::Pages;
 use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt, signed_file};
 use refrain_lists::events::{readable_header, readable_line};
@@ -23,14 +27,16 @@ use refrain_proto::v1::{
 use zip::{ZipWriter, write::SimpleFileOptions};
 
 use super::{
-    LOOK_UP, PersonQuery, actions::READ, decisions::Choice, lookup::kind_noun, override_notices,
-    render, reports, timeline::list_events,
+    LOOK_UP, PersonQuery, actions::READ, decisions::Choice, identifiers::Identifiers,
+    lookup::kind_noun, override_notices, render, reports, request_dates::RequestDates,
+    timeline::list_events,
 };
 use crate::{
     console::{
         components::{Notice, attachment, table, time, unix_timestamp},
         events::{describe_event, event_actor},
         icons::Icon,
+        titles::Titles,
         visitor::Visitor,
     },
     fields::Fields,
@@ -54,10 +60,10 @@ pub fn buttons(visitor: &Visitor, person: &PersonQuery, choices: &[Choice]) -> M
         @if can_confirm || can_compile {
             form.documents method="post" action=(CONFIRMATION_PATH) {
                 (person.hidden_inputs())
-                @if visitor.web.parts().pages.brand(&person.namespace).name.is_empty() {
+                @if visitor.web.parts().pages.current().brand(&person.namespace).name.is_empty() {
                     label { "Company name "
                         small {
-                            "Shown on the documents. Set it in the pages file to skip this field."
+                            "Shown on the documents. An administrator can set it permanently."
                         }
                         input name="company" required maxlength=(MAX_NAME_CHARS);
                     }
@@ -106,6 +112,8 @@ struct Document<'a> {
     preferences: GetPreferencesResponse,
     choices: Vec<Choice>,
     overrides: Markup,
+    dates: RequestDates,
+    pages: Arc<Pages>,
 }
 
 impl<'a> Document<'a> {
@@ -115,7 +123,8 @@ impl<'a> Document<'a> {
         let require = |permission| visitor.require_all_purposes(permission, &person.namespace);
         require(Check)?;
         require(Audit).or_else(|_| require(OptOut))?;
-        let company = match &*visitor.web.parts().pages.brand(&person.namespace).name {
+        let pages = visitor.web.parts().pages.current();
+        let company = match &*pages.brand(&person.namespace).name {
             "" if !fields.has("company") => return Err(Input::CompanyRequired.into()),
             // The signature must not make the user's own words look like the company's.
             "" => {
@@ -127,6 +136,8 @@ impl<'a> Document<'a> {
         let (preferences, choices) = person.preferences(visitor).await?;
         Ok(Self {
             visitor,
+            pages,
+            dates: RequestDates::load(visitor, &person, &choices).await?,
             preferences,
             choices,
             overrides: override_notices(visitor, &person).await?,
@@ -137,10 +148,7 @@ impl<'a> Document<'a> {
 
     /// Renders the person's choices with the same wording as the preference center.
     fn choices(&self) -> Markup {
-        let (pages, registry) = (
-            &self.visitor.web.parts().pages,
-            self.visitor.web.authority().registry(),
-        );
+        let (pages, registry) = (&self.pages, self.visitor.web.authority().registry());
         let rows = self.choices.iter().map(|choice| {
             let (name, record) = (choice.purpose.as_str(), choice.record.as_ref());
             let purpose = PurposeName::parse(name)
@@ -162,14 +170,34 @@ impl<'a> Document<'a> {
                         small.more { "until " (labels::day(&until)) }
                     }
                 },
-                time(record.and_then(|record| record.received_at.as_ref())),
+                html! {
+                    (self.dates.describe(choice).as_deref().unwrap_or("Not available"))
+                    @if let Some(record) = record {
+                        small.more { "Recorded " (time(record.received_at.as_ref())) }
+                    }
+                },
             ]
         });
         html! {
             @if self.choices.is_empty() { p { "No opt-out or opt-in is in effect." } } @else {
-                (table("Choices", &["Purpose", "Choice", "Recorded"], rows))
+                (table("Choices", &["Purpose", "Choice", "Date of request"], rows))
             }
             (self.overrides)
+        }
+    }
+
+    /// Explains where to verify the document. The console's own address is usually not public.
+    fn verification(&self) -> Markup {
+        html! {
+            "This file is digitally signed, so any change to it can be detected. Keep the \
+             original: a printout or a copy saved from a browser has no signature. To verify it, \
+             upload it at "
+            @if let Some(base) = &self.pages.brand(&self.person.namespace).public_url {
+                @let url = format!("{}/u/verify", base.trim_end_matches('/'));
+                a href=(url) { (url) } "."
+            } @else {
+                code { "/u/verify" } " on the website that our unsubscribe links lead to."
+            }
         }
     }
 
@@ -201,7 +229,7 @@ impl<'a> Document<'a> {
                 }
                 body {
                     header {
-                        @if let Some(logo) = &web.parts().pages.brand(&person.namespace).logo {
+                        @if let Some(logo) = &self.pages.brand(&person.namespace).logo {
                             img src=(logo) alt="";
                         }
                         (self.company)
@@ -219,14 +247,7 @@ impl<'a> Document<'a> {
                         }
                         (content)
                     }
-                    footer {
-                        "This file is digitally signed, so any change to it can be detected. Keep \
-                         the original: a printout or a copy saved from a browser has no signature. \
-                         To verify it, upload it to the company's receipt verification page, or \
-                         run "
-                        code { "refrain verify FILE --keys KEYS" }
-                        " offline with the public keys from that page."
-                    }
+                    footer { (self.verification()) }
                 }
             }
         };
@@ -275,6 +296,11 @@ async fn dossier_files(
     );
     let history = list_events(visitor, person, 0, MAX_DOSSIER_ENTRIES).await?;
     let processing = reports::load(visitor, person, MAX_DOSSIER_ENTRIES).await?;
+    let identifiers = Identifiers::load(visitor, person).await?;
+    let report_labels = identifiers
+        .report_labels(visitor, person, &processing, MAX_DOSSIER_ENTRIES)
+        .await?;
+    let titles = Titles::new(visitor);
     // The dossier counts as one call toward the user's rate limit.
     let call = visitor.call(RECEIPT)?;
     let (mut receipts, mut rows) = (Vec::new(), Vec::new());
@@ -294,15 +320,23 @@ async fn dossier_files(
         };
         rows.push(vec![
             time(event.received_at.as_ref()),
-            html! { (describe_event(event)) (evidence) },
+            html! {
+                (describe_event(event, &titles))
+                small.more { "For " (identifiers.event_label(event)) }
+                (evidence)
+            },
             html! { (event_actor(event)) small.more { a href=(name) { "Receipt" } } },
         ]);
         receipts.push((name, format!("{:#}\n", receipt.ok_or(Failure::Panicked)?)));
     }
-    let uses = processing.reports.iter().map(|report| {
+    let uses = processing.reports.iter().zip(report_labels);
+    let uses = uses.map(|(report, label)| {
         vec![
             time(report.processed_at.as_ref()),
-            reports::describe(report, &document.preferences),
+            html! {
+                (reports::describe(report, &document.preferences, &titles))
+                small.more { "For " (label) }
+            },
         ]
     });
     let content = html! {

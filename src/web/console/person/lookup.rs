@@ -136,7 +136,7 @@ fn looks_like_phone(value: &str) -> bool {
 }
 
 /// Returns whether `value` looks like a subject token rather than a raw identifier.
-fn is_token(value: &str) -> bool {
+pub fn is_token(value: &str) -> bool {
     let digits = value.split_once(':').map(|(_, digits)| digits);
     digits.is_some_and(|digits| {
         digits.len() >= 32 && digits.is_char_boundary(32) && hex::decode(&digits[..32]).is_ok()
@@ -144,7 +144,7 @@ fn is_token(value: &str) -> bool {
 }
 
 /// The identifier types offered in the form, with their labels.
-const KINDS: [(&str, &str); 4] = [
+pub const KINDS: [(&str, &str); 4] = [
     ("email", "Email address"),
     ("phone", "Phone number"),
     ("account", "Account ID"),

@@ -2,11 +2,15 @@
 //! on their behalf.
 
 mod actions;
+mod address;
 mod decisions;
 mod documents;
 mod erasure;
+mod identifiers;
 mod lookup;
+mod other_namespaces;
 mod reports;
+mod request_dates;
 mod timeline;
 mod typos;
 
@@ -20,7 +24,7 @@ use refrain_api::{
     status::Failure,
 };
 use refrain_auth::{
-    Permission::{Check, Erase, ErasePerson},
+    Permission::{Check, Erase, ErasePerson, OptOut},
     Requirement,
 };
 use refrain_domain::SubjectToken;
@@ -29,13 +33,16 @@ use refrain_proto::v1::{Decision, GetPreferencesResponse, ListPurposesRequest, R
 
 use self::{
     actions::{OPT_IN, OPT_OUT, erase_form, opt_in_form, opt_out_form},
-    decisions::{Choice, is_below},
+    decisions::{Choice, has_record, is_below, topmost},
     lookup::{kind_label, kind_noun, looks_like_name, search_form, type_question},
     timeline::Timeline,
 };
 use super::{
-    components::{NavItem, Notice, empty_state, error_notice, if_permitted, names, time},
+    components::{
+        NavItem, Notice, capitalize, empty_state, error_notice, if_permitted, names, time,
+    },
     icons::Icon,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::{WebState, fields::Fields};
@@ -49,9 +56,11 @@ pub const NAV_ITEM: NavItem = NavItem {
         "refrain history --email ada@example.com",
         "refrain processing --email ada@example.com",
         "refrain opt-out --email ada@example.com --all --channel phone --reference TICKET",
+        "refrain identifiers link --email ada@example.com --email ada@example.org",
         "refrain erase --email ada@example.com --linked",
         "POST /v1/{namespace}/preferences:query",
         "POST /v1/{namespace}/processing:query",
+        "POST /v1/{namespace}/identifiers:link",
         "PATCH /v1/{namespace}/preferences",
     ],
 };
@@ -83,6 +92,7 @@ pub fn routes() -> Router<WebState> {
             documents::CONFIRMATION_PATH,
             get(show).post(documents::confirmation),
         )
+        .route(address::PATH, get(show).post(address::submit))
         .route(erasure::PATH, get(show).post(erasure::submit))
         .route(documents::DOSSIER_PATH, get(show).post(documents::dossier))
 }
@@ -94,8 +104,16 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 /// Renders the page for the person identified by `fields`, or only the search form if no identifier
 /// was entered.
 async fn render(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response {
-    let person = PersonQuery::from_fields(fields);
-    let search = search_form(visitor, &person).await;
+    render_person(visitor, &PersonQuery::from_fields(fields), fields, notice).await
+}
+
+async fn render_person(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    fields: &Fields,
+    notice: Notice,
+) -> Response {
+    let search = search_form(visitor, person).await;
     let details = if person.value.is_empty() {
         let next_step = html! {
             "Enter an identifier to see the person's choices and history, record an opt-out for \
@@ -103,11 +121,11 @@ async fn render(visitor: &Visitor, fields: &Fields, notice: Notice) -> Response 
         };
         Ok(html! { section { (empty_state(Icon::PERSON, "Find a person", &next_step)) } })
     } else if person.kind.is_empty() {
-        Ok(type_question(&person))
+        Ok(type_question(person))
     } else {
-        // After a failed action, its form keeps the user's input.
-        let failed = matches!(notice, Notice::Failed(_));
-        lookup_result(visitor, &person, fields, failed).await
+        // After a preview or a failed action, its form keeps the user's input.
+        let keep_input = matches!(notice, Notice::Preview(_) | Notice::Failed(_));
+        lookup_result(visitor, person, fields, keep_input).await
     };
     // If the lookup fails, keep the search input and the notice from any preceding action.
     let (notice, details) = match (details, notice) {
@@ -152,16 +170,21 @@ async fn lookup_result(
     let timeline = Timeline::page(visitor, person, fields.number("before")).await;
     let violations = timeline.as_ref().map_or(0, Timeline::violations);
     let has_reports = timeline.as_ref().is_ok_and(Timeline::has_reports);
-    let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences));
+    let linked = timeline.as_ref().map(Timeline::linked).unwrap_or_default();
+    let titles = Titles::new(visitor);
+    let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences, &titles));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
-    let has_record = preferences.last_revision > 0 || !preferences.preferences.is_empty();
+    let elsewhere = or_error_notice(other_namespaces::notice(visitor, person).await);
+    let has_record = has_record(&preferences) || !linked.is_empty();
     let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
+    let can_link = visitor.has_all_purposes(OptOut, &person.namespace);
     let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
     let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
     Ok(html! {
         (warnings(person, has_record))
+        (elsewhere)
         section aria-labelledby="summary" {
-            (summary(&preferences, &choices, violations))
+            (summary(&preferences, &choices, violations, &linked, &titles))
             (override_notices)
             @if has_record || has_reports { (documents::buttons(visitor, person, &choices)) }
         }
@@ -169,10 +192,11 @@ async fn lookup_result(
             (or_error_notice(timeline))
             @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
-        (decisions::render(&preferences, &purposes, can(OPT_OUT)))
-        @if can(OPT_IN) || can_erase || can_erase_person {
+        (decisions::render(&preferences, &purposes, can(OPT_OUT), &titles))
+        @if can_link || can(OPT_IN) || can_erase || can_erase_person {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
+                @if can_link { (address::form(person, keep_input.then_some(fields))) }
                 @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person)) }
@@ -203,7 +227,7 @@ async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Mar
         @for terms in &active {
             p.notice.warning {
                 "An override allows " (names(&terms.services)) " to process data for "
-                (names(&terms.purposes)) " despite "
+                (Titles::new(visitor).list(&terms.purposes)) " despite "
                 @if terms.subject.is_some() {
                     "this person's earlier opt-outs"
                 } @else {
@@ -248,14 +272,15 @@ fn warnings(person: &PersonQuery, has_record: bool) -> Markup {
     }
 }
 
-fn summary(preferences: &GetPreferencesResponse, choices: &[Choice], violations: usize) -> Markup {
-    let topmost = |reason: Reason| -> Vec<&str> {
-        let chosen = || choices.iter().filter(|choice| choice.reason == reason);
-        let names = chosen().map(|choice| choice.purpose.as_str());
-        let names = names.filter(|name| !chosen().any(|other| is_below(name, &other.purpose)));
-        names.collect()
-    };
-    let (opted_out, opted_in) = (topmost(Reason::OptedOut), topmost(Reason::OptedIn));
+fn summary(
+    preferences: &GetPreferencesResponse,
+    choices: &[Choice],
+    violations: usize,
+    linked: &[String],
+    titles: &Titles,
+) -> Markup {
+    let opted_out = topmost(choices, Reason::OptedOut);
+    let opted_in = topmost(choices, Reason::OptedIn);
     let decisions = preferences.decisions.iter();
     let optional: Vec<_> = decisions
         .filter(|entry| entry.reason() != Reason::Essential)
@@ -281,12 +306,15 @@ fn summary(preferences: &GetPreferencesResponse, choices: &[Choice], violations:
         }
         dl {
             @if !is_everything && !opted_out.is_empty() {
-                dt { "Opted out of" } dd { (names(opted_out)) }
+                dt { "Opted out of" } dd { (titles.list(opted_out)) }
             }
             @if !needs_consent.is_empty() {
-                dt { "Needs consent" } dd { (names(needs_consent)) }
+                dt { "Needs consent" } dd { (titles.list(needs_consent)) }
             }
-            @if !opted_in.is_empty() { dt { "Opted in to" } dd { (names(opted_in)) } }
+            @if !opted_in.is_empty() { dt { "Opted in to" } dd { (titles.list(opted_in)) } }
+            @if !linked.is_empty() {
+                dt { "Other identifiers" } dd { (capitalize(&linked.join(", "))) }
+            }
             @let changes = preferences.preferences.iter();
             @if let Some(last) = changes.max_by_key(|record| record.revision) {
                 dt { "Last change" } dd { (time(last.received_at.as_ref())) }

@@ -13,7 +13,9 @@ use refrain_proto::v1::{
 
 use super::{PersonQuery, decisions::deciding_record};
 use crate::console::{
-    components::{capitalize, names, time},
+    components::{capitalize, time},
+    events::violation,
+    titles::Titles,
     visitor::Visitor,
 };
 
@@ -41,8 +43,8 @@ pub async fn load(
         response.complete_since = times.max_by_key(|at| (at.seconds, at.nanos));
     }
     // Reports expire, but violations are also stored permanently in the journal.
-    for event in response.violations.drain(..) {
-        let recorded = event.violations.unwrap_or_default();
+    for event in &response.violations {
+        let recorded = event.violations.clone().unwrap_or_default();
         for sample in recorded.samples {
             let report = ReportedProcessing {
                 service: recorded.service.clone(),
@@ -80,18 +82,22 @@ pub fn completeness(response: &ListProcessingResponse) -> Markup {
         "Reports of compliant data use from before " (time(response.complete_since.as_ref()))
         " may be missing."
         @if response.nodes_missing > 0 {
-            " " (labels::pluralize(response.nodes_missing.into(), "node"))
+            " " (labels::pluralize(response.nodes_missing.into(), "server"))
             " did not respond, so more recent reports may also be missing."
         }
     }
 }
 
-pub fn describe(report: &ReportedProcessing, preferences: &GetPreferencesResponse) -> Markup {
+pub fn describe(
+    report: &ReportedProcessing,
+    preferences: &GetPreferencesResponse,
+    titles: &Titles,
+) -> Markup {
     html! {
-        strong { (report.service) } " used the data for " (names([&report.purpose])) " "
+        strong { (report.service) } " used the data for " (titles.list([&report.purpose])) " "
         @if report.violation.is_some() {
             span.no { "Violation" }
-            small.more { "The service " (labels::violation(report.violation())) "." }
+            small.more { "The service " (violation(report.violation())) "." }
         } @else {
             span.yes { "Allowed" }
             small.more {

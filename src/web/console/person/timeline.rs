@@ -12,11 +12,12 @@ use refrain_proto::v1::{
     ListProcessingResponse,
 };
 
-use super::{NAV_ITEM, PersonQuery, reports};
+use super::{NAV_ITEM, PersonQuery, identifiers::Identifiers, reports};
 use crate::console::{
     components::{empty_state, error_notice, time},
     events::{describe_event, event_actor, receipt},
     icons::Icon,
+    titles::Titles,
     visitor::{SERVICE, Visitor},
 };
 
@@ -67,12 +68,16 @@ pub struct Timeline {
     lacks_erasures: bool,
     /// `None` on later pages, which list only older events.
     processing: Option<Result<ListProcessingResponse, Failure>>,
+    identifiers: Identifiers,
+    /// The identifier of each report.
+    report_labels: Vec<String>,
 }
 
 struct Entry {
     at: Option<Timestamp>,
     /// The CSS class of the entry's marker.
     class: &'static str,
+    identifier: String,
     body: Markup,
 }
 
@@ -98,11 +103,24 @@ impl Timeline {
         if before == 0 {
             processing = Some(reports::load(visitor, person, limits::MAX_LISTED_REPORTS).await);
         }
+        let identifiers = Identifiers::load(visitor, person).await?;
+        let mut report_labels = Vec::new();
+        if let Some(Ok(processing)) = &processing {
+            report_labels = identifiers
+                .report_labels(visitor, person, processing, limits::MAX_LISTED_REPORTS)
+                .await?;
+        }
         Ok(Self {
             history,
             lacks_erasures,
             processing,
+            identifiers,
+            report_labels,
         })
+    }
+
+    pub fn linked(&self) -> Vec<String> {
+        self.identifiers.linked_labels()
     }
 
     fn reports(&self) -> impl Iterator<Item = &refrain_proto::v1::ReportedProcessing> {
@@ -125,17 +143,19 @@ impl Timeline {
         visitor: &Visitor,
         person: &PersonQuery,
         preferences: &GetPreferencesResponse,
+        titles: &Titles,
     ) -> Markup {
         let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
+            identifier: self.identifiers.event_label(event),
             class: if event.kind() == EventKind::OptIn {
                 "in"
             } else {
                 "out"
             },
             body: html! {
-                (describe_event(event))
+                (describe_event(event, titles))
                 small.more {
                     "By " (event_actor(event)) " · "
                     (receipt(event.revision, &event.namespace, "Receipt"))
@@ -145,15 +165,17 @@ impl Timeline {
                 }
             },
         });
-        let reports = self.reports().map(|report| Entry {
+        let reports = self.reports().zip(&self.report_labels);
+        let reports = reports.map(|(report, label)| Entry {
             at: report.processed_at,
+            identifier: label.clone(),
             class: if report.violation.is_some() {
                 "violation"
             } else {
                 "use"
             },
             body: html! {
-                (reports::describe(report, preferences))
+                (reports::describe(report, preferences, titles))
                 @if report.principal != report.service {
                     small.more { "Reported by " (report.principal) }
                 }
@@ -168,7 +190,8 @@ impl Timeline {
                 ol.timeline {
                     @for (_, entry) in entries {
                         li class=(entry.class) {
-                            small.when { (time(entry.at.as_ref())) } div { (entry.body) }
+                            small.when { (time(entry.at.as_ref())) " · For " (entry.identifier) }
+                            div { (entry.body) }
                         }
                     }
                 }

@@ -1,0 +1,231 @@
+//! Adding or replacing an address: a preview, and then an identifier link.
+//!
+//! A replaced address stays linked, because unlinking it would remove the opt-outs that the new
+//! address inherited from it.
+
+use std::collections::HashSet;
+
+use axum::response::Response;
+use maud::{Markup, html};
+use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_auth::Permission;
+use refrain_formats::labels;
+use refrain_proto::v1::{LinkIdentifiersRequest, Reason};
+
+use super::{
+    PersonQuery,
+    decisions::{Choice, has_record, topmost},
+    identifiers::Identifiers,
+    lookup::{KINDS, kind_noun, looks_like_name},
+    render_person, typos,
+};
+use crate::{
+    console::{components::Notice, titles::Titles, visitor::Visitor},
+    fields::Fields,
+};
+
+pub const PATH: &str = "/console/person/address";
+const LINK: CallPolicy = CallPolicy::of("PreferenceService/LinkIdentifiers");
+
+/// Renders the form, with the values in `entered` if there are any.
+pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
+    let entered = entered.filter(|fields| fields.has("new"));
+    let chosen = entered.map_or(&*person.kind, |fields| fields.get("new_type"));
+    html! {
+        details open[entered.is_some()] {
+            summary { "Add or replace an address" }
+            p { "Use this when the person has a new or additional email address, phone number or \
+                account, so that their opt-outs cover it. A preview comes first." }
+            form.row method="post" action=(PATH) {
+                (person.hidden_inputs())
+                label.wide { "New address"
+                    input name="new" value=[entered.map(|fields| fields.get("new"))] required
+                        maxlength="512" autocomplete="off" spellcheck="false";
+                }
+                label { "Address type"
+                    select name="new_type" {
+                        @for (kind, caption) in KINDS {
+                            @if kind != "device" {
+                                option value=(kind) selected[kind == chosen] { (caption) }
+                            }
+                        }
+                    }
+                }
+                button.quiet type="submit" { "Preview change" }
+            }
+        }
+    }
+}
+
+/// Previews the change, or makes it if the form comes from a preview.
+pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
+    let old = PersonQuery::from_fields(&fields);
+    let new = PersonQuery {
+        namespace: old.namespace.clone(),
+        kind: fields.get("new_type").to_owned(),
+        value: fields.get("new").to_owned(),
+    };
+    let change = AddressChange {
+        visitor: &visitor,
+        old: &old,
+        new: &new,
+    };
+    let notice = change.handle(&fields).await.unwrap_or_else(Notice::Failed);
+    let is_linked = matches!(notice, Notice::Success(_));
+    let shown = if is_linked { &new } else { &old };
+    render_person(&visitor, shown, &fields, notice).await
+}
+
+struct AddressChange<'a> {
+    visitor: &'a Visitor,
+    old: &'a PersonQuery,
+    new: &'a PersonQuery,
+}
+
+impl AddressChange<'_> {
+    async fn handle(&self, fields: &Fields) -> Result<Notice, Failure> {
+        let Self { visitor, old, new } = *self;
+        visitor.require_all_purposes(Permission::OptOut, &old.namespace)?;
+        let (preferences, new_choices) = new.preferences(visitor).await?;
+        let known = Identifiers::load(visitor, old).await?;
+        let added = Identifiers::load(visitor, new).await?;
+        if known.is_same_as(&added) {
+            return Ok(Notice::Preview(html! {
+                p { "Nothing has changed, because this is the address that you looked up." }
+            }));
+        }
+        // The confirmation repeats this check, because the address may have gained a record.
+        let is_linked = known.is_linked_to(&added);
+        let is_in_use = !is_linked && (has_record(&preferences) || added.linked_count() > 0);
+        if fields.has("confirmed") && (!is_in_use || fields.has("same_person")) {
+            return self.link().await.map(Notice::Success);
+        }
+        let (_, old_choices) = old.preferences(visitor).await?;
+        let suggestion = typos::suggestion(&new.value).filter(|_| new.kind == "email");
+        Ok(Notice::Preview(html! {
+            p {
+                strong { "Nothing has changed yet. " }
+                "The " (kind_noun(&new.kind)) " " strong { (new.value) }
+                @if is_linked { " is already" } @else { " will be" } " linked to " (old.value) "."
+            }
+            @if let Some(suggestion) = suggestion {
+                p { strong { "The domain may be mistyped. " } "Did you mean " (suggestion) "?" }
+            }
+            @if looks_like_name(&new.value) { p { strong { "This looks like a name." } } }
+            (self.consequences(&old_choices))
+            form method="post" action=(PATH) {
+                (old.hidden_inputs())
+                input type="hidden" name="new" value=(new.value);
+                input type="hidden" name="new_type" value=(new.kind);
+                @if is_in_use { (self.in_use_warning(&new_choices, added.linked_count())) }
+                button type="submit" name="confirmed" value="yes" { "Link address" }
+            }
+        }))
+    }
+
+    fn consequences(&self, old_choices: &[Choice]) -> Markup {
+        let opted_out = topmost(old_choices, Reason::OptedOut);
+        html! {
+            ul {
+                li {
+                    @if !opted_out.is_empty() {
+                        "These opt-outs will carry over: "
+                        (Titles::new(self.visitor).list(opted_out)) ". "
+                    }
+                    "A future opt-out for either address will apply to both."
+                }
+                li { "Consent does not carry over. Record it for the new address if the person \
+                    gives it." }
+                li { (self.old_address_note()) }
+                li { "Removing the link later needs a second person's approval." }
+            }
+        }
+    }
+
+    fn old_address_note(&self) -> Markup {
+        html! {
+            (self.old.value) " stays on record with its opt-outs and any consent. If the new \
+            address replaces it, also change it in the systems that send your messages."
+        }
+    }
+
+    fn in_use_warning(&self, choices: &[Choice], linked: usize) -> Markup {
+        let titles = Titles::new(self.visitor);
+        let opted_out = topmost(choices, Reason::OptedOut);
+        let opted_in = topmost(choices, Reason::OptedIn);
+        html! {
+            div.notice.warning {
+                p {
+                    strong { "The new address already has a record. " }
+                    "It may belong to someone else. Linking treats both records as one person."
+                    @if linked > 0 {
+                        " This includes its "
+                        (labels::pluralize(linked as u64, "linked identifier")) "."
+                    }
+                }
+                @if !opted_out.is_empty() {
+                    p { "Its opt-outs will also apply to " (self.old.value) ", unless that address \
+                        has newer consent: " (titles.list(opted_out)) "." }
+                }
+                @if !opted_in.is_empty() {
+                    p { "It keeps its consent wherever that is newer than the opt-out: "
+                        (titles.list(opted_in)) "." }
+                }
+                label.tick {
+                    input type="checkbox" name="same_person" value="yes" required;
+                    "Both records belong to the same person"
+                }
+            }
+        }
+    }
+
+    async fn link(&self) -> Result<Markup, Failure> {
+        let Self { visitor, old, new } = *self;
+        let request = LinkIdentifiersRequest {
+            request_id: String::new(),
+            namespace: old.namespace.clone(),
+            identifiers: [old.identifiers(), new.identifiers()].concat(),
+        };
+        let call = visitor.call(LINK)?;
+        let response = visitor.web.link_identifiers(call, request).await?;
+        let carried_over = self.verify().await.unwrap_or_else(|_| {
+            html! { p { strong { "The opt-outs could not be verified. Look up both addresses." } } }
+        });
+        Ok(html! {
+            p {
+                strong { (new.value) }
+                @if response.changed { " is now" } @else { " was already" }
+                " linked to " (old.value) ". Consent was not copied."
+            }
+            (carried_over)
+            @if response.joined_accounts {
+                p { strong { "This joined two accounts, which now share their opt-outs." } }
+            }
+            p { (self.old_address_note()) }
+        })
+    }
+
+    /// Reports whether the opt-outs carried over. A link does not copy every kind of opt-out.
+    async fn verify(&self) -> Result<Markup, Failure> {
+        let (_, mut choices) = self.old.preferences(self.visitor).await?;
+        let (_, new_choices) = self.new.preferences(self.visitor).await?;
+        let is_opt_out = |choice: &&Choice| choice.reason == Reason::OptedOut;
+        let has_opt_outs = choices.iter().any(|choice| is_opt_out(&choice));
+        let covered = new_choices.iter().filter(is_opt_out);
+        let covered: HashSet<_> = covered.map(|choice| &choice.purpose).collect();
+        choices.retain(|choice| !covered.contains(&choice.purpose));
+        let missing = topmost(&choices, Reason::OptedOut);
+        Ok(html! {
+            @if !missing.is_empty() {
+                div.notice.warning {
+                    strong { "These opt-outs did not carry over: " }
+                    (Titles::new(self.visitor).list(missing))
+                    ". The new address has newer consent, or the opt-out came from an erasure or a \
+                     hashed phone list. If the person still objects, record an opt-out below."
+                }
+            } @else if has_opt_outs {
+                p { "All of the person's opt-outs apply to the new address." }
+            }
+        })
+    }
+}
