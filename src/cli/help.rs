@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Enforcement", "gate gates relay sync stamp watch"),
     (
         "Purposes and approvals",
-        "purpose namespace schema services changes override",
+        "purpose namespace apply schema services changes override",
     ),
     (
         "Compliance and audit",
@@ -29,7 +29,7 @@ const GROUPS: [(&str, &str); 8] = [
 ];
 
 /// Example arguments for the most common commands.
-const EXAMPLES: [(&str, &[&str]); 11] = [
+const EXAMPLES: [(&str, &[&str]); 12] = [
     ("serve", &["--data ./refrain-data", "--config refrain.toml"]),
     (
         "check",
@@ -63,6 +63,10 @@ const EXAMPLES: [(&str, &[&str]); 11] = [
     (
         "scrub",
         &["campaign.csv --purpose marketing.email --allowed send.csv --denied skip.csv"],
+    ),
+    (
+        "apply",
+        &["--export", "-f registry.toml --dry-run", "-f registry.toml"],
     ),
     ("watch", &["--from 1 --output json"]),
     ("receipt", &["8011 --out receipt.json"]),

@@ -40,7 +40,7 @@ use self::{
     monitor::{anomalies, processing, report, statistics, violations, watch},
     preferences::{change, check, erase, evidence, history, identifiers, link, stamp},
     proof::{journal, verify},
-    registry::{changes, namespace, overrides, purpose, schema},
+    registry::{apply, changes, namespace, overrides, purpose, schema},
     shared::{
         ClientArgs, CommandResult, Format, Output, Paint, Session, context, exit, print_stderr,
         sanitize_line, shell,
@@ -132,6 +132,7 @@ enum ClientCommand {
     /// Manage namespaces
     #[command(subcommand)]
     Namespace(namespace::NamespaceCommand),
+    Apply(apply::ApplyArgs),
     /// Set the minimum schema version for callers
     #[command(subcommand)]
     Schema(schema::SchemaCommand),
@@ -314,6 +315,7 @@ impl ClientCommand {
             Self::Imports => import::list::run(session).await,
             Self::Purpose(command) => command.run(session).await,
             Self::Namespace(command) => command.run(session).await,
+            Self::Apply(args) => Box::pin(args.run(session)).await,
             Self::Schema(command) => command.run(session).await,
             Self::Services => schema::services(session).await,
             Self::Changes(command) => command.run(session).await,

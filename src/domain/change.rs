@@ -77,7 +77,8 @@ impl NamespaceSettings {
             || self.phone_country.is_some()
     }
 
-    pub(super) fn validate(&self) -> Result<(), Rejection> {
+    /// Validates the update, using only the checks that do not depend on the registry.
+    pub fn validate(&self) -> Result<(), Rejection> {
         if !(self.has_non_gpc_settings() && self.gpc_purposes.is_empty()) {
             check_signal_purposes(&self.gpc_purposes)?;
         }

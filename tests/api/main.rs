@@ -9,6 +9,7 @@ mod audit;
 mod brands;
 mod cli;
 mod cli_administration;
+mod cli_apply;
 mod cli_lists;
 mod cli_questions;
 mod client;

@@ -1,6 +1,7 @@
 //! Commands for the cluster's rules: purposes, namespaces, schema floors, overrides and two-person
 //! approval.
 
+pub mod apply;
 pub mod changes;
 pub mod namespace;
 pub mod overrides;

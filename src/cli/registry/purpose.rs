@@ -261,6 +261,15 @@ fn parse_regional_default(text: &str) -> Result<RegionalDefault, String> {
     Ok(RegionalDefault { region, deny })
 }
 
+/// Returns the siblings that have opt-outs which would not apply to a new purpose.
+pub fn uncovered_siblings(purpose: &Purpose, parent_and_siblings: &[Sibling]) -> Vec<String> {
+    (parent_and_siblings.iter().skip(1))
+        .filter(|sibling| sibling.opted_out + sibling.signalled > 0)
+        .map(|sibling| sibling.purpose.clone())
+        .filter(|name| !purpose.also_denied_by.contains(name))
+        .collect()
+}
+
 /// Warns and asks for confirmation if some people have opted out of a sibling purpose and those
 /// opt-outs would not apply to the new purpose.
 async fn confirm_sibling_opt_outs(
@@ -274,14 +283,8 @@ async fn confirm_sibling_opt_outs(
         ..Default::default()
     };
     let mut siblings = session.client.put_purpose(request).await?.siblings;
-    let parent = siblings.first().map(|sibling| sibling.purpose.clone());
-    let denied = |sibling: &Sibling| {
-        Some(&sibling.purpose) == parent.as_ref()
-            || purpose.also_denied_by.contains(&sibling.purpose)
-    };
+    let allowed = uncovered_siblings(purpose, &siblings);
     siblings.retain(|sibling| sibling.opted_out + sibling.signalled > 0);
-    let allowed = siblings.iter().filter(|sibling| !denied(sibling));
-    let allowed: Vec<&str> = allowed.map(|sibling| sibling.purpose.as_str()).collect();
     if allowed.is_empty() {
         return Ok(());
     }
@@ -297,10 +300,10 @@ async fn confirm_sibling_opt_outs(
                 Plain.cell(group_digits(sibling.signalled))
             }),
             ("NEW PURPOSE", &|sibling| {
-                if denied(sibling) {
-                    Plain.cell("denied")
-                } else {
+                if allowed.contains(&sibling.purpose) {
                     Bad.cell("allowed")
+                } else {
+                    Plain.cell("denied")
                 }
             }),
         ],

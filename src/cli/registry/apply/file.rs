@@ -1,0 +1,172 @@
+//! The TOML file that describes purposes and namespaces.
+
+use std::{collections::BTreeMap, fs, io, io::Read, path::Path};
+
+use refrain::proto::v1::{NamespaceSettings, Purpose};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::cli::shared::Failure;
+
+const MAX_FILE_BYTES: u64 = 32 << 20;
+
+/// The API's value for an empty `linked_types`, because an empty list means "unchanged".
+pub const NO_LINKED_TYPES: &str = "none";
+
+/// Settings by key, in a form that can be compared and printed.
+pub type Fields = Map<String, Value>;
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RegistryFile {
+    pub purpose: BTreeMap<String, PurposeEntry>,
+    pub namespace: BTreeMap<String, NamespaceEntry>,
+}
+
+/// The settings of a purpose. `None` keeps the current value.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PurposeEntry {
+    pub description: Option<String>,
+    pub essential: Option<bool>,
+    pub default_deny: Option<bool>,
+    pub regions: Option<BTreeMap<String, DefaultDecision>>,
+    pub also_denied_by: Option<Vec<String>>,
+    pub consent_text: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DefaultDecision {
+    Allow,
+    Deny,
+}
+
+/// The settings of a namespace. `None` keeps the current value.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct NamespaceEntry {
+    pub parent: Option<String>,
+    pub phone_country: Option<String>,
+    pub gpc_purposes: Option<Vec<String>>,
+    pub linked_types: Option<Vec<String>>,
+    pub ask_again_after_days: Option<u32>,
+}
+
+impl RegistryFile {
+    /// Reads a file, or standard input if `path` is `-`.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let unreadable = Failure::file("read", path);
+        let invalid = |why: &str| Failure::data(format!("{}: {}", path.display(), why.trim_end()));
+        let source: Box<dyn Read> = if path == Path::new("-") {
+            Box::new(io::stdin())
+        } else {
+            Box::new(fs::File::open(path).map_err(&unreadable)?)
+        };
+        let (mut source, mut bytes) = (source.take(MAX_FILE_BYTES), Vec::new());
+        source.read_to_end(&mut bytes).map_err(&unreadable)?;
+        if source.limit() == 0 {
+            return Err(invalid("the file must be smaller than 32 MiB"));
+        }
+        let text = String::from_utf8(bytes).map_err(|_| invalid("the file must be UTF-8"))?;
+        // A checkout on Windows must not change the descriptions that have several lines.
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let file: Self = toml::from_str(&text).map_err(|error| {
+            invalid(&error.to_string()).advise(
+                "names with a dot need quotes, as in [purpose.\"marketing.push\"]; `refrain apply \
+                 --export` shows the format",
+            )
+        })?;
+        if file.purpose.is_empty() && file.namespace.is_empty() {
+            return Err(invalid("the file lists no purpose or namespace"));
+        }
+        Ok(file)
+    }
+
+    pub fn to_toml(&self) -> String {
+        let table = |kind: &str, name: &str, fields: Fields| {
+            let mut lines = vec![format!("[{kind}.\"{name}\"]")];
+            lines.extend(fields.iter().map(|(key, value)| assignment(key, value)));
+            lines.join("\n")
+        };
+        let purposes = self.purpose.iter();
+        let purposes = purposes.map(|(name, entry)| table("purpose", name, fields(entry)));
+        let namespaces = self.namespace.iter();
+        let namespaces = namespaces.map(|(name, entry)| table("namespace", name, fields(entry)));
+        purposes.chain(namespaces).collect::<Vec<_>>().join("\n\n")
+    }
+}
+
+impl From<&Purpose> for PurposeEntry {
+    fn from(purpose: &Purpose) -> Self {
+        let description = Some(purpose.description.clone());
+        if purpose.essential {
+            return Self {
+                description,
+                essential: Some(true),
+                ..Self::default()
+            };
+        }
+        let regions = purpose.regions.iter().map(|default| {
+            let decision = if default.deny {
+                DefaultDecision::Deny
+            } else {
+                DefaultDecision::Allow
+            };
+            (default.region.clone(), decision)
+        });
+        Self {
+            description,
+            essential: None,
+            default_deny: purpose.default_deny,
+            regions: Some(regions.collect()),
+            also_denied_by: Some(purpose.also_denied_by.clone()),
+            consent_text: Some(purpose.consent_text.clone()),
+        }
+    }
+}
+
+impl From<&NamespaceSettings> for NamespaceEntry {
+    fn from(settings: &NamespaceSettings) -> Self {
+        let mut settings = settings.clone();
+        settings.linked_types.retain(|name| name != NO_LINKED_TYPES);
+        if settings.parent == "-" {
+            settings.parent.clear();
+        }
+        Self {
+            parent: Some(settings.parent),
+            phone_country: Some(settings.phone_country),
+            gpc_purposes: Some(settings.gpc_purposes),
+            linked_types: Some(settings.linked_types),
+            ask_again_after_days: settings.ask_again_after_days,
+        }
+    }
+}
+
+/// Returns the keys that an entry sets. Sorts lists, because their order has no meaning.
+pub fn fields(entry: &impl Serialize) -> Fields {
+    let mut fields = json!(entry).as_object().cloned().unwrap_or_default();
+    fields.retain(|_, value| !value.is_null());
+    for list in fields.values_mut().filter_map(Value::as_array_mut) {
+        list.sort_by_key(Value::to_string);
+        list.dedup();
+    }
+    fields
+}
+
+/// Formats a key and its value as TOML.
+pub fn assignment(key: &str, value: &Value) -> String {
+    let value = match value {
+        Value::Array(items) => {
+            let items: Vec<_> = items.iter().map(Value::to_string).collect();
+            format!("[{}]", items.join(", "))
+        }
+        Value::Object(entries) if !entries.is_empty() => {
+            let entries = entries.iter().map(|(key, value)| assignment(key, value));
+            format!("{{ {} }}", entries.collect::<Vec<_>>().join(", "))
+        }
+        // Scalars have the same syntax in JSON and TOML.
+        _ => value.to_string(),
+    };
+    format!("{key} = {value}")
+}

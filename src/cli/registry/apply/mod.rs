@@ -1,0 +1,227 @@
+//! `refrain apply`: makes the cluster's purposes and namespaces match a file.
+
+mod execute;
+mod file;
+mod plan;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use refrain::proto::v1::PutPurposeRequest;
+use serde_json::{Value, json};
+
+use self::{
+    execute::{Executor, Outcome},
+    file::{RegistryFile, assignment},
+    plan::{Action, Registry, Step},
+};
+use super::purpose::uncovered_siblings;
+use crate::cli::shared::{
+    Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
+};
+
+/// Make purposes and namespaces match a file
+///
+/// Changes that can turn a DENY into an ALLOW are proposed for approval. Settings that the file
+/// omits keep their values.
+///
+/// Exits with 0 if the cluster matches the file, and with 2 if a dry run finds a difference or a
+/// change awaits approval.
+#[derive(Debug, Args)]
+pub struct ApplyArgs {
+    /// TOML file to apply, or `-` for standard input
+    #[arg(long, short, value_name = "FILE", required_unless_present = "export")]
+    file: Option<PathBuf>,
+
+    /// Print the difference without changing anything
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Remove the purposes and namespaces that the file does not list; fails for those in use
+    #[arg(long)]
+    prune: bool,
+
+    /// Reason for proposed changes, shown to the approver; must not contain personal data
+    #[arg(long, value_name = "TEXT", default_value = "")]
+    reason: String,
+
+    /// Print the current purposes and namespaces as a file for --file
+    #[arg(long, conflicts_with_all = ["file", "dry_run", "prune", "reason"])]
+    export: bool,
+}
+
+impl ApplyArgs {
+    pub async fn run(self, session: &Session) -> CommandResult {
+        let file = self.file.as_deref().map(RegistryFile::read).transpose()?;
+        let registry = Registry::read(&session.client).await?;
+        let Some(file) = file else {
+            let file = registry.export();
+            return session.output.show(file.to_toml(), json!(file));
+        };
+        let steps = registry.plan(&file, self.prune)?;
+        let mut warnings = Vec::new();
+        for step in &steps {
+            warnings.extend(warning(step, session).await);
+        }
+        let mut unlisted = Vec::new();
+        if !self.prune {
+            let removals = registry.removals(&file).into_iter();
+            unlisted
+                .extend(removals.map(|step| format!("{} {}", step.action.labels().1, step.name)));
+            unlisted.sort();
+        }
+
+        let mut results = Vec::new();
+        let mut interruption = None;
+        if self.dry_run {
+            results.extend(steps.into_iter().map(|step| (step, Outcome::Planned)));
+        } else {
+            let executor = Executor {
+                client: &session.client,
+                file: &file,
+                prune: self.prune,
+                reason: &self.reason,
+            };
+            interruption = executor.run(&mut results).await.err();
+        }
+
+        let (status, summary) = match interruption {
+            Some(_) => (exit::TEMPORARY, "interrupted; run the command again".into()),
+            None => summarize(&results),
+        };
+        let paint = session.output.paint;
+        let mut lines: Vec<_> = results.iter().map(|row| as_text(row, paint)).collect();
+        lines.extend(warnings.iter().map(|text| format!("warning: {text}")));
+        if !unlisted.is_empty() {
+            let names = unlisted.join(", ");
+            lines.push(format!(
+                "not in the file, and kept without --prune: {names}"
+            ));
+        }
+        lines.push(summary);
+        let json = json!({
+            "matches": status == exit::OK,
+            "changes": results.iter().map(as_json).collect::<Vec<_>>(),
+            "unlisted": unlisted,
+            "warnings": warnings,
+        });
+        session.output.show(lines.join("\n"), json)?;
+        interruption.map_or(Ok(status), |failure| Err(failure.with_status(status)))
+    }
+}
+
+/// Describes a consequence of a step that its difference does not show.
+async fn warning(step: &Step, session: &Session) -> Option<String> {
+    let name = &step.name;
+    if let Some(obstacle) = step.obstacle {
+        return Some(format!("{name}: {obstacle}"));
+    }
+    match &step.action {
+        Action::AddPurpose(purpose) if !purpose.essential && !purpose.default_deny() => {
+            let mut alone = purpose.clone();
+            // The purposes in this list may not exist yet.
+            alone.also_denied_by.clear();
+            let request = PutPurposeRequest {
+                purpose: Some(alone),
+                dry_run: true,
+                ..Default::default()
+            };
+            match session.client.put_purpose(request).await {
+                Ok(response) => {
+                    let siblings = uncovered_siblings(purpose, &response.siblings).join(", ");
+                    (!siblings.is_empty()).then(|| {
+                        format!(
+                            "{name} is allowed for people who opted out of {siblings}; to apply \
+                             their opt-outs, set also_denied_by"
+                        )
+                    })
+                }
+                // The children of a new purpose have no opt-outs.
+                Err(error) if error.reason() == "PARENT_UNKNOWN" => None,
+                Err(error) => Some(format!(
+                    "cannot look for opt-outs of the siblings of {name}: {}",
+                    error.message()
+                )),
+            }
+        }
+        _ => {
+            let had_text = step.before.get("consent_text").is_some_and(|old| old != "");
+            (had_text && step.after.contains_key("consent_text"))
+                .then(|| format!("changing the consent text invalidates all consents to {name}"))
+        }
+    }
+}
+
+/// Returns the exit status and the last line of the output.
+fn summarize(results: &[(Step, Outcome)]) -> (u8, String) {
+    let (mut planned, mut pending) = (0, 0);
+    let mut failures: Vec<&Failure> = Vec::new();
+    for (_, outcome) in results {
+        match outcome {
+            Outcome::Applied => {}
+            Outcome::Planned => planned += 1,
+            Outcome::Proposed(_) | Outcome::Waiting => pending += 1,
+            Outcome::Failed(failure) => failures.push(failure),
+        }
+    }
+    let (status, count, state) = match failures.first() {
+        Some(failure) => (failure.status, failures.len() as u64, "failed"),
+        None if planned > 0 => (exit::ALARM, planned, "to apply"),
+        None if pending > 0 => (
+            exit::ALARM,
+            pending,
+            "pending; apply it again after approval",
+        ),
+        None => return (exit::OK, "the cluster matches the file".to_owned()),
+    };
+    let changes = pluralize(count, "change");
+    let summary = format!("the cluster differs from the file: {changes} {state}");
+    (status, summary)
+}
+
+fn as_text((step, outcome): &(Step, Outcome), paint: Paint) -> String {
+    let (operation, kind) = step.action.labels();
+    let heading = paint.text(Bold, format!("{operation} {kind} {}", step.name));
+    let mut lines = vec![heading];
+    for (sign, tone, fields) in [('-', Bad, &step.before), ('+', Good, &step.after)] {
+        for (key, value) in fields {
+            lines.push(paint.text(tone, format!("  {sign} {}", assignment(key, value))));
+        }
+    }
+    lines.extend(match outcome {
+        Outcome::Planned => None,
+        Outcome::Applied => Some("  applied".to_owned()),
+        Outcome::Proposed(id) => Some(format!(
+            "  proposed; another principal must run: refrain changes approve {id}"
+        )),
+        Outcome::Waiting => Some("  not applied, because it depends on a proposal".to_owned()),
+        Outcome::Failed(failure) => Some(failure.text().replacen("refrain:", "  failed:", 1)),
+    });
+    lines.join("\n")
+}
+
+fn as_json((step, outcome): &(Step, Outcome)) -> Value {
+    let (operation, kind) = step.action.labels();
+    let mut json = json!({
+        "operation": operation,
+        "kind": kind,
+        "name": step.name,
+        "before": step.before,
+        "after": step.after,
+    });
+    let outcome = match outcome {
+        Outcome::Planned => "planned",
+        Outcome::Applied => "applied",
+        Outcome::Waiting => "waiting",
+        Outcome::Proposed(id) => {
+            json["change_id"] = id.as_str().into();
+            "proposed"
+        }
+        Outcome::Failed(failure) => {
+            json["error"] = failure.json()["error"].take();
+            "failed"
+        }
+    };
+    json["outcome"] = outcome.into();
+    json
+}

@@ -1,0 +1,368 @@
+//! Validates a file against the cluster's registry, and computes the steps between the two.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+};
+
+use refrain::{
+    client::Client,
+    proto::v1::{NamespaceSettings, Purpose, RegionalDefault},
+};
+use refrain_api::convert::{self, responses};
+use refrain_domain::Namespace;
+
+use super::file::{
+    DefaultDecision, Fields, NO_LINKED_TYPES, NamespaceEntry, PurposeEntry, RegistryFile, fields,
+};
+use crate::cli::shared::Failure;
+
+type Validated<T> = Result<T, Box<dyn Error>>;
+
+/// The purposes and namespaces of a cluster, by name.
+pub struct Registry {
+    purposes: BTreeMap<String, Purpose>,
+    namespaces: BTreeMap<String, NamespaceSettings>,
+}
+
+/// One write that brings the cluster closer to the file.
+pub struct Step {
+    pub name: String,
+    pub action: Action,
+    /// The current and the desired values of the settings that differ.
+    pub before: Fields,
+    pub after: Fields,
+    /// The reason why the API cannot make this change.
+    pub obstacle: Option<&'static str>,
+}
+
+pub enum Action {
+    AddPurpose(Purpose),
+    UpdatePurpose(Purpose),
+    /// An update that empties a list. Only a proposal can, because `PutPurpose` keeps the list.
+    ProposePurpose(Purpose),
+    RemovePurpose,
+    AddNamespace,
+    Configure(NamespaceSettings),
+    RemoveNamespace,
+}
+
+impl Action {
+    /// Returns the operation and the kind of its target.
+    pub fn labels(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::AddPurpose(_) => ("add", "purpose"),
+            Self::UpdatePurpose(_) | Self::ProposePurpose(_) => ("update", "purpose"),
+            Self::RemovePurpose => ("remove", "purpose"),
+            Self::AddNamespace => ("add", "namespace"),
+            Self::Configure(_) => ("update", "namespace"),
+            Self::RemoveNamespace => ("remove", "namespace"),
+        }
+    }
+
+    /// Returns whether the action needs the purpose `name`.
+    pub fn refers_to(&self, name: &str) -> bool {
+        match self {
+            Self::AddPurpose(put) | Self::UpdatePurpose(put) | Self::ProposePurpose(put) => {
+                dependencies(&put.name, &put.into()).any(|other| other == name)
+            }
+            Self::Configure(settings) => settings.gpc_purposes.iter().any(|other| other == name),
+            Self::RemovePurpose | Self::AddNamespace | Self::RemoveNamespace => false,
+        }
+    }
+}
+
+impl Step {
+    fn new(name: &str, action: Action) -> Self {
+        Self {
+            name: name.to_owned(),
+            action,
+            before: Fields::new(),
+            after: Fields::new(),
+            obstacle: None,
+        }
+    }
+
+    /// Records the settings that differ. Returns `None` if there are none.
+    fn with_difference(mut self, before: &Fields, after: &Fields) -> Option<Self> {
+        (self.before, self.after) = (before.clone(), after.clone());
+        self.before.retain(|key, old| after.get(key) != Some(old));
+        self.after.retain(|key, new| before.get(key) != Some(new));
+        (before != after).then_some(self)
+    }
+}
+
+impl Registry {
+    pub async fn read(client: &Client) -> Result<Self, Failure> {
+        let purposes = client.purposes().await?.purposes.into_iter();
+        let purposes = purposes.map(|purpose| (purpose.name.clone(), purpose));
+        let listed = client.namespaces().await?;
+        Ok(Self {
+            purposes: purposes.collect(),
+            namespaces: listed.namespaces.into_iter().zip(listed.settings).collect(),
+        })
+    }
+
+    pub fn export(&self) -> RegistryFile {
+        RegistryFile {
+            purpose: (self.purposes.iter())
+                .map(|(name, purpose)| (name.clone(), purpose.into()))
+                .collect(),
+            namespace: (self.namespaces.iter())
+                .map(|(name, settings)| (name.clone(), settings.into()))
+                .collect(),
+        }
+    }
+
+    /// Returns the steps that remove everything that the file does not list. A file without any
+    /// purpose does not manage purposes, and likewise for namespaces.
+    pub fn removals(&self, file: &RegistryFile) -> Vec<Step> {
+        let namespaces = (self.namespaces.keys())
+            .filter(|name| *name != "default" && is_unlisted(&file.namespace, name))
+            .map(|name| Step::new(name, Action::RemoveNamespace));
+        // The reverse order puts children before their parents.
+        let purposes = (self.purposes.keys().rev())
+            .filter(|name| is_unlisted(&file.purpose, name))
+            .map(|name| Step::new(name, Action::RemovePurpose));
+        namespaces.chain(purposes).collect()
+    }
+
+    pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, Failure> {
+        let planner = Planner {
+            registry: self,
+            file,
+            prune,
+        };
+        let mut steps = Vec::new();
+        for (name, entry) in &file.purpose {
+            let invalid = |error| Failure::data(format!("purpose `{name}`: {error}"));
+            steps.extend(planner.purpose(name, entry).map_err(invalid)?);
+        }
+        let added = (file.namespace.keys()).filter(|name| !self.namespaces.contains_key(*name));
+        steps.extend(added.map(|name| Step::new(name, Action::AddNamespace)));
+        for (name, entry) in &file.namespace {
+            let invalid = |error| Failure::data(format!("namespace `{name}`: {error}"));
+            steps.extend(planner.namespace(name, entry).map_err(invalid)?);
+        }
+        if prune {
+            steps.extend(self.removals(file));
+        }
+        Ok(steps)
+    }
+}
+
+fn is_unlisted<T>(entries: &BTreeMap<String, T>, name: &str) -> bool {
+    !entries.is_empty() && !entries.contains_key(name)
+}
+
+struct Planner<'a> {
+    registry: &'a Registry,
+    file: &'a RegistryFile,
+    prune: bool,
+}
+
+impl Planner<'_> {
+    fn purpose(&self, name: &str, entry: &PurposeEntry) -> Validated<Option<Step>> {
+        for name in [name].into_iter().chain(dependencies(name, entry)) {
+            self.require_purpose(name)?;
+        }
+        let current = self.registry.purposes.get(name);
+        let desired = convert::purpose(merge(name, entry, current)?)?;
+        desired.validate()?;
+        let mut purpose = responses::purpose(&desired, 0);
+        let Some(current) = current else {
+            let after = fields(&PurposeEntry::from(&purpose));
+            // New purposes that refer to each other are added first and completed by the next plan.
+            (purpose.also_denied_by).retain(|other| !self.is_added_after(other, name));
+            let step = Step::new(name, Action::AddPurpose(purpose));
+            return Ok(step.with_difference(&Fields::new(), &after));
+        };
+
+        let mut must_propose =
+            purpose.also_denied_by.is_empty() && !current.also_denied_by.is_empty();
+        if !purpose.essential && purpose.regions.is_empty() && !current.regions.is_empty() {
+            let existing = merge(name, &PurposeEntry::default(), Some(current))?;
+            must_propose |= desired.allows_more_than(&convert::purpose(existing)?);
+            if !must_propose {
+                // A proposal would be rejected as unnecessary. Giving each region the global
+                // default results in the same decisions as removing it.
+                purpose.regions.clone_from(&current.regions);
+                for default in &mut purpose.regions {
+                    default.deny = desired.default_deny;
+                }
+            }
+        }
+        let drops_text = purpose.consent_text.is_empty() && !current.consent_text.is_empty();
+        let obstacle = (drops_text && !purpose.essential)
+            .then_some("a consent text cannot be removed; put its current version in the file");
+        let [before, after] = [current, &purpose].map(|side| fields(&PurposeEntry::from(side)));
+        let action = if must_propose {
+            Action::ProposePurpose(purpose)
+        } else {
+            Action::UpdatePurpose(purpose)
+        };
+        let step = Step {
+            obstacle,
+            ..Step::new(name, action)
+        };
+        Ok(step.with_difference(&before, &after))
+    }
+
+    /// Returns one step per setting, so that a new parent takes effect while another setting awaits
+    /// approval.
+    fn namespace(&self, name: &str, entry: &NamespaceEntry) -> Validated<Vec<Step>> {
+        let namespace = Namespace::parse(name)?;
+        for purpose in entry.gpc_purposes.iter().flatten() {
+            self.require_purpose(purpose)?;
+        }
+        if let Some(parent) = entry.parent.as_deref()
+            && !["", "-", "default"].contains(&parent)
+        {
+            self.require(parent, &self.file.namespace, &self.registry.namespaces)?;
+        }
+        let mut steps = Vec::new();
+        for (key, update) in updates(entry) {
+            let update = convert::settings(namespace.clone(), &update)?;
+            let obstacle = if update.is_empty() {
+                Some("this setting cannot be removed; put its current value in the file")
+            } else {
+                update.validate()?;
+                None
+            };
+            let update = responses::settings(&update);
+            let select = |settings: &NamespaceSettings| {
+                let mut selected = fields(&NamespaceEntry::from(settings));
+                selected.retain(|other, _| other == key);
+                selected
+            };
+            let before = match self.registry.namespaces.get(name) {
+                Some(current) => select(current),
+                // A new namespace has no parent and no phone country.
+                None if obstacle.is_some() || update.parent == "-" => continue,
+                None => Fields::new(),
+            };
+            let after = select(&update);
+            let step = Step {
+                obstacle,
+                ..Step::new(name, Action::Configure(update))
+            };
+            steps.extend(step.with_difference(&before, &after));
+        }
+        Ok(steps)
+    }
+
+    fn require_purpose(&self, name: &str) -> Validated<()> {
+        let was_named = |purpose: &&Purpose| purpose.former_names.iter().any(|old| old == name);
+        match self.registry.purposes.values().find(was_named) {
+            Some(Purpose { name: new, .. }) => {
+                Err(format!("`{name}` was renamed to `{new}`; use the new name").into())
+            }
+            None if name == "*" => Ok(()),
+            None => self.require(name, &self.file.purpose, &self.registry.purposes),
+        }
+    }
+
+    /// Checks that a referenced name will exist after the file is applied.
+    fn require<L, R>(
+        &self,
+        name: &str,
+        listed: &BTreeMap<String, L>,
+        registered: &BTreeMap<String, R>,
+    ) -> Validated<()> {
+        if !listed.contains_key(name) && !registered.contains_key(name) {
+            Err(format!("`{name}` does not exist; correct the name or add it to the file").into())
+        } else if self.prune && is_unlisted(listed, name) {
+            Err(format!("--prune would remove `{name}`; add it to the file").into())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether `name` is a new purpose that depends on `first`, directly or indirectly.
+    fn is_added_after(&self, name: &str, first: &str) -> bool {
+        let (mut queue, mut seen) = (vec![name], BTreeSet::new());
+        while let Some(name) = queue.pop() {
+            if !self.registry.purposes.contains_key(name)
+                && seen.insert(name)
+                && let Some(entry) = self.file.purpose.get(name)
+            {
+                queue.extend(dependencies(name, entry));
+            }
+        }
+        seen.contains(first)
+    }
+}
+
+/// Returns the purposes that must exist before this one.
+fn dependencies<'a>(name: &'a str, entry: &'a PurposeEntry) -> impl Iterator<Item = &'a str> {
+    let others = entry.also_denied_by.iter().flatten().map(String::as_str);
+    others.chain(name.rsplit_once('.').map(|(parent, _)| parent))
+}
+
+/// Completes an entry with the current values of the keys that it omits.
+fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validated<Purpose> {
+    let mut kept = current.map(PurposeEntry::from).unwrap_or_default();
+    let description = entry.description.clone().or(kept.description.take());
+    let stays_essential = kept.essential.is_some() && entry.default_deny.is_none();
+    let essential = entry.essential.unwrap_or(stays_essential);
+    if essential {
+        if entry.default_deny == Some(true) {
+            return Err("an essential purpose is always allowed; remove `default_deny`".into());
+        }
+        kept = PurposeEntry::default();
+    }
+    let regions = entry.regions.clone().or(kept.regions).into_iter().flatten();
+    let regions = regions.map(|(region, decision)| RegionalDefault {
+        region,
+        deny: decision == DefaultDecision::Deny,
+    });
+    let also_denied_by = entry.also_denied_by.clone().or(kept.also_denied_by);
+    let consent_text = entry.consent_text.clone().or(kept.consent_text);
+    Ok(Purpose {
+        name: name.to_owned(),
+        description: description.unwrap_or_default(),
+        essential,
+        default_deny: entry.default_deny.or(kept.default_deny),
+        regions: regions.collect(),
+        also_denied_by: also_denied_by.unwrap_or_default(),
+        consent_text: consent_text.unwrap_or_default(),
+        ..Purpose::default()
+    })
+}
+
+/// Returns a separate update for each key of an entry.
+fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
+    let mut updates = Vec::new();
+    let mut add = |key, set: &dyn Fn(&mut NamespaceSettings)| {
+        let mut update = NamespaceSettings::default();
+        set(&mut update);
+        updates.push((key, update));
+    };
+    if let Some(parent) = entry.parent.as_deref() {
+        let parent = if parent.is_empty() { "-" } else { parent };
+        add("parent", &|update| update.parent = parent.into());
+    }
+    if let Some(country) = &entry.phone_country {
+        add("phone_country", &|update| {
+            update.phone_country.clone_from(country)
+        });
+    }
+    if let Some(purposes) = &entry.gpc_purposes {
+        add("gpc_purposes", &|update| {
+            update.gpc_purposes.clone_from(purposes)
+        });
+    }
+    if let Some(types) = &entry.linked_types {
+        let none = vec![NO_LINKED_TYPES.to_owned()];
+        let types = if types.is_empty() { &none } else { types };
+        add("linked_types", &|update| {
+            update.linked_types.clone_from(types)
+        });
+    }
+    if let days @ Some(_) = entry.ask_again_after_days {
+        add("ask_again_after_days", &|update| {
+            update.ask_again_after_days = days
+        });
+    }
+    updates
+}
