@@ -383,6 +383,17 @@ pub fn describe_pending(pending: &Pending) -> String {
     }
 }
 
+/// Returns the warning for an override's unseen services, or `None` if there are none.
+pub fn unseen_services(services: &[String]) -> Option<String> {
+    (!services.is_empty()).then(|| {
+        format!(
+            "no service named `{}` has been seen; check the spelling, because an override applies \
+             only to the exact name",
+            services.join("` or `")
+        )
+    })
+}
+
 /// Formats an identifier as its type and subject token. Raw values are omitted.
 pub fn describe_identifier(identifier: &Identifier) -> String {
     match &identifier.form {

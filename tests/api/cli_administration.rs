@@ -238,6 +238,8 @@ async fn override_is_proposed_listed_and_revoked() {
     );
     let proposed = run_json(&node, &line).await;
     assert_eq!(proposed["expires_at"], until);
+    assert_eq!(proposed["unseen_services"], json!(["mailer", "recall"]));
+    let warning = "no service named `mailer` or `recall` has been seen";
     let id = proposed["override_id"].as_str().unwrap();
     let text = list().await;
     assert_contains(
@@ -248,6 +250,7 @@ async fn override_is_proposed_listed_and_revoked() {
             "approved   no",
             "acme",
             "mailer, recall",
+            warning,
         ],
     );
     assert!(!text.contains("ada@example.com"), "{text}");
@@ -257,7 +260,9 @@ async fn override_is_proposed_listed_and_revoked() {
         format!("override revoke {id}"),
     );
     run_as(&node, "ada", &approve, 77).await;
-    assert_contains(&run_as(&node, "grace", &approve, 0).await, &[&revoke]);
+    let (_, stdout, stderr) = run(command_for(&node, &approve).env("REFRAIN_TOKEN", "grace")).await;
+    assert_contains(&stdout, &[&revoke]);
+    assert_contains(&stderr, &[warning]);
     assert_contains(&list().await, &["ACTIVE", "grace", "ada"]);
     let all = run_json(&node, "override list").await;
     assert_eq!(all["overrides"][0]["subject"]["type"], "email");
@@ -266,6 +271,9 @@ async fn override_is_proposed_listed_and_revoked() {
     assert_contains(&run_text(&node, &revoke).await, &["already"]);
     run_as(&node, "ada", "override revoke no-such-override", 65).await;
     assert_contains(&list().await, &["REVOKED"]);
+    assert!(!list().await.contains(warning));
+    let (.., stderr) = run(command_for(&node, &line).env("REFRAIN_TOKEN", "ada")).await;
+    assert_contains(&stderr, &[warning]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,9 @@
 //! The console's pages, forms and access control.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use refrain::{
     node::{
@@ -14,6 +17,7 @@ use serde_json::json;
 use test_support::{
     assert_contains, binary,
     builders::{check_request, new_purpose, purpose_request, with_token},
+    eventually,
     http::{Response, json as call, send, send_raw},
 };
 
@@ -227,7 +231,7 @@ async fn person_page_explains_decisions_and_records_opt_out() {
     let receipt: serde_json::Value = serde_json::from_str(&receipt.body).expect("a receipt");
     assert!(receipt.get("refrain:event").is_some(), "{receipt:#}");
     let mut request = with_token("ida", check_request(ADA, "marketing"));
-    request.set_timeout(std::time::Duration::from_secs(5));
+    request.set_timeout(Duration::from_secs(5));
     let response = node.decisions().check(request).await.expect("check");
     assert_eq!(response.into_inner().decision(), Decision::Deny);
 }
@@ -408,6 +412,104 @@ async fn purpose_is_previewed_and_html_escaped() {
 }
 
 #[tokio::test]
+async fn ordinary_node_has_no_demo_roles() {
+    let local = Node::start_with(|_| {}).await;
+    let secured = with_principals([("support".to_owned(), all_grants())]).await;
+    for (node, status) in [(&local, 200), (&secured, 401)] {
+        let cookie = "refrain_demo_role=support".to_owned();
+        let browser = Browser { node, cookie };
+        let response = browser.post("/console/sign-in", "role=support").await;
+        response.assert_status(401);
+        let page = browser.get("/console/approvals").await;
+        page.assert_status(status);
+        assert!(!page.body.contains("name=\"role\"") && !page.body.contains(">support<"));
+    }
+}
+
+#[tokio::test]
+async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() {
+    let node = Node::start().await;
+    let browser = Browser::new(&node);
+    for (form, expected) in [
+        ("rule=deny&allowed_in=us&consent_text=v1", "was saved"),
+        ("rule=deny", "is unchanged"),
+        (
+            "rule=deny&editing=sale&allowed_in=US",
+            "version cannot be removed",
+        ),
+        (
+            "rule=deny&editing=sale&consent_text=v1",
+            "default cannot be removed",
+        ),
+        ("rule=deny&denied_in=Europe", "Unknown region"),
+        (
+            "rule=deny&denied_in=US&allowed_in=US",
+            "list each region once",
+        ),
+        ("rule=essential&denied_in=EU", "leave the regional defaults"),
+        (
+            "rule=deny&consent_text=v2",
+            "invalidates every earlier consent",
+        ),
+        (
+            "rule=deny&consent_text=v3&confirmed_text=v2",
+            "Nothing has changed yet",
+        ),
+    ] {
+        let form = format!("name=sale&what=save&{form}");
+        let page = browser.post("/console/purposes", &form).await.body;
+        assert_contains(
+            &page,
+            &[expected, "Denied, allowed in US<small> (consent text v1)"],
+        );
+    }
+    let form = "name=sale&what=save&rule=deny&consent_text=v2&confirmed_text=v2";
+    let page = browser.post("/console/purposes", form).await.body;
+    assert_contains(&page, &["was saved", "(consent text v2)"]);
+}
+
+#[tokio::test]
+async fn purposes_with_same_title_are_distinguished() {
+    let node = Node::start().await;
+    for name in ["sale.partners", "sharing.partners"] {
+        let request = purpose_request(new_purpose(name, true));
+        node.registry().put_purpose(request).await.unwrap();
+    }
+    for page in ["purposes", "lists", "reports", "audit"] {
+        let page = Browser::new(&node).get(&format!("/console/{page}")).await;
+        assert_contains(&page.body, &[">AI training<", ">Partners (sale.partners)<"]);
+    }
+}
+
+#[tokio::test]
+async fn override_warns_until_service_is_seen() {
+    let node = Node::start_with(|config| {
+        config.usage_report = Duration::from_millis(100);
+        config.principals.add(entry("ida", all_grants())).unwrap();
+        let approver = vec![grant(&[Permission::Override], None, None)];
+        config.principals.add(entry("ole", approver)).unwrap();
+    })
+    .await;
+    let ida = Browser::signed_in(&node, "ida").await;
+    let ole = Browser::signed_in(&node, "ole").await;
+    let form = "purposes=sale&purposes=ai_training&services=shop+shpo&reason=recall&hours=1";
+    let proposed = ida.post("/console/overrides", form).await;
+    proposed.assert_contains("No service named <code>shop</code> or <code>shpo</code>");
+    let mut check = check_request(ADA, "sale");
+    check.service = "shop".to_owned();
+    node.decisions()
+        .check(with_token("ida", check))
+        .await
+        .unwrap();
+    let page = eventually("the node reports its callers", || async {
+        let page = ole.get("/console/approvals").await.body;
+        page.contains("No service named <code>shpo</code> has")
+            .then_some(page)
+    });
+    assert_contains(&page.await, &["Sale of data", "AI training"]);
+}
+
+#[tokio::test]
 async fn session_expires() {
     let clock = Arc::new(OffsetClock::default());
     let node = Node::start_with_clock(
@@ -451,7 +553,7 @@ async fn schema_floor_exempts_console_and_lowering_records_reason() {
         ida.get("/console/audit")
             .await
             .body
-            .contains("floor set: version 1")
+            .contains("Minimum purpose list version set: version 1")
     );
     let lower = "version=0&what=propose&reason=";
     assert_eq!(
@@ -658,6 +760,7 @@ async fn namespace_grant_proposes_overrides_but_cannot_list_them() {
     let ida = Browser::signed_in(&node, "ida").await;
     let form = "purposes=marketing&services=newsletter&reason=flood&hours=2&what=propose";
     let proposed = ida.post("/console/overrides", form).await;
+    proposed.assert_contains("No service named <code>newsletter</code>");
     assert!(
         proposed.status == 200 && proposed.body.contains("Request an override"),
         "{}",

@@ -4,7 +4,8 @@
 
 URL is a node with the principals `ida` and `ole`, who have every permission, and `guest`, who may only check. Each
 uses its name as its access token. PID is the node's process, which is killed at the end. FOLDER contains its
-configuration and receives a receipt. PICTURES receives screenshots for the manual.
+configuration and receives a receipt. PICTURES receives screenshots for the manual. To review the layout, set
+`TEST_REVIEW_PICTURES` to a directory, which receives a screenshot of every checked page at each width.
 """
 
 import contextlib
@@ -140,6 +141,8 @@ def check_page(window, label, screens=SCREENS):
     for scheme, width in reversed(screens):
         page.emulate_media(color_scheme=scheme, reduced_motion="reduce")
         page.set_viewport_size({"width": width, "height": 860})
+        if review := os.environ.get("TEST_REVIEW_PICTURES"):
+            page.screenshot(path=f"{review}/{label.replace('/', '_')}-{scheme}-{width}.png", full_page=True)
         assert_accessible(window, f"{label} {scheme}")
         wide = page.evaluate(TOO_WIDE)
         assert not wide, f"{label} is wider than a {width} px viewport: {wide}"

@@ -3,6 +3,7 @@
 import csv
 import json
 import os
+import re
 import signal
 import statistics
 import time
@@ -57,12 +58,12 @@ def support(browser):
     expect(ida.timeline("newsletter")).to_contain_text("No preference is recorded")
     expect(observer.page.locator("time small").first).to_contain_text("UTC")
     ida.page.get_by_role("link", name="Choose purposes").click()
-    ida.page.get_by_role("checkbox", name="sale").check()
+    ida.page.get_by_role("checkbox", name="Sale of data").check()
     ida.opt_out("Opt out of selected")
-    ida.expect_text("Opted out of sale")
+    ida.expect_text("Opted out of Sale of data")
     assert "ada" not in ida.page.url
     ida.opt_out()
-    ida.expect_text("The opt-out is in effect on all nodes")
+    ida.expect_text("The opt-out is now in effect")
     (FOLDER / "receipt.json").write_bytes(ida.download("Download the receipt"))
     report_email("old-crm", after=10)
     expect(ida.timeline("old-crm")).to_contain_text("used the data after the opt-out")
@@ -73,11 +74,11 @@ def support(browser):
     observer.page.get_by_label("Ticket reference").fill("SUP-1")
     # Record consent for one purpose, with evidence.
     ida.page.get_by_text("Opt this person in").click()
-    ida.page.get_by_role("checkbox", name="marketing.email").last.check()
+    ida.page.get_by_role("checkbox", name="Marketing email").last.check()
     ida.page.get_by_label("Evidence of consent").fill("called us\n" + XSS_PAYLOAD)
     ida.page.get_by_label("The person is giving consent now").check()
     ida.press("Record consent")
-    ida.expect_text("Opted in to marketing.email")
+    ida.expect_text("Opted in to Marketing email")
     # A page with unsaved input offers a refresh instead of updating automatically.
     observer.press("Refresh")
     observer.expect_text("The person opted in")
@@ -112,20 +113,23 @@ def support(browser):
 
 def two_person_approval(ida, ole):
     ida.open("/overrides")
-    ida.page.get_by_label("Purposes").fill("marketing")
+    ida.page.get_by_label("Marketing", exact=True).check()
     ida.page.get_by_label("Services").fill("no such/service")
     ida.page.get_by_label("Reason").fill(XSS_PAYLOAD)
     ida.press("Request approval")
     ida.expect_text("the name must be at most 128 characters")
     assert ida.page.get_by_label("Reason").input_value() == XSS_PAYLOAD, "the form lost its input"
-    ida.page.get_by_label("Services").fill("newsletter")
+    ida.page.get_by_label("Services").fill("newsleter")
     ida.press("Request approval")
     ida.expect_text("The override takes effect once someone else approves it")
+    ida.expect_text("No service named newsleter has been seen")
+    check_page(ida, "proposed override")
     ida.open("/approvals")
     ida.expect_text("someone else must approve it")
     ole.open("/approvals")
     ole.expect_text(XSS_PAYLOAD)
     ole.expect_text("This suspends everyone's opt-outs")
+    ole.expect_text("No service named newsleter has been seen")
     check_page(ole, "approvals")
     ole.page.get_by_label("I understand").check()
     ole.press("Suspend opt-outs")
@@ -139,12 +143,24 @@ def purposes(ida, ole):
     ida.open("/purposes")
     ida.page.locator("#change input[name=name]").fill("marketing.post")
     ida.page.get_by_label("Public description").fill(XSS_PAYLOAD)
+    ida.page.get_by_label("Denied in").fill("eu, gb")
+    ida.page.get_by_label("Consent text version").fill("2026-03")
     ida.press("Preview")
     ida.expect_text("Preview only")
     ida.press("Save")
     ida.expect_text("was saved")
     ida.expect_text(XSS_PAYLOAD)
-    ida.page.get_by_role("link", name="marketing.post").click()
+    ida.page.get_by_role("link", name="Post", exact=True).click()
+    for version, expected in (("", "version cannot be removed"), ("2026-09", "invalidates every earlier consent")):
+        ida.page.get_by_label("Consent text version").fill(version)
+        ida.press("Save")
+        ida.expect_text(expected)
+    check_page(ida, "new consent text")
+    ida.page.get_by_label("I understand").check()
+    ida.press("Save")
+    ida.expect_text("Denied, denied in EU, denied in GB (consent text 2026-09)")
+    ida.page.get_by_role("link", name="Post", exact=True).click()
+    ida.page.get_by_label("Denied in").clear()
     ida.page.get_by_label("Allowed until the person opts out").check()
     ida.press("Save")
     ida.expect_text("permits additional use of personal data")
@@ -154,14 +170,18 @@ def purposes(ida, ole):
     ole.expect_text("Currently they are denied")
     ole.press("Reject")
     ole.expect_text("Change withdrawn")
-    ida.page.get_by_label("Version").fill("1")
-    ida.page.get_by_label("Version").press("Enter")
-    ida.expect_text("would need schema version 1")
+    ida.page.get_by_text("For engineers").click()
     floor = ida.page.get_by_role("region", name="Schema floor")
+    floor.get_by_label("Version").fill("1")
+    floor.get_by_label("Version").press("Enter")
+    ida.expect_text("would need version 1")
+    check_page(ida, "schema floor")
     for version, expected in (
         ("1", "Schema floor saved"),
         ("0", "permits additional use of personal data"),
     ):
+        ida.open("/purposes")
+        ida.page.get_by_text("For engineers").click()
         floor.get_by_label("Version").fill(version)
         floor.get_by_role("button", name="Save").click()
         ida.expect_text(expected)
@@ -170,6 +190,7 @@ def purposes(ida, ole):
     ida.press("Withdraw")
     ida.expect_text("Change withdrawn")
     ida.open("/purposes")
+    ida.page.get_by_text("For engineers").click()
     floor.get_by_label("Version").fill("0")
     floor.get_by_role("button", name="Save").click()
     propose(ida, "Set too early after all")
@@ -291,6 +312,9 @@ def every_page(window):
     for path in PAGES:
         window.open(path)
         check_page(window, "/console" + path)
+        text = window.page.locator("main").inner_text()
+        jargon = re.findall(r"ai_training|marketing\.email|schema|floor", text, re.IGNORECASE)
+        assert not jargon, (path, jargon)
     assert not window.errors, window.errors
 
 

@@ -1,9 +1,11 @@
 //! `OverrideService`: temporary, audited suspension of opt-outs, subject to two-person approval.
 
+use std::collections::BTreeSet;
+
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
     ChangeKind, EventId, Millis, Override, OverrideTerms, Pending, Principal, ProposedChange,
-    PurposeName, ServiceName,
+    PurposeName, ServiceName, State,
 };
 use refrain_proto::v1::{
     self, ApproveOverrideRequest, ApproveOverrideResponse, ListOverridesRequest,
@@ -53,6 +55,13 @@ impl Api {
             reason: request.reason,
             expires_at,
         });
+        // Read before writing, so that a failed read cannot hide a committed proposal.
+        let need = Requirement::anywhere(Permission::Override);
+        let unseen_services = self
+            .read(&call, need, |state, _| {
+                Ok(unseen(&scope.services, &seen_services(state)))
+            })
+            .await?;
         let done = self
             .propose(&call, &request.request_id, change, digest, String::new())
             .await?;
@@ -60,6 +69,7 @@ impl Api {
             override_id: responses::event_id(done.event_id),
             revision: done.revision,
             request_id: done.request_id.to_string(),
+            unseen_services,
         })
     }
 
@@ -128,6 +138,16 @@ impl Api {
             let ended = ended.map(|entry| approved(&entry.definition, entry.lifted.clone()));
             let mut overrides: Vec<v1::Override> = current.chain(ended).collect();
             overrides.extend(state.pending_changes(at).filter_map(pending_to_proto));
+            let seen = seen_services(state);
+            for entry in &mut overrides {
+                if matches!(
+                    entry.state(),
+                    OverrideState::Proposed | OverrideState::Active
+                ) && let Some(scope) = &entry.scope
+                {
+                    entry.unseen_services = unseen(&scope.services, &seen);
+                }
+            }
             // IDs start with a timestamp, so this sorts chronologically.
             overrides.sort_unstable_by(|a, b| a.override_id.cmp(&b.override_id));
             Ok(ListOverridesResponse {
@@ -138,6 +158,16 @@ impl Api {
         })
         .await
     }
+}
+
+fn seen_services(state: &State) -> BTreeSet<&str> {
+    let services = state.services();
+    services.map(|seen| seen.usage.service.as_str()).collect()
+}
+
+fn unseen(services: &[String], seen: &BTreeSet<&str>) -> Vec<String> {
+    let unseen = services.iter().filter(|name| !seen.contains(name.as_str()));
+    unseen.cloned().collect()
 }
 
 fn pending_to_proto(pending: &Pending) -> Option<v1::Override> {

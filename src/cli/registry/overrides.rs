@@ -11,6 +11,7 @@ use refrain::{
         OverrideState, ProposeOverrideRequest, RevokeOverrideRequest, identifier::Form,
     },
 };
+use refrain_formats::labels;
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
@@ -86,6 +87,10 @@ impl OverrideCommand {
         match self {
             Self::Propose(args) => args.run(session).await,
             Self::Approve(args) => {
+                let mut listed = session.client.overrides().await?.overrides.into_iter();
+                let entry = listed.find(|entry| entry.override_id.eq_ignore_ascii_case(&args.id));
+                let unseen = entry.unwrap_or_default().unseen_services;
+                warn_of_unseen(&unseen, session);
                 let request = ApproveOverrideRequest {
                     request_id: args.request.id(session),
                     override_id: args.id.clone(),
@@ -96,7 +101,8 @@ impl OverrideCommand {
                     "approved, revision {revision}; to end the override early, run `refrain \
                      override revoke {id}`"
                 );
-                output.show(text, json(&response))
+                let json = with(json(&response), json!({ "unseen_services": unseen }));
+                output.show(text, json)
             }
             Self::Revoke(args) => {
                 let request = RevokeOverrideRequest {
@@ -142,6 +148,7 @@ impl ProposeArgs {
             expires_at: Some(end),
         };
         let response = session.client.propose_override(request).await?;
+        warn_of_unseen(&response.unseen_services, session);
         let text = format!(
             "proposed; another principal must approve the override:\n  refrain override approve \
              {}\n\
@@ -150,6 +157,12 @@ impl ProposeArgs {
         );
         let json = with(json(&response), json!({ "expires_at": end.to_string() }));
         session.output.show(text, json)
+    }
+}
+
+fn warn_of_unseen(services: &[String], session: &Session) {
+    if let Some(warning) = labels::unseen_services(services) {
+        session.output.note(format!("warning: {warning}"));
     }
 }
 
@@ -190,7 +203,7 @@ fn as_text(entry: &Override, paint: Paint) -> String {
         entry.proposed_by,
         rfc3339(entry.proposed_at.as_ref())
     );
-    [
+    let mut lines = vec![
         format!(
             "{state}  {id}  {end} {}",
             rfc3339(entry.expires_at.as_ref())
@@ -202,8 +215,10 @@ fn as_text(entry: &Override, paint: Paint) -> String {
         paint.field("proposed", proposed),
         paint.field("approved", non_empty_or(&entry.approved_by, "no")),
         paint.field("allowed", format_allowed_counts(entry)),
-    ]
-    .join("\n")
+    ];
+    let warning = labels::unseen_services(&entry.unseen_services);
+    lines.extend(warning.map(|warning| paint.field("warning", warning)));
+    lines.join("\n")
 }
 
 fn format_allowed_counts(entry: &Override) -> String {
@@ -299,6 +314,7 @@ mod tests {
                 "approved_by": "",
                 "proposed_at": "",
                 "lifted": [],
+                "unseen_services": [],
             }],
             "revision": 7,
             "evaluated_at": "",

@@ -16,6 +16,7 @@ use super::{
     components::{NavItem, Notice, age, capitalize, empty_state, if_permitted, names, time},
     icons::Icon,
     overrides,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -49,14 +50,15 @@ async fn render(visitor: &Visitor, notice: &Notice) -> Response {
 
 async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
     let (changes, proposed) = list_pending(visitor).await?;
+    let titles = Titles::new(visitor);
     let mut cards = Vec::new();
     for pending in &changes {
-        cards.push(change(visitor, pending).await?);
+        cards.push(change(visitor, pending, &titles).await?);
     }
     cards.extend(
         proposed
             .iter()
-            .map(|proposal| override_card(visitor, proposal)),
+            .map(|proposal| override_card(visitor, proposal, &titles)),
     );
     Ok(html! {
         h1 { "Approvals" }
@@ -96,16 +98,16 @@ pub async fn list_pending(visitor: &Visitor) -> Result<(Vec<Pending>, Vec<v1::Ov
     Ok((changes, proposed))
 }
 
-fn override_card(visitor: &Visitor, proposal: &v1::Override) -> Markup {
+fn override_card(visitor: &Visitor, proposal: &v1::Override, titles: &Titles) -> Markup {
     let scope = proposal.scope.clone().unwrap_or_default();
     let warning = scope.subject.is_none().then(|| {
         html! {
             "If you approve, " (names(&scope.services)) " may use the data of every person who \
-             opted out of " (names(&scope.purposes)) ", from now until "
+             opted out of " (titles.list(&scope.purposes)) ", from now until "
             (time(proposal.expires_at.as_ref())) ". Processing during that time cannot be undone."
         }
     });
-    let details = overrides::summary(proposal, visitor.now());
+    let details = overrides::summary(proposal, visitor.now(), titles);
     let (id, proposed_by) = (&proposal.override_id, &proposal.proposed_by);
     card(
         visitor,
@@ -116,20 +118,33 @@ fn override_card(visitor: &Visitor, proposal: &v1::Override) -> Markup {
     )
 }
 
-async fn change(visitor: &Visitor, pending: &Pending) -> Result<Markup, Failure> {
+async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result<Markup, Failure> {
     let change = (pending.change.as_ref()).and_then(|wrapper| wrapper.change.as_ref());
     let warning = match change {
         Some(Change::Purpose(purpose)) if purpose.essential => Some(html! {
-            "If you approve, every existing opt-out of " (names([&purpose.name])) " stops \
+            "If you approve, every existing opt-out of " (titles.list([&purpose.name])) " stops \
              applying, and no one can opt out of it. The change does not expire."
         }),
         _ => None,
     };
     let details = html! {
-        h2 { (capitalize(&labels::describe_pending(pending))) }
+        h2 {
+            @match change {
+                Some(Change::Purpose(purpose)) => {
+                    (titles.list([&purpose.name])) ": " (labels::describe_default(purpose))
+                }
+                Some(Change::Floor(_)) => "Accept older versions of the purpose list",
+                Some(Change::Settings(change)) => { "Settings for " (change.namespace) }
+                _ => (capitalize(&labels::describe_pending(pending))),
+            }
+        }
         dl {
             @if let Some(change) = change {
                 dt { "Effect" } dd { (changes::effect(visitor, change).await?) }
+            }
+            // A new purpose can share its title with an existing one.
+            @if let Some(Change::Purpose(purpose)) = change {
+                dt { "Name in code" } dd { code { (purpose.name) } }
             }
             dt { "Reason" }
             dd {

@@ -11,12 +11,13 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{Feature, Namespace, PurposeName, State};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, UndoImport,
+    NamespaceChange, NamespaceSettings, PendingChange, ProposeChangeRequest, Purpose, UndoImport,
     pending_change::Change,
 };
 
 use super::{
     components::{Notice, capitalize, names, time},
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -142,35 +143,17 @@ pub async fn propose(
 
 /// Describes how a change would affect people and services.
 pub async fn effect(visitor: &Visitor, change: &Change) -> Result<Markup, Failure> {
-    let registry = visitor.web.authority().registry();
+    let titles = Titles::new(visitor);
     Ok(html! {
         @match change {
-            Change::Purpose(new) => {
-                @if new.essential {
-                    "People would not be able to opt out of " (names([&new.name]))
-                    ", and existing opt-outs would not apply to this purpose."
-                } @else {
-                    "For " (names([&new.name])) ", people with no recorded preference would be "
-                    (labels::describe_default(new)) (labels::purpose_annotations(new)) "."
-                }
-                @match PurposeName::parse(&new.name)
-                    .ok()
-                    .and_then(|name| registry.get(&name))
-                    .map(|purpose| responses::purpose(purpose, 0))
-                {
-                    Some(old) => {
-                        " Currently they are " (labels::describe_default(&old))
-                        (labels::purpose_annotations(&old)) "."
-                    }
-                    None => " This is a new purpose.",
-                }
-            }
+            Change::Purpose(new) => (purpose_effect(visitor, new, &titles)),
             Change::Floor(floor) => {
-                @if floor.version == 0 { "Services would be allowed to use any schema version" }
-                @else { "Services would need schema version " (floor.version) " or later" }
-                @if !floor.purpose.is_empty() { " to check " (names([&floor.purpose])) } "."
+                @if floor.version == 0 { "Services could use any version" }
+                @else { "Services would need version " (floor.version) " or later" }
+                " of the purpose list"
+                @if !floor.purpose.is_empty() { " to check " (titles.list([&floor.purpose])) } "."
             }
-            Change::Settings(settings) => (settings_effect(visitor, settings).await?),
+            Change::Settings(settings) => (settings_effect(visitor, settings, &titles).await?),
             Change::Unlink(_) => "These identifiers would no longer inherit opt-outs from the \
                  person's other identifiers.",
             Change::UndoImport(undo) => {
@@ -180,6 +163,44 @@ pub async fn effect(visitor: &Visitor, change: &Change) -> Result<Markup, Failur
             }
         }
     })
+}
+
+/// Returns whether replacing `old` with `new` invalidates the opt-ins recorded so far.
+pub fn invalidates_consent(old: &Purpose, new: &Purpose) -> bool {
+    !new.essential && !old.consent_text.is_empty() && old.consent_text != new.consent_text
+}
+
+fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
+    let registry = visitor.web.authority().registry();
+    let old = PurposeName::parse(&new.name)
+        .ok()
+        .and_then(|name| registry.get(&name))
+        .map(|purpose| responses::purpose(purpose, 0));
+    let title = titles.list([&new.name]);
+    html! {
+        @if old.as_ref().is_some_and(|old| invalidates_consent(old, new)) {
+            strong {
+                "Changing the consent text invalidates every earlier consent to " (title) ". Those \
+                 people are denied until they consent again, even if you restore the old text."
+            }
+            " "
+        }
+        @if new.essential {
+            "People would not be able to opt out of " (title)
+            ", and existing opt-outs would not apply to this purpose."
+        } @else {
+            "For " (title) ", people with no recorded preference would be "
+            (labels::describe_default(new)) (titles.annotations(new)) "."
+        }
+        @if let Some(old) = &old {
+            " Currently they are " (labels::describe_default(old)) (titles.annotations(old)) "."
+            @if old.consent_text.is_empty() && !new.consent_text.is_empty() {
+                " Earlier consents to this purpose stay valid, but new ones must name the consent \
+                 text. Where the purpose is denied by default, consent to a parent purpose no \
+                 longer covers it."
+            }
+        } @else { " This is a new purpose." }
+    }
 }
 
 /// Calls `read` on the current state, to fetch the values that a proposed change to `namespace`
@@ -198,7 +219,11 @@ async fn read_current<T>(
     result.await
 }
 
-async fn settings_effect(visitor: &Visitor, change: &NamespaceChange) -> Result<Markup, Failure> {
+async fn settings_effect(
+    visitor: &Visitor,
+    change: &NamespaceChange,
+    titles: &Titles,
+) -> Result<Markup, Failure> {
     let new = change.settings.clone().unwrap_or_default();
     let old = read_current(visitor, &change.namespace, |state, namespace| {
         state.namespace_settings(namespace).ok()
@@ -213,8 +238,8 @@ async fn settings_effect(visitor: &Visitor, change: &NamespaceChange) -> Result<
             }
             " "
         }
-        (capitalize(&labels::settings(&new))) "."
-        @if let Some(old) = &old { " Currently, " (labels::settings(old)) "." }
+        (capitalize(&titles.settings(&new))) "."
+        @if let Some(old) = &old { " Currently, " (titles.settings(old)) "." }
     })
 }
 

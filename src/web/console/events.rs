@@ -2,25 +2,43 @@
 
 use maud::{Markup, html};
 use refrain_formats::labels;
-use refrain_proto::v1::{Event, EventKind};
+use refrain_proto::v1::{Event, EventKind, ViolationKind};
 
 use super::{
     components::{capitalize, names, table, time},
+    titles::Titles,
     visitor::SERVICE,
 };
 
+/// Like [`labels::violation`], but without engineering terms.
+pub fn violation(kind: ViolationKind) -> &'static str {
+    match kind {
+        ViolationKind::BelowFloor => "used an outdated version of the purpose list",
+        kind => labels::violation(kind),
+    }
+}
+
+/// Like [`labels::event_type`], but without engineering terms.
+pub fn event_type(kind: EventKind) -> &'static str {
+    match kind {
+        EventKind::SchemaFloor => "Minimum purpose list version set",
+        EventKind::FeatureLevel => "Cluster upgraded",
+        kind => labels::event_type(kind),
+    }
+}
+
 /// Renders a table of violation events.
-pub fn violations(events: &[Event]) -> Markup {
+pub fn violations(events: &[Event], titles: &Titles) -> Markup {
     let rows = events.iter().map(|event| {
         let details = event.violations.clone().unwrap_or_default();
         vec![
             time(details.last_at.as_ref()),
             html! { strong { (details.service) } },
             html! {
-                (capitalize(labels::violation(details.kind())))
+                (capitalize(violation(details.kind())))
                 @if details.count > 1 { " (" (details.count) " times)" }
             },
-            names(&event.purposes),
+            titles.list(&event.purposes),
             html! { (event.principal) },
         ]
     });
@@ -32,12 +50,14 @@ pub fn violations(events: &[Event]) -> Markup {
 }
 
 /// Renders a human-readable description of an event.
-pub fn describe_event(event: &Event) -> Markup {
+pub fn describe_event(event: &Event, titles: &Titles) -> Markup {
     html! {
-        (labels::event_label(event))
-        @if !event.purposes.is_empty() { " " (names(&event.purposes)) }
+        @if matches!(event.kind(), EventKind::SchemaFloor | EventKind::FeatureLevel) {
+            (event_type(event.kind())) @if !event.purposes.is_empty() { " for" }
+        } @else { (labels::event_label(event)) }
+        @if !event.purposes.is_empty() { " " (titles.list(&event.purposes)) }
         @if !event.opted_in_purposes.is_empty() {
-            ", opted in to " (names(&event.opted_in_purposes))
+            ", opted in to " (titles.list(&event.opted_in_purposes))
         }
         @if let Some(membership) =
             event.membership.as_ref().filter(|_| event.kind() == EventKind::Membership)
@@ -45,7 +65,7 @@ pub fn describe_event(event: &Event) -> Markup {
             " " (labels::membership_action(membership.act())) " " code { (membership.node_id) }
         }
         @if let Some(details) = &event.violations {
-            ": " strong { (details.service) } " " (labels::violation(details.kind()))
+            ": " strong { (details.service) } " " (violation(details.kind()))
         }
         @if let Some(details) = &event.anomaly { ": " (labels::anomaly(details.kind())) }
         @if let Some(floor) = &event.schema_floor { ": version " (floor.version) }

@@ -5,7 +5,7 @@ use refrain_auth::Permission::{Audit, Check};
 use refrain_formats::labels;
 use refrain_proto::v1::{Channel, Signal};
 
-use super::visitor::Visitor;
+use super::{titles::Titles, visitor::Visitor};
 use crate::fields::Fields;
 
 const SOURCES: [Signal; 5] = [
@@ -44,6 +44,7 @@ pub fn source_select(fields: &Fields) -> Markup {
 /// Renders a choice of the non-essential purposes, and of the current value if it is another one.
 pub fn purpose_select(visitor: &Visitor, fields: &Fields) -> Markup {
     let (registry, current) = (visitor.web.authority().registry(), fields.get("purpose"));
+    let titles = Titles::new(visitor);
     let mut names = Vec::new();
     if visitor.has_permission(&[Audit, Check]) {
         let purposes = registry.purposes().filter(|purpose| !purpose.essential);
@@ -56,7 +57,9 @@ pub fn purpose_select(visitor: &Visitor, fields: &Fields) -> Markup {
         label { "Purpose"
             select name="purpose" {
                 option value="" { "All purposes" }
-                @for name in names { option selected[name == current] { (name) } }
+                @for name in names {
+                    option value=(name) selected[name == current] { (titles.text(name)) }
+                }
             }
         }
     }

@@ -16,12 +16,13 @@ use super::{
     chart::Trend,
     cluster,
     components::{
-        DAY, NavItem, Notice, capitalize, error_notice, figure, if_permitted, names, time,
+        DAY, NavItem, Notice, capitalize, error_notice, figure, if_permitted, time,
         with_code_spans, with_query,
     },
-    connectors,
+    connectors, events,
     icons::Icon,
     overrides, person, reports, services, site_audits,
+    titles::Titles,
     visitor::Visitor,
 };
 
@@ -113,7 +114,7 @@ impl Overview {
     }
 
     fn render(&self, visitor: &Visitor) -> Markup {
-        let attention = self.attention();
+        let attention = self.attention(&Titles::new(visitor));
         html! {
             div.heading {
                 h1 { "Overview" }
@@ -161,7 +162,7 @@ impl Overview {
     }
 
     /// Returns the items that need attention, the most urgent first.
-    fn attention(&self) -> Vec<Markup> {
+    fn attention(&self, titles: &Titles) -> Vec<Markup> {
         let item = |urgent: bool, text: Markup, path: &str, action: &str| {
             html! {
                 li.urgent[urgent] {
@@ -184,7 +185,7 @@ impl Overview {
         for score in violators.iter().take(MAX_NAMED) {
             let kinds = score.violations.iter().map(|tally| {
                 let times = pluralize(tally.count, "time");
-                format!("{} ({times})", labels::violation(tally.kind()))
+                format!("{} ({times})", events::violation(tally.kind()))
             });
             let name = if score.service.is_empty() {
                 "Other services"
@@ -207,7 +208,7 @@ impl Overview {
             let text = html! {
                 "An override suspends "
                 @if scope.subject.is_some() { "one person's" } @else { "everyone's" }
-                " opt-outs of " (names(&scope.purposes))
+                " opt-outs of " (titles.list(&scope.purposes))
                 " until " (time(entry.expires_at.as_ref())) "."
             };
             items.push(item(true, text, overrides::NAV_ITEM.path, "View overrides"));

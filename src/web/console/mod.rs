@@ -30,6 +30,7 @@ pub mod session;
 mod sign_in;
 mod site_audits;
 mod sso;
+mod titles;
 mod visitor;
 
 use axum::{
@@ -104,6 +105,7 @@ pub fn routes() -> Router<WebState> {
             namespaces::NAV_ITEM.path,
             get(namespaces::show).post(namespaces::submit),
         )
+        .route(namespaces::PREVIEW_PATH, get(namespaces::preview))
         .route("/console/receipts/{revision}", get(receipts::download))
         .route(
             approvals::NAV_ITEM.path,

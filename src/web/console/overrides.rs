@@ -16,8 +16,12 @@ use refrain_proto::v1::{
 };
 
 use super::{
-    components::{NavItem, Notice, age, empty_state, if_permitted, names, time, unix_timestamp},
+    components::{
+        NavItem, Notice, age, capitalize, empty_state, if_permitted, names, time, unix_timestamp,
+        with_code_spans,
+    },
     icons::Icon,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -37,6 +41,7 @@ pub const NAV_ITEM: NavItem = NavItem {
 
 const LIST: CallPolicy = CallPolicy::of("OverrideService/ListOverrides");
 const AUDIT: CallPolicy = CallPolicy::of("AuditService/Export");
+const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
 const PROPOSE: CallPolicy = CallPolicy::of("OverrideService/ProposeOverride");
 const REVOKE: CallPolicy = CallPolicy::of("OverrideService/RevokeOverride");
 
@@ -62,6 +67,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
         visitor.call(AUDIT)?;
     }
     let overrides = if_permitted(list_decided(visitor).await)?;
+    let titles = Titles::new(visitor);
     Ok(html! {
         h1 { "Overrides" }
         p.soft { "An override temporarily lets specific services process data despite opt-outs. \
@@ -81,7 +87,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
         }
         @for entry in overrides.iter().flatten() {
             section {
-                (summary(entry, visitor.now()))
+                (summary(entry, visitor.now(), &titles))
                 @if can_revoke(visitor, entry) && entry.state() == OverrideState::Active {
                     form.acts method="post" action=(NAV_ITEM.path) {
                         input type="hidden" name="id" value=(entry.override_id);
@@ -90,7 +96,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 }
             }
         }
-        @if can_change { (proposal_form(fields)) }
+        @if can_change { (proposal_form(visitor, fields, &titles)) }
     })
 }
 
@@ -128,7 +134,7 @@ pub async fn list_decided(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
 }
 
 /// Renders an override's state, scope, proposer and usage.
-pub fn summary(entry: &Override, now: i64) -> Markup {
+pub fn summary(entry: &Override, now: i64, titles: &Titles) -> Markup {
     let scope = entry.scope.clone().unwrap_or_default();
     let total: u64 = entry.lifted.iter().map(|usage| usage.count).sum();
     html! {
@@ -141,6 +147,7 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
             }
             " " (entry.reason)
         }
+        (unseen_warning(&entry.unseen_services))
         dl {
             dt { "Suspends" }
             dd {
@@ -150,7 +157,7 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
                         "Opt-outs by " code { (labels::describe_identifier(subject)) }
                     }
                 }
-                " for " (names(&scope.purposes))
+                " for " (titles.list(&scope.purposes))
                 @if !scope.namespace.is_empty() { " in " code { (scope.namespace) } }
             }
             dt { "Services" } dd { (names(&scope.services)) }
@@ -171,21 +178,60 @@ pub fn summary(entry: &Override, now: i64) -> Markup {
     }
 }
 
-fn proposal_form(fields: &Fields) -> Markup {
+fn unseen_warning(services: &[String]) -> Markup {
+    html! {
+        @if let Some(warning) = labels::unseen_services(services) {
+            div.notice.warning {
+                strong { "Warning: " } (with_code_spans(&capitalize(&warning))) "."
+            }
+        }
+    }
+}
+
+/// Renders a checkbox per purpose, or a text input if the user is not permitted to list purposes.
+fn purposes_input(visitor: &Visitor, fields: &Fields, titles: &Titles) -> Markup {
+    let (registry, selected) = (
+        visitor.web.authority().registry(),
+        selected_purposes(fields),
+    );
+    html! {
+        @if visitor.has_permission(PURPOSES.permissions) {
+            fieldset.choices {
+                legend { "Purposes " small { "Child purposes are included." } }
+                @for purpose in registry.purposes().filter(|purpose| !purpose.essential) {
+                    @let name = purpose.name.to_string();
+                    label class={ "tick depth-" (name.matches('.').count()) } {
+                        input type="checkbox" name="purposes" value=(name)
+                            checked[selected.contains(&name)];
+                        (titles.text(&name))
+                    }
+                }
+            }
+        } @else {
+            label { "Purposes"
+                small { "Separate names with spaces. Child purposes are included." }
+                input name="purposes" required value=(selected.join(" "));
+            }
+        }
+    }
+}
+
+/// Returns the purposes from either form of [`purposes_input`].
+fn selected_purposes(fields: &Fields) -> Vec<String> {
+    let names = fields.all("purposes").join(" ").replace(',', " ");
+    names.split_whitespace().map(str::to_owned).collect()
+}
+
+fn proposal_form(visitor: &Visitor, fields: &Fields, titles: &Titles) -> Markup {
     let hours = fields.number("hours").max(1);
     html! {
         section {
             h2 { "Request an override" }
             form method="post" action=(NAV_ITEM.path) {
-                div.row {
-                    label { "Purposes"
-                        small { "Separate names with spaces. Child purposes are included." }
-                        input name="purposes" required value=(fields.get("purposes"));
-                    }
-                    label { "Services"
-                        small { "Separate names with spaces." }
-                        input name="services" required value=(fields.get("services"));
-                    }
+                (purposes_input(visitor, fields, titles))
+                label { "Services"
+                    small { "Separate names with spaces." }
+                    input name="services" required value=(fields.get("services"));
                 }
                 label { "Reason"
                     small { "Recorded in the audit log. Do not include personal data." }
@@ -223,7 +269,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             };
             let call = visitor.call(REVOKE)?;
             visitor.web.revoke_override(call, request).await?;
-            return Ok("Override revoked. Opt-outs apply again.");
+            return Ok(html! { p { "Override revoked. Opt-outs apply again." } });
         }
         let hours = fields
             .optional_number("hours")?
@@ -232,7 +278,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             request_id: String::new(),
             scope: Some(OverrideScope {
                 namespace: fields.get("namespace").to_owned(),
-                purposes: fields.split_list("purposes"),
+                purposes: selected_purposes(&fields),
                 services: fields.split_list("services"),
                 subject: None,
             }),
@@ -240,16 +286,19 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             expires_at: Some(unix_timestamp(visitor.now() + i64::from(hours) * 3_600)),
         };
         let call = visitor.call(PROPOSE)?;
-        visitor.web.propose_override(call, request).await?;
-        Ok("Approval requested. The override takes effect once someone else approves it.")
+        let response = visitor.web.propose_override(call, request).await?;
+        Ok(html! {
+            p { "Approval requested. The override takes effect once someone else approves it." }
+            (unseen_warning(&response.unseen_services))
+        })
     };
-    let result: Result<&str, Failure> = result.await;
+    let result: Result<Markup, Failure> = result.await;
     // Keep the user's input if the request failed.
     let form_values = if result.is_ok() {
         Fields::default()
     } else {
         fields
     };
-    let notice = Notice::from_result(result, |message| html! { p { (message) } });
+    let notice = result.map_or_else(Notice::Failed, Notice::Success);
     render(&visitor, &form_values, &notice).await
 }

@@ -18,6 +18,7 @@ use super::{
     components::{NavItem, Notice, capitalize, empty_state, number, table, time, with_code_spans},
     events,
     icons::Icon,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -81,7 +82,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         .filter(|entry| service.is_empty() || entry.service == service);
     for tally in chosen.flat_map(|entry| &entry.violations) {
         *kinds
-            .entry(capitalize(labels::violation(tally.kind())))
+            .entry(capitalize(events::violation(tally.kind())))
             .or_default() += tally.count;
     }
     let rows = services.iter().map(|seen| {
@@ -102,9 +103,9 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             number(seen.calls),
             html! {
                 @if seen.schema_version == 0 { span.soft { "Unknown" } }
-                @else { (seen.schema_version) }
+                @else { "Version " (seen.schema_version) }
                 @if seen.below_floor > 0 {
-                    " " span.no { (labels::pluralize(seen.below_floor, "call")) " below floor" }
+                    " " span.no { (labels::pluralize(seen.below_floor, "outdated call")) }
                 }
             },
             html! {
@@ -118,7 +119,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         "Last 7 days",
         "Score",
         "Calls",
-        "Schema version",
+        "Purpose list",
         "Last call",
     ];
     Ok(html! {
@@ -151,7 +152,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
                 )))
             } @else {
                 @if !kinds.is_empty() { (chart::bars("Last 7 days", &Vec::from_iter(kinds))) }
-                (events::violations(&violations))
+                (events::violations(&violations, &Titles::new(visitor)))
             }
         }
     })

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use maud::{Markup, html};
 use refrain_api::{EXPORT_PATH, status::Failure};
 use refrain_domain::{PurposeName, Registry};
-use refrain_formats::labels;
 use refrain_proto::v1::{Event, EventKind, ExportRequest, Signal};
 
 use super::NAV_ITEM;
 use crate::{
     console::{
         components::{DAY, parse_day, unix_timestamp},
-        filters,
+        events, filters,
         icons::Icon,
         person::PersonQuery,
         visitor::Visitor,
@@ -98,7 +97,7 @@ pub fn search_form(visitor: &Visitor, fields: &Fields) -> Markup {
                             @for kind in kinds {
                                 @let name = kind.as_str_name().trim_start_matches("EVENT_KIND_");
                                 option value=(name) selected[name == fields.get("kind")] {
-                                    (labels::event_type(kind))
+                                    (events::event_type(kind))
                                 }
                             }
                         }

@@ -10,6 +10,7 @@ use super::NAV_ITEM;
 use crate::console::{
     components::{names, time, with_query},
     events::{describe_event, event_actor, receipt},
+    titles::Titles,
     visitor::Visitor,
 };
 
@@ -75,7 +76,7 @@ impl Row {
             && (bulk != Bulk::Import || is_same_import && self.first.principal == event.principal)
     }
 
-    fn cells(&self, visitor: &Visitor) -> Vec<Markup> {
+    fn cells(&self, visitor: &Visitor, titles: &Titles) -> Vec<Markup> {
         let (first, newest) = (&self.first, self.sample.first().unwrap_or(&self.first));
         let receipt_of = |event: &Event| {
             receipt(
@@ -85,7 +86,7 @@ impl Row {
             )
         };
         let description = if self.count == 1 {
-            describe_event(first)
+            describe_event(first, titles)
         } else {
             let (list, before) = (list_name(first), (newest.revision + 1).to_string());
             let all = with_query(
@@ -108,7 +109,7 @@ impl Row {
                     ul.sample {
                         @for event in &self.sample {
                             li {
-                                (labels::event_label(event)) " " (names(&event.purposes)) " "
+                                (labels::event_label(event)) " " (titles.list(&event.purposes)) " "
                                 (receipt_of(event))
                             }
                         }
@@ -175,6 +176,10 @@ impl Rows {
     }
 
     pub fn cells(&self, visitor: &Visitor) -> Vec<Vec<Markup>> {
-        self.rows.iter().map(|row| row.cells(visitor)).collect()
+        let titles = Titles::new(visitor);
+        self.rows
+            .iter()
+            .map(|row| row.cells(visitor, &titles))
+            .collect()
     }
 }

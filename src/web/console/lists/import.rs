@@ -24,6 +24,7 @@ use super::{
 };
 use crate::console::{
     components::{capitalize, names, table, with_code_spans},
+    titles::Titles,
     visitor::Visitor,
 };
 
@@ -76,17 +77,18 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         return imported
             .map_err(|UploadError(error)| UploadError(html! { (error) (unfinished_import()) }));
     }
+    let titles = Titles::new(&upload.visitor);
     upload
-        .blocking(move |_| Ok(render(&preview(&summary), &summary)))
+        .blocking(move |_| Ok(render(&preview(&summary, &titles), &summary)))
         .await
 }
 
-fn preview(summary: &ImportSummary) -> Markup {
+fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
     let rows = summary.preview.iter().map(|(line, row)| {
         vec![
             html! { (line) },
             identifiers_cell(row),
-            names(&row.purposes),
+            titles.list(&row.purposes),
         ]
     });
     html! {

@@ -28,6 +28,7 @@ use super::{
     changes,
     components::{NavItem, Notice, if_permitted},
     namespaces,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::fields::Fields;
@@ -85,6 +86,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
             .await
     };
     let purposes = if_permitted(response.await)?.unwrap_or_default().purposes;
+    let titles = Titles::new(visitor);
     let recent_imports = recent::render(visitor, &namespace, &namespace_input).await?;
     Ok(html! {
         h1 { "Lists" }
@@ -97,7 +99,8 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 h2 #import { "Import opt-outs" }
                 form method="post" enctype="multipart/form-data" action=(import::PATH) {
                     div.row {
-                        (purpose_input("Opt-out purpose", &purposes, true)) (namespace_input)
+                        (purpose_input("Opt-out purpose", &purposes, &titles, true))
+                        (namespace_input)
                     }
                     (file_input(&html! {
                         label { "List name" small { "Use the same name each time you import this \
@@ -126,7 +129,8 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
                 h2 #scrub { "Scrub a list" }
                 form method="post" enctype="multipart/form-data" action=(scrub::PATH) {
                     div.row {
-                        (purpose_input("Purpose to check", &purposes, false)) (namespace_input)
+                        (purpose_input("Purpose to check", &purposes, &titles, false))
+                        (namespace_input)
                     }
                     (file_input(&html! {
                         label { "Region" small { "The region of everyone on the list, such as EU, \
@@ -143,7 +147,7 @@ async fn content(visitor: &Visitor, fields: &Fields) -> Result<Markup, Failure> 
 }
 
 /// Renders a purpose dropdown, or a text input if the user is not permitted to list purposes.
-fn purpose_input(label: &str, purposes: &[Purpose], with_all: bool) -> Markup {
+fn purpose_input(label: &str, purposes: &[Purpose], titles: &Titles, with_all: bool) -> Markup {
     html! {
         label { (label)
             @if purposes.is_empty() { input name="purpose" required; } @else {
@@ -151,7 +155,7 @@ fn purpose_input(label: &str, purposes: &[Purpose], with_all: bool) -> Markup {
                     option value="" { "Select a purpose" }
                     @if with_all { option value="*" { "All purposes" } }
                     @for entry in purposes.iter().filter(|entry| !entry.essential) {
-                        option { (entry.name) }
+                        option value=(entry.name) { (titles.text(&entry.name)) }
                     }
                 }
             }

@@ -27,12 +27,24 @@ pub fn inputs(questions: &[Question], mapping: &Mapping) -> Markup {
         (answers(mapping))
         @for question in questions {
             fieldset data-question {
-                legend { (with_code_spans(&capitalize(&question.summary()))) "." }
+                legend { (with_code_spans(&capitalize(&summary(question)))) "." }
                 (choices(question))
             }
         }
         div.acts { button type="submit" name="what" value="preview" { "Continue" } }
         noscript { p { "Without JavaScript, go back and enter your answer under Options." } }
+    }
+}
+
+/// Like [`Question::summary`], but without the purpose's code name.
+fn summary(question: &Question) -> String {
+    match question {
+        Question::Purpose { export, .. } => Question::Purpose {
+            export: export.clone(),
+            purpose: "the selected purpose".to_owned(),
+        }
+        .summary(),
+        question => question.summary(),
     }
 }
 

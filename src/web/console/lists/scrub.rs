@@ -23,7 +23,8 @@ use super::{
 use crate::{
     console::{
         chart,
-        components::{capitalize, names, time, with_code_spans},
+        components::{capitalize, time, with_code_spans},
+        titles::Titles,
         visitor::{SERVICE, Visitor},
     },
     download::download,
@@ -55,7 +56,10 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
         scrub = upload.blocking(move |_| scrub.advance(&decisions)).await?;
         upload.progress(scrub.sorted.counts.rows(), None);
     }
-    upload.blocking(|form| Ok(render(form, scrub))).await
+    let titles = Titles::new(&upload.visitor);
+    upload
+        .blocking(move |form| Ok(render(form, scrub, &titles)))
+        .await
 }
 
 struct Scrub {
@@ -147,7 +151,7 @@ fn file_name(form: &Form, people: &ScrubReader, part: &str) -> String {
     }
 }
 
-fn render(form: &Form, scrub: Scrub) -> Markup {
+fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
     let Scrub {
         people,
         mapping,
@@ -169,7 +173,7 @@ fn render(form: &Form, scrub: Scrub) -> Markup {
         div.notice.good {
             p {
                 (group_digits(counts.allowed)) " of " (pluralize(counts.rows(), "row"))
-                " can be used for " (names([&template.purpose]))
+                " can be used for " (titles.list([&template.purpose]))
                 @if let Some((_, at)) = &counts.oldest { " as of " (time(Some(at))) }
                 ". Preferences can change, so scrub the list again each time you use it."
             }

@@ -13,7 +13,9 @@ use super::{
 use crate::{
     console::{
         components::{Notice, attachment, capitalize, names, number, table, time, unix_timestamp},
+        events,
         icons::Icon,
+        titles::Titles,
         visitor::Visitor,
     },
     fields::Fields,
@@ -23,6 +25,7 @@ pub const PATH: &str = "/console/reports/compliance";
 pub const CSV_PATH: &str = "/console/reports/compliance.csv";
 
 struct Report {
+    titles: Titles,
     period: Period,
     request: GetStatisticsRequest,
     statistics: GetStatisticsResponse,
@@ -86,19 +89,19 @@ impl Report {
             period,
             statistics: statistics(visitor, request.clone()).await?,
             request,
+            titles: Titles::new(visitor),
         })
     }
 
     fn render(&self, visitor: &Visitor, fields: &Fields) -> Markup {
         let statistics = &self.statistics;
-        let company = &visitor
-            .web
-            .parts()
-            .pages
-            .brand(&self.request.namespace)
-            .name;
+        let pages = visitor.web.parts().pages.current();
+        let company = &pages.brand(&self.request.namespace).name;
         let [first, last] = report::period(statistics);
-        let filters = report::describe_filters(&self.request);
+        let filters = report::describe_filters(&GetStatisticsRequest {
+            purposes: self.titles.texts(&self.request.purposes),
+            ..self.request.clone()
+        });
         html! {
             div.heading data-static {
                 h1 { "Compliance report" }
@@ -155,7 +158,9 @@ impl Report {
         ];
         let purposes = statistics.purposes.iter();
         let purposes = purposes.filter(|row| row.counts.is_some_and(|counts| counts.opt_outs > 0));
-        rows.extend(purposes.map(|row| request_cells(purpose_name(&row.name), row.counts)));
+        rows.extend(
+            purposes.map(|row| request_cells(purpose_name(&row.name, &self.titles), row.counts)),
+        );
         let columns = [
             "Purpose",
             "Received",
@@ -185,7 +190,7 @@ impl Report {
         let rows = self.statistics.violations.iter().map(|found| {
             vec![
                 html! { strong { (found.service) } },
-                html! { (capitalize(labels::violation(found.kind()))) },
+                html! { (capitalize(events::violation(found.kind()))) },
                 number(found.count),
                 time(found.last_at.as_ref()),
             ]
@@ -201,7 +206,7 @@ impl Report {
                 html! {
                     (entry.reason)
                     small.more {
-                        (names(&entry.purposes)) " for "
+                        (self.titles.list(&entry.purposes)) " for "
                         @if entry.one_person { "one person" } @else { "everyone" }
                         " in " (names(&entry.services))
                     }

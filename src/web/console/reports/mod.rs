@@ -16,6 +16,7 @@ use super::{
     components::{NavItem, Notice, empty_state, figure, number, table, time, with_query},
     filters,
     icons::Icon,
+    titles::Titles,
     visitor::Visitor,
 };
 use crate::{WebState, fields::Fields};
@@ -79,7 +80,8 @@ async fn show(visitor: Visitor, fields: Fields) -> Response {
             ..request(&fields, period?)
         };
         let listed = request.signal() == Signal::Import;
-        Ok(results(&statistics(&visitor, request).await?, listed))
+        let statistics = statistics(&visitor, request).await?;
+        Ok(results(&statistics, listed, &Titles::new(&visitor)))
     };
     let (notice, results) = match results.await {
         Ok(results) => (Notice::None, results),
@@ -156,8 +158,8 @@ fn count_cells(name: Markup, counts: Option<RequestCounts>) -> Vec<Markup> {
     ]
 }
 
-fn purpose_name(name: &str) -> Markup {
-    html! { div class={ "depth-" (name.matches('.').count()) } { (name) } }
+fn purpose_name(name: &str, titles: &Titles) -> Markup {
+    html! { div class={ "depth-" (name.matches('.').count()) } { (titles.list([name])) } }
 }
 
 fn sources_table(statistics: &GetStatisticsResponse) -> Markup {
@@ -174,12 +176,12 @@ fn sources_table(statistics: &GetStatisticsResponse) -> Markup {
     )
 }
 
-fn results(statistics: &GetStatisticsResponse, listed: bool) -> Markup {
+fn results(statistics: &GetStatisticsResponse, listed: bool, titles: &Titles) -> Markup {
     let total = statistics.total.unwrap_or_default();
     let trend = Trend::new(statistics, listed);
     let totals = statistics.totals.as_ref();
     let purposes = statistics.purposes.iter().map(|row| {
-        let mut cells = count_cells(purpose_name(&row.name), row.counts);
+        let mut cells = count_cells(purpose_name(&row.name, titles), row.counts);
         if let Some(totals) = totals {
             let people = totals
                 .purposes

@@ -1,0 +1,254 @@
+//! The form for adding or editing a purpose.
+
+use maud::{Markup, html};
+use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_domain::Rejection;
+use refrain_formats::labels;
+use refrain_proto::v1::{Purpose, PutPurposeRequest, RegionalDefault, pending_change::Change};
+
+use super::NAV_ITEM;
+use crate::{
+    console::{
+        changes::{self, FormOutcome},
+        components::capitalize,
+        titles::Titles,
+        visitor::Visitor,
+    },
+    fields::Fields,
+    sanitize,
+};
+
+const PUT: CallPolicy = CallPolicy::of("RegistryService/PutPurpose");
+
+const RULES: [(&str, &str); 3] = [
+    ("deny", "Denied until the person opts in"),
+    ("allow", "Allowed until the person opts out"),
+    (
+        "essential",
+        "Essential: always allowed, with no opt-out (for example, password resets and legal \
+         notices)",
+    ),
+];
+
+/// Returns `current` with the form's values applied.
+///
+/// An empty input clears a setting only if the form was filled with that purpose's values, which
+/// the `editing` field indicates.
+fn edited(fields: &Fields, current: &Purpose) -> Purpose {
+    let is_given = |field: &str| fields.has(field) || fields.get("editing") == current.name;
+    let regions = |field: &str, deny: bool| {
+        let codes = fields.split_list(field).into_iter();
+        codes.map(move |code| RegionalDefault {
+            region: code.to_ascii_uppercase(),
+            deny,
+        })
+    };
+    let mut purpose = Purpose {
+        name: fields.get("name").to_owned(),
+        description: current.description.clone(),
+        default_deny: current.default_deny,
+        essential: current.essential,
+        also_denied_by: current.also_denied_by.clone(),
+        regions: current.regions.clone(),
+        consent_text: current.consent_text.clone(),
+        ..Purpose::default()
+    };
+    if fields.has("rule") {
+        purpose.essential = fields.get("rule") == "essential";
+        purpose.default_deny = (!purpose.essential).then_some(fields.get("rule") != "allow");
+    }
+    // The form shows the sanitized description. Keep the original unless it was edited.
+    let description = fields.get("description");
+    if is_given("description") && sanitize::html(current.description.clone()) != description {
+        description.clone_into(&mut purpose.description);
+    }
+    if is_given("denied_in") || is_given("allowed_in") {
+        purpose.regions = regions("denied_in", true)
+            .chain(regions("allowed_in", false))
+            .collect();
+    }
+    if is_given("consent_text") {
+        fields
+            .get("consent_text")
+            .clone_into(&mut purpose.consent_text);
+    }
+    purpose
+}
+
+pub fn render(
+    visitor: &Visitor,
+    fields: &Fields,
+    current: Option<&Purpose>,
+    needs_approval: bool,
+) -> Markup {
+    let purpose = edited(fields, current.unwrap_or(&Purpose::default()));
+    let rule = match purpose.default_deny {
+        _ if purpose.essential => "essential",
+        Some(false) => "allow",
+        _ => "deny",
+    };
+    let regions = |deny: bool| {
+        let regions = purpose.regions.iter().filter(|entry| entry.deny == deny);
+        let codes: Vec<&str> = regions.map(|entry| entry.region.as_str()).collect();
+        codes.join(", ")
+    };
+    let needs_confirmation = !needs_approval
+        && !purpose.consent_text.is_empty()
+        && current.is_some_and(|current| changes::invalidates_consent(current, &purpose));
+    html! {
+        section #change aria-labelledby="put" {
+            h2 #put { @if current.is_some() { "Edit purpose" } @else { "Add purpose" } }
+            form method="post" action=(NAV_ITEM.path) {
+                div.row {
+                    label { "Name"
+                        small { "Use dots to nest purposes. For example, marketing.sms is a child \
+                            of marketing." }
+                        input name="name" required value=(purpose.name) placeholder="marketing.sms";
+                    }
+                    label.wide { "Public description"
+                        input name="description" maxlength="1024" value=(purpose.description);
+                    }
+                }
+                @if let Some(current) = current {
+                    input type="hidden" name="editing" value=(current.name);
+                }
+                fieldset {
+                    legend { "Default for people with no recorded preference" }
+                    @for (value, text) in RULES {
+                        label.tick {
+                            input type="radio" name="rule" value=(value) checked[value == rule];
+                            (text)
+                        }
+                    }
+                }
+                fieldset {
+                    legend { "Regional defaults" }
+                    p { small { "Exceptions to the default, such as EU, GB, US-CA. The most \
+                        specific region applies, or the strictest default if a person's region is \
+                        unknown." } }
+                    div.row {
+                        label { "Denied in" input name="denied_in" value=(regions(true)); }
+                        label { "Allowed in" input name="allowed_in" value=(regions(false)); }
+                    }
+                }
+                label { "Consent text version"
+                    small { "A label without spaces, such as 2026-03, for the wording that people \
+                        agree to. Replacing it invalidates earlier consents. It cannot be removed."
+                    }
+                    input name="consent_text" pattern="[!-~]{1,64}" value=(purpose.consent_text);
+                }
+                @if needs_confirmation {
+                    label.tick #confirm {
+                        input type="checkbox" name="confirmed_text" value=(purpose.consent_text);
+                        "I understand that everyone who consented must consent again"
+                    }
+                }
+                (changes::buttons(visitor, fields, needs_approval && fields.has("rule")))
+            }
+        }
+    }
+}
+
+fn invalid(why: &'static str) -> Failure {
+    Rejection::PurposeInvalid { why }.into()
+}
+
+/// Returns the submitted definition, or an error if part of the input would have no effect.
+fn definition(fields: &Fields, current: &Purpose) -> Result<Purpose, Failure> {
+    let mut purpose = edited(fields, current);
+    if purpose.essential {
+        let has_new_region = (purpose.regions.iter()).any(|entry| !current.regions.contains(entry));
+        if has_new_region || !["", &*current.consent_text].contains(&&*purpose.consent_text) {
+            return Err(invalid(
+                "an essential purpose is always allowed; leave the regional defaults and the \
+                 consent text version empty",
+            ));
+        }
+        purpose.also_denied_by.clear();
+        purpose.regions.clear();
+        purpose.consent_text.clear();
+    } else if purpose.consent_text.is_empty() && !current.consent_text.is_empty() {
+        return Err(invalid(
+            "a consent text version cannot be removed; keep the current one or enter a new one",
+        ));
+    }
+    Ok(purpose)
+}
+
+pub async fn submit(
+    visitor: &Visitor,
+    fields: &Fields,
+    current: Option<&Purpose>,
+) -> Result<FormOutcome, Failure> {
+    let current = current.cloned().unwrap_or_default();
+    let purpose = definition(fields, &current)?;
+    let is_unconfirmed = fields.get("what") == "save"
+        && changes::invalidates_consent(&current, &purpose)
+        && fields.get("confirmed_text") != purpose.consent_text;
+    let change = Change::Purpose(purpose.clone());
+    let outcome = changes::submit(visitor, fields, change.clone(), |dry_run| {
+        put(visitor, &current, purpose, dry_run || is_unconfirmed)
+    });
+    match outcome.await? {
+        FormOutcome::Submitted(_) if is_unconfirmed => Ok(FormOutcome::Previewed(html! {
+            p { "Nothing has changed yet. To continue, "
+                a href="#confirm" { "confirm the new consent text and save again" } "." }
+            p { (changes::effect(visitor, &change).await?) }
+        })),
+        outcome => Ok(outcome),
+    }
+}
+
+async fn put(
+    visitor: &Visitor,
+    current: &Purpose,
+    purpose: Purpose,
+    dry_run: bool,
+) -> Result<Markup, Failure> {
+    // `PutPurpose` treats an empty list as unchanged. Only an approved proposal can clear it, and
+    // only a change that permits more can be proposed.
+    if purpose.regions.is_empty() && !current.regions.is_empty() {
+        return Err(invalid(
+            "the last regional default cannot be removed; for the same effect, keep one region \
+             and give it the same default as everywhere else",
+        ));
+    }
+    let name = purpose.name.clone();
+    let request = PutPurposeRequest {
+        request_id: String::new(),
+        purpose: Some(purpose),
+        dry_run,
+    };
+    let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
+    let titles = Titles::new(visitor);
+    if !dry_run {
+        return Ok(html! {
+            p {
+                (titles.list([&name]))
+                @if response.changed { " was saved." } @else { " is unchanged." }
+            }
+        });
+    }
+    let siblings: Vec<_> = response
+        .siblings
+        .iter()
+        .filter(|sibling| sibling.opted_out + sibling.signalled > 0)
+        .collect();
+    Ok(html! {
+        @if !siblings.is_empty() {
+            p { "If a person opts out of the parent purpose, the opt-out also applies to this \
+                purpose. By default, opting out of a sibling purpose does not affect this \
+                purpose. These parent or sibling purposes have opt-outs. The numbers count \
+                identifiers, and one person can have several:" }
+            ul {
+                @for sibling in siblings {
+                    li {
+                        (capitalize(&titles.text(&sibling.purpose)))
+                        ": " (labels::pluralize(sibling.opted_out, "identifier")) " opted out, "
+                        (sibling.signalled) " via browser signal"
+                    }
+                }
+            }
+        }
+    })
+}
