@@ -177,9 +177,13 @@ impl PrincipalStore {
 
     /// Replaces the principals for all subsequent calls. A call that is already in progress can
     /// detect the change through [`Self::invalidated`].
-    pub fn replace(&self, principals: Principals) -> Result<(), NoPrincipalsLeft> {
+    pub fn replace(&self, mut principals: Principals) -> Result<(), NoPrincipalsLeft> {
         if principals.is_empty() && !self.current().is_empty() {
             return Err(NoPrincipalsLeft);
+        }
+        if principals.is_empty() {
+            // Demo roles are not part of the configuration, so a reload would lose them.
+            principals.demo_roles = self.current().demo_roles().to_vec();
         }
         // Keep the rate limiter state of the principals that still exist, so that a reload does not
         // reset their limits.

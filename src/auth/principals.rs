@@ -112,9 +112,30 @@ pub struct Principals {
     issuers: BTreeSet<Arc<Issuer>>,
     /// The number of principals with the `override` permission.
     override_count: usize,
+    /// Set only by [`Self::for_demo`], never by configuration.
+    pub(super) demo_roles: Vec<Caller>,
 }
 
 impl Principals {
+    /// Returns an empty set for a node of `refrain demo`, whose local console users can act under
+    /// each of `names` with every permission. This defeats two-person approval.
+    pub fn for_demo(names: &[&str]) -> Result<Self, Rejection> {
+        let mut principals = Self::default();
+        for name in names {
+            let grants = vec![Grant::unlimited(Permissions::of(&Permission::ALL))];
+            let entry = PrincipalEntry::new(Principal::parse(name)?, Vec::new(), grants);
+            let role = Caller::new(entry, AuthLevel::OverridesEnabled)
+                .with_credential(TokenHash::of(name.as_bytes()).credential());
+            principals.demo_roles.push(role);
+        }
+        Ok(principals)
+    }
+
+    /// Returns the roles of a demo node. No token or certificate authenticates as one of them.
+    pub fn demo_roles(&self) -> &[Caller] {
+        &self.demo_roles
+    }
+
     /// Adds a principal. On error, the set is unchanged.
     pub fn add(&mut self, entry: PrincipalEntry) -> Result<(), PrincipalEntryError> {
         if entry.name.is_reserved() {
@@ -286,7 +307,9 @@ impl Principals {
     pub(super) fn is_current(&self, caller: &Caller) -> bool {
         match self.entries.get(caller.principal()) {
             Some(entry) => **entry == *caller.entry(),
-            None => self.is_empty() && !caller.is_authenticated(),
+            None => {
+                self.is_empty() && (!caller.is_authenticated() || self.demo_roles.contains(caller))
+            }
         }
     }
 }

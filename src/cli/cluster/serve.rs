@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::cli::shared::{CommandResult, Failure, exit};
 
-/// Node settings, plus a hidden flag used by `refrain demo`.
+/// Node settings, plus a hidden flag used by test harnesses.
 #[derive(Debug, Args)]
 pub struct ServeCommand {
     #[command(flatten)]
@@ -61,7 +61,7 @@ fn runtime() -> std::io::Result<Runtime> {
 
 /// Asks the kernel to send `SIGKILL` to this process when its parent exits.
 #[cfg(target_os = "linux")]
-fn end_with_parent() -> std::io::Result<()> {
+pub fn end_with_parent() -> std::io::Result<()> {
     let kill = Some(rustix::process::Signal::KILL);
     Ok(rustix::process::set_parent_process_death_signal(kill)?)
 }
@@ -69,7 +69,7 @@ fn end_with_parent() -> std::io::Result<()> {
 /// No-op on platforms other than Linux. If the demo crashes on such a platform, its nodes keep
 /// running.
 #[cfg(not(target_os = "linux"))]
-fn end_with_parent() -> std::io::Result<()> {
+pub fn end_with_parent() -> std::io::Result<()> {
     Ok(())
 }
 

@@ -4,6 +4,7 @@
 mod history;
 mod load;
 mod node;
+mod node_process;
 mod providers;
 mod reporter;
 mod scenario;
@@ -64,11 +65,20 @@ pub struct DemoArgs {
     /// Keep the temporary directory with the nodes' data and logs
     #[arg(long)]
     keep: bool,
+
+    /// Run one of the demo's child processes
+    #[arg(long, hide = true, num_args = 3)]
+    node: Vec<String>,
 }
 
 impl DemoArgs {
     /// Runs the demo. The node processes are killed on every exit path.
     pub async fn run(self, output: &Output) -> CommandResult {
+        if !self.node.is_empty() {
+            let result = node_process::run(&self.node).await;
+            result.map_err(|error| Failure::other(format!("{error:#}")))?;
+            return Ok(exit::OK);
+        }
         if self.shop && !cfg!(feature = "nats") {
             return Err(refrain_relay::built_without("nats"));
         }
@@ -195,8 +205,10 @@ fn next_steps(nodes: &[DemoNode], page: &str, site: &str, paint: Paint) -> Strin
         "\n\
          {}\n\
          {}\n  console  http://{endpoint}/console\n\n\
-         {}\n  Look up ada@example.com in the console (on this machine, you are signed in as \
-         `local`):\n    http://{endpoint}/console/person\n  Open Ada's preference center:\n    \
+         {}\n  Look up ada@example.com in the console:\n    \
+         http://{endpoint}/console/person\n  \
+         Review a proposal (to approve one of your own, switch roles at the top of the page):\n    \
+         http://{endpoint}/console/approvals\n  Open Ada's preference center:\n    \
          http://{endpoint}{page}\n  Opt out in the shop and watch its tracker stop:\n    {site}\n  \
          curl http://{endpoint}/readyz\n  grpcurl -plaintext -d \
          '{{\"identifiers\":[{{\"type\":\"email\",\"value\":\"grace@example.com\"}}],\

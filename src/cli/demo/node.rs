@@ -1,4 +1,4 @@
-//! Demo nodes: `refrain serve` child processes that exit together with the demo.
+//! Demo nodes: child processes that exit together with the demo.
 
 use std::{
     ffi::OsStr,
@@ -24,6 +24,9 @@ pub const RULES_FILE: &str = "rules.toml";
 
 /// Name of the pages file, which is stored next to the rules file.
 pub const PAGES_FILE: &str = "pages.toml";
+
+/// Name of the token key file, which is stored next to the rules file.
+pub const TOKEN_KEY_FILE: &str = "token.key";
 
 const LOG_TAIL_BYTES: u64 = 2_048;
 
@@ -71,18 +74,9 @@ impl DemoNode {
         }
         let mut command = command(std::env::current_exe()?, &self.log)?;
         command
-            .args(["serve", "--end-with-parent", "--join"])
-            .args(["--listen", &self.client, "--peer-listen", &self.peer])
-            .arg("--data")
+            .args(["demo", "--node"])
             .arg(&self.data)
-            .arg("--token-key-file")
-            .arg(&self.token_key)
-            .arg("--ready-file")
-            .arg(&self.ready_file)
-            .arg("--pages")
-            .arg(self.data.with_file_name(PAGES_FILE))
-            .arg("--proxies")
-            .arg(self.data.with_file_name(RULES_FILE));
+            .args([&self.client, &self.peer]);
         self.process = Some(command.spawn()?);
         Ok(())
     }

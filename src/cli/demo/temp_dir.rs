@@ -32,7 +32,7 @@ impl DemoDir {
     pub fn write_token_key(&self) -> io::Result<PathBuf> {
         let mut key = [0; 32];
         SystemEntropy.fill(&mut key);
-        let path = self.path.join("token.key");
+        let path = self.path.join(super::node::TOKEN_KEY_FILE);
         std::fs::OpenOptions::new()
             .write(true)
             .create_new(true)

@@ -74,6 +74,28 @@ impl Visitor {
         }
     }
 
+    /// Renders the role switch of a demo node, and nothing on any other node.
+    fn demo_role_switch(&self, current: &NavItem) -> Markup {
+        let principals = self.web.parts().principals.current();
+        let mut names = principals
+            .demo_roles()
+            .iter()
+            .map(|role| role.principal().as_str());
+        let other = names.find(|name| *name != self.name());
+        html! {
+            @if let Some(other) = other {
+                form method="post" action="/console/sign-in" {
+                    input type="hidden" name="next" value=(current.path);
+                    p.soft {
+                        "In this demo, you are " strong { (self.name()) }
+                        ". Each role can approve the other's proposals. "
+                        button.link type="submit" name="role" value=(other) { "Switch to " (other) }
+                    }
+                }
+            }
+        }
+    }
+
     fn render_layout(&self, nav_item: &NavItem, notice: &Notice, content: &Markup) -> String {
         let body = html! {
             body data-revision=(self.revision) {
@@ -101,6 +123,7 @@ impl Visitor {
                     a href="/console" { "Sign in again" }
                 }
                 main #main {
+                    (self.demo_role_switch(nav_item))
                     @match notice {
                         Notice::None => {}
                         Notice::Success(message) => div.notice.good role="status" data-said {

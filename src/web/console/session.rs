@@ -23,6 +23,9 @@ pub const SESSION: &str = "refrain_session";
 /// Name of the cookie that stores the state of an SSO login in progress.
 pub const SSO_LOGIN: &str = "refrain_signing_on";
 
+/// Name of the cookie that selects a role on a demo node. Other nodes have no roles to select.
+pub const DEMO_ROLE: &str = "refrain_demo_role";
+
 /// Names of the overflow cookies for a session that does not fit in a single cookie. All three
 /// cookies together fit within [`limits::HEADER_BYTES`].
 const OVERFLOW_COOKIES: [&str; 2] = ["refrain_session_2", "refrain_session_3"];

@@ -108,8 +108,14 @@ fn error_page(status: StatusCode, title: &str, reason: &str) -> Response {
     standalone_page(status, title, &content)
 }
 
-/// Handles the access token sign-in form.
+/// Handles the access token sign-in form, and the role switch of a demo node.
 pub async fn submit(State(web): State<WebState>, headers: HeaderMap, fields: Fields) -> Response {
+    let (principals, name) = (web.parts().principals.current(), fields.get("role"));
+    let mut roles = principals.demo_roles().iter();
+    if roles.any(|role| role.principal().as_str() == name) {
+        let redirect = components::see_other(landing_page(fields.get("next")));
+        return with_cookie(redirect, session::DEMO_ROLE, name, is_encrypted(&headers));
+    }
     let token = fields.get("token").as_bytes();
     start_session(
         &web,
@@ -130,17 +136,7 @@ pub fn start_session(
     encrypted: bool,
 ) -> Response {
     let parts = web.parts();
-    // After sign-in, redirect to the top-level page for the URL in `next`, never to an action URL
-    // such as an export. The original form fields are no longer available, so an export would run
-    // without its filters and include every person's events.
-    let pages = MENU
-        .iter()
-        .flat_map(|(_, items)| *items)
-        .map(|(item, _)| item.path);
-    let page = pages
-        .filter(|path| next.starts_with(path))
-        .max_by_key(|path| path.len());
-    let next = page.unwrap_or("/console");
+    let next = landing_page(next);
     let credentials = PresentedCredentials::from_bearer(Bearer::Token(token));
     if let Err(reason) = parts.principals.authenticate(&credentials, false) {
         let reason = Failure::from(reason).to_string();
@@ -162,6 +158,18 @@ pub fn start_session(
         return sign_in_page(web, Some(reason), next);
     };
     with_cookie(components::see_other(next), SESSION, &session, encrypted)
+}
+
+/// Returns the top-level page for the URL in `next`, never an action URL such as an export. The
+/// original form fields are no longer available after sign-in, so an export would run without its
+/// filters and include every person's events.
+fn landing_page(next: &str) -> &'static str {
+    MENU.iter()
+        .flat_map(|(_, items)| *items)
+        .map(|(item, _)| item.path)
+        .filter(|path| next.starts_with(path))
+        .max_by_key(|path| path.len())
+        .unwrap_or("/console")
 }
 
 /// Signs out by clearing the session cookie.

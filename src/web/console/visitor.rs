@@ -154,6 +154,7 @@ impl FromRequestParts<WebState> for Visitor {
         if is_local(&caller) && !is_local_host(&parts.headers, &parts.uri) {
             return Err(sign_in::host_not_allowed());
         }
+        let caller = demo_role(web, &caller, &parts.headers).unwrap_or(caller);
         let limiter = principals.rate_limiter(&caller);
         Ok(Self {
             web: web.clone(),
@@ -175,6 +176,18 @@ impl FromRequest<WebState> for Fields {
         let read = Self::read(request.into_body(), limits::MAX_FORM_BYTES, deadline).await;
         read.map_err(|failure| sign_in::failure_page(&failure))
     }
+}
+
+/// Returns the role that a local visitor of a demo node selected, or else the first role. Returns
+/// `None` for every other caller and node.
+fn demo_role(web: &WebState, caller: &Caller, headers: &HeaderMap) -> Option<Caller> {
+    let principals = is_local(caller).then(|| web.parts().principals.current())?;
+    let roles = principals.demo_roles();
+    let name = session::cookie_value(headers, session::DEMO_ROLE);
+    let selected = roles
+        .iter()
+        .find(|role| Some(role.principal().as_str()) == name);
+    selected.or(roles.first()).cloned()
 }
 
 /// Returns whether the caller was accepted only because it connected from this machine.
