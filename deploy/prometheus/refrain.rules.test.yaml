@@ -287,6 +287,40 @@ tests:
           - {labels: '{alertname="RefrainProbeStalled",instance="q"}', value: 1}
           - {labels: '{alertname="RefrainProbeStalled",instance="r"}', value: 1}
 
+  - name: only the newest backup counts, on any node and at any destination
+    interval: 5m
+    input_series:
+      - {series: 'up{job="refrain",instance="a"}', values: '1x20'}
+      - series: 'refrain_backup_age_seconds{job="refrain",instance="a",destination="/new"}'
+        values: '90000+300x16 0+300x3'
+      - series: 'refrain_backup_age_seconds{job="refrain",instance="a",destination="/old"}'
+        values: '900000+300x20'
+      - series: 'refrain_backup_age_seconds{job="refrain",instance="b",destination="/new"}'
+        values: '200000+300x20'
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 60m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 75m
+        exp_samples:
+          - {labels: '{alertname="RefrainBackupOverdue"}', value: 1}
+      - {expr: 'count(ALERTS)', eval_time: 90m, exp_samples: []}
+
+  - name: cluster without a backup alerts after the grace period, despite a restart
+    interval: 5m
+    input_series:
+      - {series: 'up{job="refrain",instance="a"}', values: '1x320'}
+      - series: 'refrain_backup_destinations{job="refrain",instance="a"}'
+        values: '0x100 stale _x3 0x210 1x4'
+      - series: 'refrain_backup_destinations{job="refrain",instance="b"}'
+        values: '0x100 stale _x3 0x215'
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 1555m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 1565m
+        exp_samples:
+          - {labels: '{alertname="RefrainBackupMissing"}', value: 1}
+      - {expr: 'count(ALERTS)', eval_time: 1590m, exp_samples: []}
+
   - name: no scrape targets
     interval: 15s
     input_series:

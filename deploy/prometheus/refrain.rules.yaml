@@ -268,6 +268,25 @@ groups:
           summary: The audit of {{ $labels.site }} is overdue
           description: Check the job that runs `refrain audit site`.
 
+      - alert: RefrainBackupOverdue
+        # Uses the newest backup, so that neither a retired destination nor a node with outdated
+        # reports raises the alert. The threshold allows a daily schedule.
+        expr: min by (job) (refrain_backup_age_seconds{job="refrain"}) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup is {{ $value | humanizeDuration }} old
+          description: Check the output of the job that runs `refrain backup`.
+
+      - alert: RefrainBackupMissing
+        # The range keeps a restart of the nodes from resetting the grace period.
+        expr: max by (job) (last_over_time(refrain_backup_destinations{job="refrain"}[1h])) == 0
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster has no record of a backup
+          description: Schedule `refrain backup`, using the same version as the nodes.
+
       - alert: RefrainViolations
         expr: >-
           max by (job, kind) (refrain_violations{job="refrain"})

@@ -341,6 +341,7 @@ service! { AuditService {
 
 service! { BackupService {
     export_evidence_keys(ExportEvidenceKeysRequest) -> ExportEvidenceKeysResponse;
+    report_backup(ReportBackupRequest) -> ReportBackupResponse;
     ..
     type GetStateStream = ResponseStream<v1::GetStateResponse>;
 

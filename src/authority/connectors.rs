@@ -1,4 +1,4 @@
-//! Authorized access to the connectors' reports.
+//! Authorized access to the reports of connectors and backups.
 
 use refrain_auth::{Caller, Permission, PermissionDenied, Requirement};
 use refrain_base::SITE_AUDIT_KIND;
@@ -21,6 +21,15 @@ impl Authority {
             self.consensus.save_site_audits().await;
         }
         Ok(recorded)
+    }
+
+    pub async fn report_backup(
+        &self,
+        caller: &Caller,
+        destination: String,
+    ) -> Result<Result<(), ConnectorError>, PermissionDenied> {
+        self.authorize(caller, &Requirement::everywhere(Permission::Backup).into())?;
+        Ok(self.consensus.report_backup(destination).await)
     }
 
     pub fn connectors(&self, caller: &Caller) -> Result<Vec<Connector>, PermissionDenied> {

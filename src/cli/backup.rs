@@ -122,10 +122,11 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
                  deleting objects, exempt the backup from that rule"
             ));
         }
-Progress::EarliestRestorePoint(revision) => output.note(format!(
-"note: the events of erased people were removed before they were copied, so the earliest \
-             restore point of this backup is revision {revision}")),
-Progress::KeysMissing(missing) => {
+        Progress::EarliestRestorePoint(revision) => output.note(format!(
+            "note: the events of erased people were removed before they were copied, so the \
+             earliest restore point of this backup is revision {revision}"
+        )),
+        Progress::KeysMissing(missing) => {
             output.note(format!(
                 "{}\n  {}",
                 missing_keys(missing.count),
@@ -139,6 +140,10 @@ Progress::KeysMissing(missing) => {
             ));
         }
         Progress::Resumed => output.note("backup resumed"),
+        Progress::NotReported(failure) => output.note(format!(
+            "warning: the backup was not reported to the cluster: {}",
+            failure.text().trim_start_matches("refrain: ")
+        )),
     }
     Ok(())
 }

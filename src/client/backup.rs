@@ -74,6 +74,16 @@ impl Client {
         self.call(Effect::Read, request, method).await
     }
 
+    /// Reports that a backup has just been written and verified. `destination` becomes a metric
+    /// label, so it must not contain credentials.
+    pub async fn report_backup(&self, destination: &str) -> Result<(), Error> {
+        let request = v1::ReportBackupRequest {
+            destination: destination.to_owned(),
+        };
+        let method = BackupServiceClient::report_backup;
+        self.call(Effect::Write, request, method).await.map(drop)
+    }
+
     pub(super) fn backup_timeouts(&self) -> StreamTimeouts {
         let call_timeouts = self.0.settings.timeouts;
         // Allow twice the call timeout, so that there is time to fail over if the first node times

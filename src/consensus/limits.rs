@@ -186,6 +186,11 @@ pub const EXPORT_RECORD_MS: u64 = 60 * 60 * 1_000;
 /// Time for which a node remembers that a connector was removed, in milliseconds.
 pub const CONNECTOR_TOMBSTONE_MS: u64 = 24 * 3_600_000;
 
+// Backups
+
+/// Maximum number of destinations for which a node remembers the last backup.
+pub const MAX_BACKUP_DESTINATIONS: usize = 16;
+
 // Stored processing reports
 
 /// Interval at which queued processing reports are written to disk.

@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::core::{
-    Core, Parts, clocks::Clocks, leader_contact::LeaderContact, peer_table::PeerTable,
-    read_queue::ReadQueue, site_audits, usage::Usage,
+    Core, Parts, backups::Backups, clocks::Clocks, leader_contact::LeaderContact,
+    peer_table::PeerTable, read_queue::ReadQueue, site_audits, usage::Usage,
 };
 use super::errors::Unavailable;
 use super::peers::{Peers, log_loss::LossDetector, network::Network};
@@ -72,7 +72,8 @@ impl Consensus {
         );
         let node_id = parts.identity.node_id;
         tasks::peer_encryption::load_marker(&parts).map_err(open_error("the data directory"))?;
-        let connectors = site_audits::load(&*files);
+        let (connectors, site_audit_file) = site_audits::load(&*files);
+        let backups = Backups::load(&*files);
         let stamp_keys = STAMPS.load_or_discard(&*files)?;
         let journal_keys = JOURNAL.load_or_discard(&*files)?;
         // Fail if the wrapping keys cannot be loaded. Signing keys can simply be regenerated, but
@@ -198,7 +199,8 @@ impl Consensus {
             leases: watch::Sender::default(),
             usage: Usage::new(incarnation),
             violations: ViolationBuffer::new(incarnation),
-            saved_site_audits: Arc::new(connectors.export(parts.clock.now()).into()),
+            site_audit_file,
+            backups,
             connectors,
             report_store: Arc::new(report_store),
             snapshot_bytes_received: AtomicU64::new(0),

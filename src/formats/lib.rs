@@ -1,6 +1,7 @@
 //! Representations of API messages shared by REST, the console and the CLI: JSON, receipts and
 //! display labels.
 
+pub mod backup_label;
 pub mod json;
 pub mod labels;
 pub mod receipt;

@@ -1,10 +1,10 @@
-//! Connector reports in the console and in the metrics.
+//! Reports of connectors, site audits and backups in the console and in the metrics.
 
 use refrain::{
     node::auth::Permission,
     proto::v1::{
-        ConnectorStatus, ReportConnectorRequest, SkippedItems,
-        sync_service_client::SyncServiceClient,
+        ConnectorStatus, ReportBackupRequest, ReportConnectorRequest, SkippedItems,
+        backup_service_client::BackupServiceClient, sync_service_client::SyncServiceClient,
     },
 };
 use refrain_formats::site_audit::{SiteAudit, Verdict};
@@ -118,6 +118,45 @@ async fn metrics_include_skipped_items_and_review_wait() {
         r#"refrain_connector_review_wait_seconds{connector="shop-texts"} 90"#,
     ];
     assert_contains(&page.body, &expected);
+}
+
+#[tokio::test]
+async fn backup_reports_are_authorized_bounded_and_separate_from_connectors() {
+    let principals = [
+        ("root", grant(&Permission::ALL, None, None)),
+        ("backup", grant(&[Permission::Backup], None, None)),
+        ("brand", grant(&[Permission::Backup], Some(&["shop"]), None)),
+    ];
+    let node = with_principals(principals.map(|(name, one)| (name.to_owned(), vec![one]))).await;
+    let report = async |token: &str, destination: &str| {
+        let destination = destination.to_owned();
+        let request = with_token(token, ReportBackupRequest { destination });
+        let mut client = BackupServiceClient::new(node.channel.clone());
+        client
+            .report_backup(request)
+            .await
+            .err()
+            .map(|status| status.code())
+    };
+    assert_eq!(
+        report("brand", "/a").await,
+        Some(tonic::Code::PermissionDenied)
+    );
+    for invalid in ["", "a\"b", "s3://key:secret@bucket", &"a".repeat(257)] {
+        assert_eq!(
+            report("backup", invalid).await,
+            Some(tonic::Code::InvalidArgument)
+        );
+    }
+    for day in 10..30 {
+        assert_eq!(report("backup", &format!("/day{day}")).await, None);
+    }
+    let headers = [("authorization", "Bearer root")];
+    let metrics = send(&node, "GET", "/metrics", &headers, "").await.body;
+    assert_contains(&metrics, &["refrain_backup_destinations 16", "/day29"]);
+    assert!(!metrics.contains("/day13") && !metrics.contains("connector=\""));
+    let root = Browser::signed_in(&node, "root").await;
+    root.get(PAGE).await.assert_contains("No connectors yet");
 }
 
 async fn report_audit(node: &Node, name: &str, verdict: Verdict, age_ms: u64) {

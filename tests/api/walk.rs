@@ -100,7 +100,11 @@ const CALLS: [(&[Permission], &[&str]); 20] = [
     (&[Permission::Evidence], &["PreferenceService/ReadEvidence"]),
     (
         &[Permission::Backup],
-        &["BackupService/GetState", "BackupService/GetEvents"],
+        &[
+            "BackupService/GetState",
+            "BackupService/GetEvents",
+            "BackupService/ReportBackup",
+        ],
     ),
     (
         &[Permission::Audit],

@@ -1,5 +1,6 @@
 //! Backup of a running cluster, and restore after the loss of all nodes and disks.
 
+mod age;
 mod destination;
 mod erasure;
 pub mod evidence;

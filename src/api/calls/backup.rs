@@ -1,4 +1,4 @@
-//! `BackupService`: exports the state and the journal in their storage format.
+//! `BackupService`: exports the state and the journal in their storage format, and records backups.
 
 use std::pin::pin;
 
@@ -6,13 +6,17 @@ use futures::{Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{Rejection, State};
 use refrain_feed::Entry;
+use refrain_formats::backup_label;
 use refrain_proto::v1::{
     ExportEvidenceKeysRequest, ExportEvidenceKeysResponse, GetEventsRequest, GetEventsResponse,
-    GetStateResponse, StateHead, StoredEvent,
+    GetStateResponse, ReportBackupRequest, ReportBackupResponse, StateHead, StoredEvent,
 };
 use tokio::time::Instant;
 
-use crate::{Api, Call, limits, status::Failure};
+use crate::{
+    Api, Call, limits,
+    status::{Failure, Input},
+};
 
 impl Api {
     pub async fn get_state(
@@ -47,6 +51,20 @@ impl Api {
         Ok(authority
             .export_evidence_keys(&call.caller, request, deadline)
             .await?)
+    }
+
+    pub async fn report_backup(
+        &self,
+        call: Call,
+        request: ReportBackupRequest,
+    ) -> Result<ReportBackupResponse, Failure> {
+        if !backup_label::is_valid(&request.destination) {
+            return Err(Input::DestinationInvalid.into());
+        }
+        let authority = self.authority();
+        let recorded = authority.report_backup(&call.caller, request.destination);
+        recorded.await?.map_err(|_| Input::TooManyConnectors)?;
+        Ok(ReportBackupResponse {})
     }
 
     pub async fn get_events(

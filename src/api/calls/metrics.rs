@@ -15,6 +15,7 @@ impl Api {
         let mut page = MetricsPage::with_meters(&self.parts().meters);
         add_gauges(&mut page, &readings);
         add_labeled(&mut page, &readings);
+        add_backups(&mut page, &readings.backups);
         let (audits, connectors): (Vec<_>, Vec<_>) =
             (readings.connectors.into_iter()).partition(|report| {
                 report
@@ -159,6 +160,20 @@ fn add_labeled(page: &mut MetricsPage, readings: &NodeStats) {
             let name = without_prefix(kind.as_str_name(), "ANOMALY_KIND_");
             (name.to_lowercase(), count(found))
         }),
+    );
+}
+
+fn add_backups(page: &mut MetricsPage, backups: &[(String, u64)]) {
+    gauges! { page:
+        "backup_destinations"
+            "Number of destinations with a reported backup; 0 if no backup has ever been reported"
+            count(backups.len());
+    }
+    page.gauges(
+        "backup_age_seconds",
+        "Time since `refrain backup` last reported a complete, verified backup at the destination",
+        "destination",
+        (backups.iter()).map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
     );
 }
 

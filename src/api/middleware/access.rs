@@ -99,6 +99,7 @@ const fn permissions(call: &str) -> Option<&'static [Permission]> {
         b"MonitorService/ReportProcessing" => &[Report],
         b"BackupService/GetState"
         | b"BackupService/GetEvents"
+        | b"BackupService/ReportBackup"
         | b"BackupService/ExportEvidenceKeys" => &[Backup],
         b"PreferenceService/ListEvents"
         | b"MonitorService/ListViolations"

@@ -45,6 +45,9 @@ failures! {
             ("the limit of {} connectors per principal or {} per cluster has been reached; remove \
               one that is out of use",
              limits::MAX_CONNECTORS_PER_PRINCIPAL, limits::MAX_CONNECTORS);
+        DestinationInvalid "DESTINATION_INVALID"
+            ("`destination` must have 1 to {} characters from a-z, A-Z, 0-9, `.`, `_`, `-`, `/` \
+              and `:`", refrain_formats::backup_label::MAX_BYTES);
         TooManyFilters "TOO_MANY_FILTERS"
             ("too many filters; specify at most {0} namespaces, {0} purposes and {0} subject \
                  tokens", limits::MAX_WATCH_FILTERS);

@@ -35,6 +35,7 @@ const INPUTS: [Input; 51] = [
     Input::ConnectorInvalid,
     Input::ConnectorNameTaken,
     Input::TooManyConnectors,
+    Input::DestinationInvalid,
     Input::TooManyFilters,
     Input::SnapshotFromRevision,
     Input::ImportHeaderRequired,

@@ -3,6 +3,7 @@
 
 mod checks;
 mod repair;
+mod reporter;
 
 use std::{mem, time::Duration};
 
@@ -16,6 +17,7 @@ use refrain_proof::tiles::is_marker;
 use refrain_proto::v1::{StateHead, StoredEvent};
 use tokio::time::{Instant, sleep};
 
+use self::reporter::Reporter;
 use super::{
     archive::{Archive, Index},
     encryption::Recipients,
@@ -77,6 +79,9 @@ pub enum Progress {
     Interrupted(Failure),
     /// A continuous backup recovered from an outage.
     Resumed,
+    /// The backup was not reported to the cluster, so its age metric keeps growing. Reported once
+    /// per outage.
+    NotReported(Failure),
 }
 
 /// Takes an incremental backup. With `follow`, keeps the backup up to date until a permanent
@@ -188,6 +193,8 @@ impl<'a> BackupWriter<'a> {
                 })
             };
         report_base(&self, &mut report)?;
+        let mut success = Reporter::default();
+        success.report(&self).await.map_or(Ok(()), &mut report)?;
         if !follow {
             return Ok(());
         }
@@ -196,6 +203,8 @@ impl<'a> BackupWriter<'a> {
             Instant::now() + CHECK_INTERVAL,
         );
         let mut interrupted = false;
+        // After a failed check, passes can succeed although objects are missing.
+        let mut is_checked = true;
         let mut reported = self.keys.missing.as_ref().map(|missing| missing.advice);
         loop {
             sleep(POLL_INTERVAL).await;
@@ -203,7 +212,9 @@ impl<'a> BackupWriter<'a> {
                 if Instant::now() >= next_check {
                     next_check = Instant::now() + CHECK_INTERVAL;
                     let state_is_due = Instant::now() >= next_state;
+                    is_checked = false;
                     self.check(state_is_due).await?;
+                    is_checked = true;
                     if state_is_due || !self.has_state(&state) {
                         (_, state) = self.state().await?;
                         next_state = Instant::now() + STATE_INTERVAL;
@@ -227,6 +238,9 @@ impl<'a> BackupWriter<'a> {
                     );
                     if let Some(missing) = missing.filter(|_| reported != before) {
                         report(Progress::KeysMissing(missing))?;
+                    }
+                    if is_checked && self.has_state(&state) {
+                        success.report(&self).await.map_or(Ok(()), &mut report)?;
                     }
                 }
                 Err(failure) if [exit::UNAVAILABLE, exit::TEMPORARY].contains(&failure.status) => {

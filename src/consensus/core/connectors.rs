@@ -103,6 +103,17 @@ impl ConnectorTable {
         }
     }
 
+    /// Drops all but the `count` newest reports. Every member drops the same ones, so this needs no
+    /// tombstones.
+    pub(super) fn keep_newest(&self, count: usize) {
+        let mut reports = self.reports();
+        while reports.len() > count {
+            let oldest = reports.values().min_by_key(|report| report.version);
+            let name = oldest.map(|report| report.name.clone());
+            reports.remove(&name.unwrap_or_default());
+        }
+    }
+
     fn reports(&self) -> MutexGuard<'_, Reports> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -78,6 +78,7 @@ impl Core {
         let results = join_all(requests).await;
         for (node, _) in results.iter().flatten() {
             self.connectors.merge(&node.connectors);
+            self.backups.merge(&node.backups);
         }
         let replies = results
             .iter()
@@ -88,6 +89,7 @@ impl Core {
         // Ignore the error, which occurs only if the node is shutting down.
         let _ = off_thread(move || loss_detector.save_if_due(&others)).await;
         self.save_site_audits().await;
+        self.save_backups().await;
         let now = Instant::now();
         let clocks: Vec<(Millis, DescribeReply)> = results
             .into_iter()

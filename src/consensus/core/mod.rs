@@ -1,6 +1,7 @@
 //! State shared by all components of a node: its dependencies, the Raft handle, the replica, and
 //! its view of the cluster.
 
+pub mod backups;
 pub mod clocks;
 pub mod connectors;
 pub mod describe;
@@ -8,6 +9,7 @@ pub mod drift;
 pub mod leader_contact;
 pub mod peer_table;
 pub mod read_queue;
+pub mod report_file;
 pub mod site_audits;
 pub mod usage;
 
@@ -114,9 +116,8 @@ pub struct Core {
     pub(super) clocks: Clocks,
     pub(super) peer_table: PeerTable,
     pub(super) connectors: connectors::ConnectorTable,
-    /// The reports that this process last wrote to the `site_audits` file, or loaded from it.
-    pub(super) saved_site_audits:
-        Arc<tokio::sync::Mutex<Vec<refrain_proto::peer::ConnectorReport>>>,
+    pub(super) site_audit_file: report_file::ReportFile,
+    pub(super) backups: backups::Backups,
     pub(super) health: watch::Sender<Health>,
     pub(super) usage: Usage,
     pub(super) violations: ViolationBuffer,

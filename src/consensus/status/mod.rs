@@ -130,6 +130,7 @@ pub fn describe(core: &Core) -> DescribeReply {
         // Report only the entries that this node has both applied and flushed.
         durable_index: applied_index.min(core.parts.log.durable()),
         connectors: core.connectors.export(core.now()),
+        backups: core.backups.export(core.now()),
         wrapping_keys: (core.held_keys().iter())
             .map(|key| key.id().0.to_vec().into())
             .collect(),

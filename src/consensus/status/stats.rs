@@ -59,6 +59,8 @@ pub struct NodeStats {
     pub anomalies: [u64; 6],
     /// The last report of each connector.
     pub connectors: Vec<Connector>,
+    /// Each backup destination with the age of its last backup, in milliseconds.
+    pub backups: Vec<(String, u64)>,
 }
 
 impl Core {
@@ -126,6 +128,7 @@ impl Core {
             violations,
             anomalies,
             connectors: self.connectors.list(now),
+            backups: self.backups.ages(now),
         }
     }
 }

@@ -139,6 +139,13 @@ impl MonitoredCluster {
         self.harness.restart_on_same_port(slot).await;
     }
 
+    fn back_up(&self, dir: &std::path::Path) {
+        let [key, to] = ["backup.key", "backup"].map(|name| dir.join(name).display().to_string());
+        let recipient = expect(&test_support::refrain("", &["backup", "key", &key]), 0);
+        let args = ["backup", &to, "--recipient", recipient.trim()];
+        expect(&self.harness.run(LEADER, &args), 0);
+    }
+
     /// Asserts that `alert` fires and that no other alert does.
     async fn assert_only_alert(&self, alert: &str) {
         let wanted = BTreeSet::from([alert.to_owned()]);
@@ -205,6 +212,9 @@ async fn each_fault_raises_only_its_own_alert() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("nodes")).unwrap();
     let mut monitored = MonitoredCluster::start(dir.path()).await;
+    monitored.assert_only_alert("RefrainBackupMissing").await;
+    monitored.back_up(dir.path());
+    monitored.wait_until_resolved("RefrainBackupMissing").await;
     panels_have_data(&monitored.prometheus).await;
 
     monitored.prepare_victim(VICTIM).await;

@@ -5,7 +5,7 @@ use refrain::node::{receipt, server::StoredState};
 use refrain::proof::{Checkpoint, VerifierKey, VerifierKeys};
 use refrain::proto::v1::{
     ExportEvidenceKeysRequest, GetCheckpointRequest, GetEventsRequest, GetReceiptRequest,
-    GetStateRequest, ListJournalKeysRequest, SetOptOutRequest,
+    GetStateRequest, ListJournalKeysRequest, ReportBackupRequest, SetOptOutRequest,
     backup_service_client::BackupServiceClient, journal_service_client::JournalServiceClient,
     preference_service_client::PreferenceServiceClient,
 };
@@ -105,4 +105,10 @@ pub async fn backup_export(fixture: &Fixture) {
     let page = client.export_evidence_keys(request).await.unwrap();
     let page = page.into_inner();
     assert_eq!((page.to_revision, page.unavailable), (last, 0));
+
+    let destination = "s3://backups/refrain".to_owned();
+    client
+        .report_backup(ReportBackupRequest { destination })
+        .await
+        .unwrap();
 }
