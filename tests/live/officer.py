@@ -257,11 +257,11 @@ def changed_address(ida):
     ida.page.get_by_text("Add or replace an address").click()
     ida.page.get_by_label("New address").fill(new)
     ida.press("Preview change")
-    ida.expect_text(f"will also apply to {ADA}, unless that address has newer consent: AI training")
+    ida.expect_text(f"It is opted out of AI training. This will also apply to {ADA}")
     check_page(ida, "address preview")
     ida.page.get_by_label("Both records belong to the same person").check()
     ida.press("Link address")
-    ida.expect_text("All of the person's opt-outs apply to the new address")
+    ida.expect_text("all of the person's opt-outs apply to the new address")
     expect(ida.page.get_by_role("heading", name=new)).to_be_visible()
     expect(ida.timeline("AI training").last).to_contain_text(f"For {new}")
     for entry in ("Staff: Letter", "old-crm", "newsletter used"):

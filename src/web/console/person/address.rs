@@ -129,7 +129,7 @@ impl AddressChange<'_> {
             ul {
                 li {
                     @if !opted_out.is_empty() {
-                        "These opt-outs will carry over: "
+                        "Opt-outs to carry over: "
                         (Titles::new(self.visitor).list(opted_out)) ". "
                     }
                     "A future opt-out for either address will apply to both."
@@ -137,6 +137,7 @@ impl AddressChange<'_> {
                 li { "Consent does not carry over. Record it for the new address if the person \
                     gives it." }
                 li { (self.old_address_note()) }
+                li { "If the old address has records in other namespaces, link it there too." }
                 li { "Removing the link later needs a second person's approval." }
             }
         }
@@ -164,8 +165,8 @@ impl AddressChange<'_> {
                     }
                 }
                 @if !opted_out.is_empty() {
-                    p { "Its opt-outs will also apply to " (self.old.value) ", unless that address \
-                        has newer consent: " (titles.list(opted_out)) "." }
+                    p { "It is opted out of " (titles.list(opted_out)) ". This will also apply to "
+                        (self.old.value) ", unless that address has newer consent." }
                 }
                 @if !opted_in.is_empty() {
                     p { "It keeps its consent wherever that is newer than the opt-out: "
@@ -224,7 +225,7 @@ impl AddressChange<'_> {
                      hashed phone list. If the person still objects, record an opt-out below."
                 }
             } @else if has_opt_outs {
-                p { "All of the person's opt-outs apply to the new address." }
+                p { "In this namespace, all of the person's opt-outs apply to the new address." }
             }
         })
     }
