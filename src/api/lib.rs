@@ -38,7 +38,7 @@ use axum::http::{Extensions, HeaderMap};
 use refrain_auth::{AuthenticationError, Caller, Pool, PrincipalStore, RateLimiter, Requirements};
 use refrain_authority::Authority;
 use refrain_base::clock::{Clock, Entropy};
-use refrain_config::{Deadlines, pages::Pages, proxies::Rules};
+use refrain_config::{Deadlines, pages::ActivePages, proxies::Rules};
 use refrain_domain::{
     Body, CommandOutcome, Millis, Rejection, State, TokenKey, decision_id::DecisionKey,
 };
@@ -78,7 +78,7 @@ pub struct ApiParts {
     /// Key for signing links that can record an opt-in. It is derived from the peer key, which
     /// gates never receive.
     pub opt_in_link_key: LinkKey,
-    pub pages: Pages,
+    pub pages: ActivePages,
     pub proxies: Rules,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,

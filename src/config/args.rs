@@ -37,8 +37,8 @@ pub struct ServeArgs {
     #[arg(long, value_name = "IP:PORT")]
     pub public_listen: Option<String>,
 
-    /// TOML file with the logo, colors, texts, forms and mailer of the preference center [default:
-    /// none]
+    /// TOML file with the logo, colors, texts, forms and mailer of the preference center, reloaded
+    /// when it changes [default: none]
     #[arg(long, value_name = "FILE")]
     pub pages: Option<String>,
 

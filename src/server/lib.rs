@@ -16,6 +16,7 @@ mod stalls;
 mod stored_state;
 mod thread_exit;
 mod traces;
+mod unknown_names;
 
 use std::{
     io,
@@ -141,6 +142,9 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let meters = Meters::with(log_sync, traces::spans());
     let own_id = identity.node_id;
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
+    active_config
+        .pages()
+        .replace(Arc::new(pages.unwrap_or_default()));
     let consensus = Consensus::start(consensus::Parts {
         log,
         files: Arc::clone(&files),
@@ -204,7 +208,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         decision_key: keys.decision,
         link_key: LinkKey::derive(keys.secret.expose()),
         opt_in_link_key: LinkKey::derive(peer_key),
-        pages: pages.unwrap_or_default(),
+        pages: active_config.pages(),
         proxies: proxies.unwrap_or_default(),
         clock: deps.clock,
         entropy: deps.entropy,
@@ -227,10 +231,15 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         let plain = config.insecure || listener.address.ip().is_loopback();
         Door::for_clients(certificate.clone(), plain).let_in(listener.incoming())
     });
+    let pages_task = config
+        .pages
+        .is_some()
+        .then(|| unknown_names::watch(active_config.pages(), consensus.clone()).boxed());
     let node = Node {
         consensus,
         edge,
         journal_tasks,
+        pages_task,
         meters,
         clients: acceptor.let_in(deps.client_listener.incoming()),
         public,
@@ -272,6 +281,7 @@ struct Node {
     consensus: Consensus,
     edge: ApiServer,
     journal_tasks: [BoxFuture<'static, ()>; 2],
+    pages_task: Option<BoxFuture<'static, ()>>,
     meters: Meters,
     clients: Incoming,
     public: Option<Incoming>,
@@ -294,6 +304,9 @@ impl Node {
         });
         let _journal_tasks = self
             .journal_tasks
+            .map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
+        let _pages_task = self
+            .pages_task
             .map(|task| AbortOnDropHandle::new(tokio::spawn(task)));
         let _stalls = AbortOnDropHandle::new(tokio::spawn(stalls::measure(self.meters)));
         let serve = self.edge.serve(

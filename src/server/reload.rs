@@ -1,5 +1,5 @@
-//! Configuration reloading. Changes to principals apply immediately, and all other changes require
-//! a restart.
+//! Configuration reloading. Changes to principals and to the pages file apply immediately, and all
+//! other changes require a restart.
 
 use std::{
     path::PathBuf,
@@ -8,7 +8,10 @@ use std::{
 
 use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
 use refrain_base::clock::Clock;
-use refrain_config::{Config, ConfigError, PROXIED, ServeArgs};
+use refrain_config::{
+    Config, ConfigError, PROXIED, ServeArgs,
+    pages::{ActivePages, Pages},
+};
 use refrain_consensus::{CONFIG_REJECTED, Setting, SettingsFn};
 use refrain_telemetry::metrics::Meters;
 use tokio::{signal::unix::Signal, time::MissedTickBehavior};
@@ -23,6 +26,7 @@ pub struct ActiveConfig(Arc<Shared>);
 
 struct Shared {
     roster: Arc<PrincipalStore>,
+    pages: ActivePages,
     _issuers: AbortOnDropHandle<()>,
     meters: Meters,
     state: Mutex<State>,
@@ -35,8 +39,18 @@ struct State {
     /// The reason that the most recently loaded configuration was rejected, or `None` if it was
     /// accepted.
     rejection: Option<String>,
+    /// Like `rejection`, for the pages file. An error in one file does not block the other.
+    pages_rejection: Option<String>,
     /// Names of the changed settings that require a restart.
     needs_restart: Vec<String>,
+}
+
+impl State {
+    /// Returns the errors of both files, or `None` if both were accepted.
+    fn rejections(&self) -> Option<String> {
+        let reasons = self.rejection.iter().chain(&self.pages_rejection).cloned();
+        reasons.reduce(|first, second| format!("{first}; {second}"))
+    }
 }
 
 /// Reason for rejecting a reloaded configuration.
@@ -54,12 +68,14 @@ impl ActiveConfig {
         let refresh = issuers::refresh_keys(Arc::clone(&roster));
         Self(Arc::new(Shared {
             roster,
+            pages: ActivePages::default(),
             _issuers: AbortOnDropHandle::new(tokio::spawn(refresh)),
             meters,
             state: Mutex::new(State {
                 settings: super::settings(config),
                 config: config.clone(),
                 rejection: None,
+                pages_rejection: None,
                 needs_restart: Vec::new(),
             }),
         }))
@@ -69,14 +85,18 @@ impl ActiveConfig {
         Arc::clone(&self.0.roster)
     }
 
+    pub(super) fn pages(&self) -> ActivePages {
+        self.0.pages.clone()
+    }
+
     /// Returns a callback that produces the settings reported to other nodes.
     pub(super) fn settings(&self) -> SettingsFn {
         let this = self.clone();
         Arc::new(move || {
             let state = this.state();
-            let rejection = state.rejection.as_ref().map(|reason| Setting {
+            let rejection = state.rejections().map(|reason| Setting {
                 name: CONFIG_REJECTED.to_owned(),
-                value: reason.clone(),
+                value: reason,
                 own: true,
             });
             let proxied = this.0.roster.has_rejected_proxied().then(|| Setting {
@@ -101,7 +121,6 @@ impl ActiveConfig {
             Ok(config) => self.replace(&mut state, &config).err(),
             Err(rejection) => Some(rejection),
         };
-        self.0.meters.config_refused(rejection.is_some());
         let rejection = rejection.map(|reason| to_single_line(&reason.to_string()));
         if let Some(reason) = &rejection
             && state.rejection != rejection
@@ -113,6 +132,27 @@ impl ActiveConfig {
             tracing::info!("the configuration is valid again");
         }
         state.rejection = rejection;
+        self.0.meters.config_refused(state.rejections().is_some());
+    }
+
+    fn reload_pages(&self, read: Result<Arc<Pages>, ConfigError>) {
+        let mut state = self.state();
+        match read {
+            Ok(pages) => {
+                if state.pages_rejection.take().is_some() || pages != self.0.pages.current() {
+                    self.0.pages.replace(pages);
+                    tracing::info!("reloaded the pages file");
+                }
+            }
+            Err(error) => {
+                let reason = to_single_line(&error.to_string());
+                tracing::error!(
+                    "rejected the new pages file; still using the previous one: {reason}"
+                );
+                state.pages_rejection = Some(reason);
+            }
+        }
+        self.0.meters.config_refused(state.rejections().is_some());
     }
 
     fn replace(&self, state: &mut State, config: &Config) -> Result<(), ReloadError> {
@@ -134,12 +174,13 @@ impl ActiveConfig {
         Ok(())
     }
 
-    /// Reloads the configuration on SIGHUP and whenever its file changes.
+    /// Reloads the configuration and the pages file on SIGHUP and whenever they change.
     pub(super) async fn watch(self, args: ServeArgs, mut hangup: Option<Signal>) {
         let file = args.file();
         let mut ticks = tokio::time::interval(CONFIG_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut applied, mut before) = (None, None);
+        let pages_file = self.state().config.pages.clone();
+        let (mut config_changes, mut pages_changes) = (Debouncer::new(), Debouncer::new());
         loop {
             let sighup = async {
                 match &mut hangup {
@@ -147,30 +188,58 @@ impl ActiveConfig {
                     None => std::future::pending().await,
                 }
             };
-            tokio::select! {
-                _ = ticks.tick() => {
-                    // A partially written file might parse as a valid configuration, so wait until
-                    // two consecutive polls return the same content. File metadata is not a
-                    // reliable signal, because Kubernetes swaps a symlink instead of modifying the
-                    // file.
-                    let now = content(file.clone()).await;
-                    let stable = before.replace(now) == before;
-                    if !stable || applied == before {
-                        continue;
-                    }
-                }
+            let is_forced = tokio::select! {
+                _ = ticks.tick() => false,
                 _ = sighup => {
                     tracing::info!("received SIGHUP; reloading the configuration");
-                    before = Some(content(file.clone()).await);
+                    true
+                }
+            };
+            if config_changes.should_apply(&content(file.clone()).await, is_forced) {
+                let args = args.clone();
+                let read = tokio::task::spawn_blocking(move || Config::load(&args));
+                if let Ok(read) = read.await {
+                    self.reload(read);
                 }
             }
-            applied.clone_from(&before);
-            let args = args.clone();
-            let read = tokio::task::spawn_blocking(move || Config::load(&args));
-            if let Ok(read) = read.await {
-                self.reload(read);
+            // Compare the loaded settings, which include the logos and the mailer's secret.
+            if let Some(path) = pages_file.clone() {
+                let read = tokio::task::spawn_blocking(move || Pages::read(&path).map(Arc::new));
+                if let Ok(read) = read.await
+                    && pages_changes.should_apply(&read, is_forced)
+                {
+                    self.reload_pages(read);
+                }
             }
         }
+    }
+}
+
+/// Change detection for a polled file.
+///
+/// A partially written file might be valid, so a change counts only once two consecutive polls
+/// return the same content. File metadata is not a reliable signal, because Kubernetes swaps a
+/// symlink instead of modifying the file.
+struct Debouncer<T> {
+    previous: Option<T>,
+    applied: Option<T>,
+}
+
+impl<T: Clone + PartialEq> Debouncer<T> {
+    fn new() -> Self {
+        Self {
+            previous: None,
+            applied: None,
+        }
+    }
+
+    fn should_apply(&mut self, content: &T, is_forced: bool) -> bool {
+        let is_stable = self.previous.replace(content.clone()) == self.previous;
+        let is_due = is_forced || (is_stable && self.applied != self.previous);
+        if is_due {
+            self.applied.clone_from(&self.previous);
+        }
+        is_due
     }
 }
 

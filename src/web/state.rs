@@ -1,9 +1,6 @@
 //! The state that all page handlers share.
 
-use std::{
-    ops::Deref,
-    sync::{Arc, OnceLock},
-};
+use std::{ops::Deref, sync::Arc};
 
 use refrain_api::Api;
 use refrain_base::limits;
@@ -11,7 +8,7 @@ use tokio::sync::Semaphore;
 
 use crate::{
     console::{UploadSlots, session::SessionKey},
-    preference_center::{PublicLimits, Script},
+    preference_center::{PublicLimits, ScriptCache},
 };
 
 /// The API plus the state that only pages need. Cheap to clone.
@@ -29,8 +26,8 @@ pub struct Shared {
     pub uploads: UploadSlots,
     /// Limits the load that unauthenticated visitors can generate.
     pub public: PublicLimits,
-    /// `refrain.js`, which is assembled on its first request.
-    pub script: OnceLock<Script>,
+    /// `refrain.js`, which is assembled on its first request after each reload.
+    pub script: ScriptCache,
 }
 
 impl WebState {
@@ -40,7 +37,7 @@ impl WebState {
             sso_logins: Arc::new(Semaphore::new(limits::MAX_CONCURRENT_SSO_LOGINS)),
             uploads: UploadSlots::default(),
             public: PublicLimits::new(),
-            script: OnceLock::new(),
+            script: ScriptCache::default(),
         });
         Self { api, shared }
     }

@@ -85,6 +85,14 @@ impl<'a> Page<'a> {
         self.send(self.form(button)).await
     }
 
+    /// Returns the purposes that have a switch, in display order.
+    fn switches(&self) -> Vec<&str> {
+        let buttons = self.response.body.split("role=\"switch\"").skip(1);
+        buttons
+            .filter_map(|button| button.split("value=\"").nth(1)?.split('"').next())
+            .collect()
+    }
+
     fn is_on(&self, purpose: &str) -> bool {
         self.response.body.contains(&format!(
             "aria-checked=\"true\" name=\"off\" value=\"{purpose}\""
@@ -136,6 +144,72 @@ async fn parent_switch_reflects_and_controls_child_purposes() {
     for unseen in ["on=*", "on=service", "on=market"] {
         assert_eq!(page.press(unseen).await, 409, "{unseen}");
     }
+}
+
+async fn node_showing(purposes: &[&str]) -> Node {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pages = dir.path().join("pages.toml");
+    std::fs::write(&pages, format!("shown.default = {purposes:?}")).expect("a file");
+    Node::start_with(|config| config.pages = Some(pages)).await
+}
+
+#[tokio::test]
+async fn hidden_purposes_change_only_with_everything_off() {
+    let node = node_showing(&["marketing", "marketing.email"]).await;
+    let mut page = Page::open(&node, json!({})).await;
+    assert_eq!(page.switches(), ["marketing.email"]);
+    for (button, expected) in [
+        ("off=marketing.email", Reason::DefaultAllow),
+        ("off=*", Reason::OptedOut),
+    ] {
+        assert_eq!(page.press(button).await, 200);
+        assert_eq!(page.press("on=marketing.email").await, 200);
+        for hidden in ["marketing", "marketing.sms", "sale"] {
+            assert_eq!(page.press(&format!("on={hidden}")).await, 409, "{hidden}");
+            assert_eq!(page.reason(hidden).await, expected, "{hidden}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn shown_purposes_keep_their_order_after_rename() {
+    let listed = [
+        "marketing.sms",
+        "advertising",
+        "typo",
+        "marketing.email",
+        "service.legal",
+    ];
+    let node = node_showing(&listed).await;
+    let rename = json!({ "new_name": "news" });
+    call(
+        &node,
+        "POST",
+        "/admin/v1/purposes/marketing/rename",
+        &rename,
+    )
+    .await
+    .ok();
+    let mut page = Page::open(&node, json!({})).await;
+    assert_eq!(
+        page.switches().join(" "),
+        "news.sms advertising advertising.contextual advertising.targeted news.email"
+    );
+    assert!(page.response.body.contains("Legal notices"));
+    assert!(!page.response.body.contains("invoices"));
+    assert_eq!(page.press("on=advertising").await, 200);
+    assert_eq!(page.reason("advertising.targeted").await, Reason::OptedIn);
+    assert_eq!(page.reason("news.email").await, Reason::DefaultAllow);
+}
+
+#[tokio::test]
+async fn path_without_link_shows_page_and_rejects_unsubscribe() {
+    let node = Node::start().await;
+    let home = send(&node, "GET", "/u/", &BROWSER, "").await;
+    home.assert_status(200);
+    assert!(home.body.contains("Manage your privacy choices"));
+    let posted = send(&node, "POST", "/u/", &BROWSER, "List-Unsubscribe=One-Click").await;
+    posted.assert_status(404);
 }
 
 #[tokio::test]

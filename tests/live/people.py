@@ -1,6 +1,7 @@
 """Browser tests for the preference center. A mock site and mailer listen on the socket passed as standard input."""
 
 import base64
+import hashlib
 import hmac
 import json
 import os
@@ -134,6 +135,74 @@ def double_opt_in(window):
     assert reason("eve@example.com", "surveys") == "opted_in"
 
 
+def reload_until(window, condition):
+    deadline = time.monotonic() + 60
+    while not condition(window.page.reload().text()):
+        assert time.monotonic() < deadline, "the node did not reload the file"
+        window.page.wait_for_timeout(250)
+
+
+def preview(browser, anonymous, ida):
+    with (FOLDER / "refrain.toml").open("a") as file:
+        file.write(
+            f'[[principal]]\nname = "outlet"\ntoken_sha256 = "{hashlib.sha256(b"outlet").hexdigest()}"\n'
+            '[[principal.grant]]\npermissions = ["check"]\nnamespaces = ["outlet"]\n'
+        )
+    call("PUT", "/admin/v1/namespaces/outlet", {})
+    weekly = {"description": "Every Friday.", "default_deny": True, "essential": False}
+    call("PUT", "/admin/v1/purposes/marketing.email.recipes", weekly)
+    pages = FOLDER / "pages.toml"
+    shown = '[shown]\noutlet = ["marketing", "marketing.sms", "marketing.email", "analytics", "sael"]\noutlte = []\n'
+    pages.write_text(pages.read_text() + shown)
+    ida.open("/namespaces")
+    reload_until(ida, lambda html: "sael" in html)
+    ida.expect_text("unknown purposes: sael")
+    ida.expect_text("unknown namespace: outlte")
+    check_page(ida, "namespaces")
+    ida.page.get_by_role("link", name="Preview the preference center of outlet").click()
+    ida.expect_text("Example Outlet")
+    titles = ida.page.locator(".switches :is(h2, strong)")
+    expect(titles).to_have_text(["Marketing", "Marketing texts", "Weekly newsletter", "Recipes", "Analytics"])
+    marketing, texts, newsletter, recipes, analytics = (title.bounding_box()["x"] for title in titles.all())
+    assert marketing == analytics < texts == newsletter < recipes
+    expect(ida.page.get_by_role("switch", checked=False)).to_contain_text("Recipes")
+    expect(ida.page.locator("form")).to_have_count(0)
+    check_page(ida, "preview")
+    ida.page.get_by_role("link", name="Deutsch").click()
+    ida.expect_text("Unser Newsletter")
+    outlet = Window(browser, "outlet")
+    for window, namespace, status in ((outlet, "outlet", 200), (outlet, "default", 403), (ida, "outlte", 404)):
+        assert window.page.goto(f"{URL}/console/namespaces/{namespace}/preview").status == status, namespace
+    anonymous.open("/namespaces/outlet/preview")
+    expect(anonymous.page.get_by_label("Access token")).to_be_visible()
+
+
+def reloaded_pages(window, ida):
+    def get(path):
+        return window.context.request.get(URL + path, headers={"authorization": "Bearer ida"}).text()
+
+    def swap(name, version, text):
+        """Replaces a file through a symlink, as Kubernetes does."""
+        (FOLDER / version).write_text(text)
+        (FOLDER / "link").symlink_to(version)
+        (FOLDER / "link").replace(FOLDER / name)
+
+    window.page.goto(URL + "/u/")
+    window.expect_text("Manage your privacy choices")
+    check_page(window, "page without a link")
+    logo = (FOLDER / "logo.svg").read_text() + "<!-- new -->"
+    swap("logo.svg", "new-logo", logo)
+    reload_until(window, lambda html: base64.b64encode(logo.encode()).decode() in html)
+    valid = (FOLDER / "pages.toml").read_text()
+    swap("pages.toml", "invalid", valid.replace("Example Shop", "Rejected").replace("logo.svg", "gone.svg"))
+    reload_until(window, lambda _: "refrain_config_refused 1" in get("/metrics"))
+    assert "gone.svg" in ida.page.goto(URL + "/console/cluster").text()
+    assert "Example Shop" in get("/u/") and "Cookie settings" not in get("/u/refrain.js")
+    swap("pages.toml", "valid", valid.replace("[texts.en]", '[texts.en]\nsite_button = "Cookie settings"'))
+    reload_until(window, lambda _: "refrain_config_refused 0" in get("/metrics"))
+    assert "Cookie settings" in get("/u/refrain.js")
+
+
 def expired_link(window, link):
     deadline = time.monotonic() + 120
     while "This link has expired" not in window.page.goto(URL + link).text():
@@ -183,5 +252,8 @@ with chromium() as browser:
     assert all("status of" in error for error in window.errors), window.errors
     localized_without_script(browser)
     double_opt_in(window)
+    ida = Window(browser, "ida")
+    preview(browser, window, ida)
+    reloaded_pages(window, ida)
     expired_link(window, short_lived)
     embedded_in_site(window, site)

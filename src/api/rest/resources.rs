@@ -94,7 +94,7 @@ async fn stamp_keys(State(api): State<Api>, headers: HeaderMap) -> Result<Respon
 }
 
 async fn gpc_support(State(api): State<Api>) -> Result<Json<Value>, Failure> {
-    if api.parts().pages.gpc_json == Some(false) {
+    if api.parts().pages.current().gpc_json == Some(false) {
         return Err(Transport::RouteUnknown.into());
     }
     Ok(Json(json!({ "gpc": true, "lastUpdate": GPC_LAST_UPDATE })))

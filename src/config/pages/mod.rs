@@ -1,6 +1,8 @@
 //! Branding, text, forms and mailer settings for the preference center, loaded from the file
 //! specified by the `pages` setting.
 
+mod active;
+mod shown;
 #[cfg(test)]
 mod tests;
 mod texts;
@@ -19,12 +21,13 @@ use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
+pub use self::active::ActivePages;
 use super::ConfigError;
 
 /// Display strings, keyed by language and then by name.
 type Texts = BTreeMap<String, BTreeMap<String, String>>;
 
-#[derive(Default, Deserialize)]
+#[derive(Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Pages {
     /// The fallback language, used when the browser accepts none of the available ones.
@@ -35,6 +38,8 @@ pub struct Pages {
     pub gpc_json: Option<bool>,
     /// The purposes whose defaults anonymous visitors may read, by namespace.
     published: BTreeMap<String, Vec<String>>,
+    /// The purposes that appear in the preference center, in order, by namespace.
+    shown: BTreeMap<String, Vec<String>>,
     company: Brand,
     /// Branding by namespace. An entry overrides the default branding in `company`.
     brands: BTreeMap<String, Brand>,
@@ -45,7 +50,7 @@ pub struct Pages {
     titles: Texts,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Brand {
     pub name: String,
@@ -55,10 +60,12 @@ pub struct Brand {
     pub color: Option<Color>,
     pub color_dark: Option<Color>,
     pub privacy_url: Option<String>,
+    /// The public base URL of the preference center. Signed documents link to its `/u/verify`.
+    pub public_url: Option<String>,
 }
 
 /// An RGB color.
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Color(pub [u8; 3]);
 
@@ -77,7 +84,7 @@ impl TryFrom<String> for Color {
 }
 
 /// The webhook that is called when a person asks to be emailed a link to the preference center.
-#[derive(Deserialize)]
+#[derive(PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mailer {
     pub url: String,
@@ -88,7 +95,7 @@ pub struct Mailer {
 }
 
 /// A public form in which a visitor enters an address to opt out.
-#[derive(Deserialize)]
+#[derive(PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Form {
     #[serde(default)]
@@ -124,6 +131,7 @@ impl Pages {
             ));
         }
         self.check_published()?;
+        self.check_shown()?;
         self.company.resolve(dir)?;
         for (namespace, brand) in &mut self.brands {
             Namespace::parse(namespace).map_err(|error| format!("brands.{namespace}: {error}"))?;
@@ -168,6 +176,13 @@ impl Brand {
             .is_some_and(|url| !url.starts_with("https://"))
         {
             return Err("privacy_url: expected a URL that starts with https://".to_owned());
+        }
+        if !self.public_url.as_deref().is_none_or(is_issuer_url) {
+            return Err(
+                "public_url: expected an https:// URL (or http:// for localhost) without a query \
+                 string"
+                    .to_owned(),
+            );
         }
         let Some(logo) = &mut self.logo else {
             return Ok(());

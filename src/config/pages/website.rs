@@ -15,7 +15,7 @@ const TAG_PURPOSES: [&str; 6] = [
     "sharing",
 ];
 
-fn parse_all(names: &[impl AsRef<str>]) -> Vec<PurposeName> {
+pub(super) fn parse_all(names: &[impl AsRef<str>]) -> Vec<PurposeName> {
     let names = names.iter().map(|name| PurposeName::parse(name.as_ref()));
     names.flatten().collect()
 }

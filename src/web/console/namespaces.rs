@@ -1,10 +1,13 @@
 //! The Namespaces page: parent and child namespaces with their settings.
 
-use axum::response::Response;
+use axum::{extract::Path, response::Response};
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
-use refrain_auth::Permission::{Check, Registry};
-use refrain_formats::labels;
+use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
+use refrain_auth::{
+    AccessScope,
+    Permission::{Check, Registry},
+    Requirement,
+};
 use refrain_proto::v1::{
     AddNamespaceRequest, ConfigureNamespaceRequest, ListNamespacesRequest, NamespaceChange,
     NamespaceSettings, pending_change::Change,
@@ -13,9 +16,13 @@ use refrain_proto::v1::{
 use super::{
     changes::{self, FormOutcome, NO_PARENT, has_parent},
     components::{NavItem, Notice, capitalize, names, table},
+    titles::Titles,
     visitor::Visitor,
 };
-use crate::fields::Fields;
+use crate::{
+    fields::Fields,
+    preference_center::{self, PageContext},
+};
 
 pub const NAV_ITEM: NavItem = NavItem {
     path: "/console/namespaces",
@@ -29,6 +36,8 @@ pub const NAV_ITEM: NavItem = NavItem {
         "PUT /admin/v1/namespaces/{namespace}",
     ],
 };
+
+pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 
 const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
 const ADD: CallPolicy = CallPolicy::of("RegistryService/AddNamespace");
@@ -82,6 +91,49 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
     )
 }
 
+pub async fn preview(visitor: Visitor, ctx: PageContext, Path(name): Path<String>) -> Response {
+    match authorize_preview(&visitor, &name).await {
+        Ok(()) => preference_center::preview(ctx, name),
+        Err(failure) => visitor.page(&NAV_ITEM, &Notice::None, Err(failure)),
+    }
+}
+
+/// Checks that the visitor has the `check` permission in the namespace, and that it exists.
+async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure> {
+    let (call, namespace) = (visitor.call(LIST)?, convert::namespace(name)?);
+    let need = Requirement::within(Check, &namespace, AccessScope::Any);
+    visitor
+        .web
+        .read(&call, need, |state, _| {
+            state.namespace_settings(&namespace).map(drop)
+        })
+        .await?;
+    visitor.ensure_valid()
+}
+
+/// Renders a warning for each name in the pages file's `shown` setting that is not registered.
+fn unknown_names(visitor: &Visitor, namespaces: &[(String, NamespaceSettings)]) -> Markup {
+    let pages = visitor.web.parts().pages.current();
+    let registry = visitor.web.authority().registry();
+    html! {
+        @for namespace in pages.shown_namespaces() {
+            @let unknown = pages.unknown_shown(namespace, &registry);
+            @if !namespaces.iter().any(|(name, _)| name == namespace) {
+                p.notice.warning {
+                    "The pages file lists purposes for an unknown namespace: " (names([namespace]))
+                    ". Correct the name under " code { "[shown]" } ", or add the namespace."
+                }
+            } @else if !unknown.is_empty() {
+                p.notice.warning {
+                    "The preference center of " (names([namespace])) " cannot show unknown \
+                    purposes: " (names(&unknown)) ". Correct the names under " code { "[shown]" }
+                    " in the pages file, or add the purposes."
+                }
+            }
+        }
+    }
+}
+
 async fn content(
     visitor: &Visitor,
     fields: &Fields,
@@ -95,6 +147,7 @@ async fn content(
             (name.clone(), false)
         }
     });
+    let titles = Titles::new(visitor);
     let can_edit = |name: &str| visitor.has_all_purposes(Registry, name);
     let rows = namespaces.iter().map(|(name, settings)| {
         vec![
@@ -108,9 +161,13 @@ async fn content(
                 }
             },
             html! {
-                @for clause in labels::settings(settings).split("; ") {
+                @for clause in titles.settings(settings).split("; ") {
                     div { (capitalize(clause)) "." }
                 }
+            },
+            html! {
+                a href={ (NAV_ITEM.path) "/" (name) "/preview" }
+                    aria-label={ "Preview the preference center of " (name) } { "Preview" }
             },
         ]
     });
@@ -121,7 +178,8 @@ async fn content(
         h1 { "Namespaces" }
         p.soft { "Use namespaces to keep the data of different companies or brands separate. An \
             opt-out recorded in a namespace also applies to all of its child namespaces." }
-        section { (table("Namespaces", &["Namespace", "Settings"], rows)) }
+        (unknown_names(visitor, &namespaces))
+        section { (table("Namespaces", &["Namespace", "Settings", "Preference center"], rows)) }
         @if visitor.has_permission(ADD.permissions) {
             @if let Some((name, settings)) = selected_name {
                 (edit_form(visitor, fields, name, settings, needs_approval))

@@ -1,6 +1,6 @@
 //! Per-request context for preference center pages: the request data and localized strings.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     body::Body,
@@ -17,6 +17,9 @@ use crate::{WebState, fields::Fields};
 
 pub struct PageContext {
     pub web: WebState,
+    /// A snapshot, so that a reload cannot change the text between verifying a form and recording
+    /// that text as evidence.
+    pages: Arc<Pages>,
     pub request: Parts,
     pub deadline: Deadline,
     pub language: String,
@@ -39,11 +42,13 @@ impl FromRequestParts<WebState> for PageContext {
             query.get("lang"),
             header_value(&parts.headers, "accept-language")
         );
+        let pages = web.parts().pages.current();
         Ok(Self {
             web: web.clone(),
             request: parts.clone(),
             deadline: web.deadline(&parts.headers),
-            language: web.parts().pages.language_for(&preferred).to_owned(),
+            language: pages.language_for(&preferred).to_owned(),
+            pages,
             query,
             form: Fields::default(),
             namespace: String::new(),
@@ -65,7 +70,7 @@ fn is_media_type(given: &str, kind: &str) -> bool {
 
 impl PageContext {
     pub fn pages(&self) -> &Pages {
-        &self.web.parts().pages
+        &self.pages
     }
 
     pub fn brand(&self) -> &Brand {

@@ -139,9 +139,8 @@ pub async fn request_link(
 
 /// Posts `body` to the mailer, signed according to the Standard Webhooks specification.
 fn send_webhook(web: &WebState, body: &str) -> anyhow::Result<()> {
-    let mailer = web
-        .parts()
-        .pages
+    let pages = web.parts().pages.current();
+    let mailer = pages
         .mailer
         .as_ref()
         .context("no mailer is configured in the `pages` file")?;

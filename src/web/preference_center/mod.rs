@@ -14,6 +14,8 @@ mod holder;
 mod layout;
 mod mailer;
 mod one_click;
+mod outline;
+mod preview;
 mod receipts;
 mod site;
 mod switches;
@@ -24,15 +26,15 @@ use axum::{
     Router,
     body::Body,
     extract::{Path, rejection::PathRejection},
-    http::{HeaderValue, header},
+    http::{HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Redirect, Response},
     routing::get,
 };
+use maud::html;
 use refrain_base::limits;
 use tokio::sync::Semaphore;
 
-use self::context::PageContext;
-pub use self::site::script::Script;
+pub use self::{context::PageContext, preview::preview, site::script::ScriptCache};
 use crate::WebState;
 use refrain_api::status::Transport;
 
@@ -60,6 +62,7 @@ impl PublicLimits {
 pub fn routes() -> Router<WebState> {
     let visit = || get(visit).post(visit).fallback(other_method);
     Router::new()
+        .route("/u/", get(home).post(self::visit).fallback(other_method))
         .route("/u/refrain.js", get(site::script::serve))
         .route("/u/defaults/{namespace}", get(site::defaults::serve))
         .route("/u/verify", get(receipts::visit).post(receipts::visit))
@@ -67,6 +70,15 @@ pub fn routes() -> Router<WebState> {
         .route("/u/{link}", visit())
         .route("/u/{link}/", visit())
         .route("/u/{link}/{*rest}", visit())
+}
+
+/// Serves visitors without a link. A POST is rejected as an unknown link instead, so that a mail
+/// client does not report a truncated unsubscribe link as successful.
+async fn home(ctx: PageContext) -> Response {
+    let content = html! {
+        p { a href={ "verify?lang=" (ctx.language) } { (ctx.text("verify_title")) } }
+    };
+    ctx.response(Ok(ctx.page(StatusCode::OK, "home", &content)))
 }
 
 type PathParams = Result<Path<HashMap<String, String>>, PathRejection>;

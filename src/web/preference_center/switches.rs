@@ -4,20 +4,21 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use refrain_base::limits;
-use refrain_domain::{PurposeName, RequestId};
+use refrain_base::{limits, purpose_tree};
+use refrain_domain::{Purpose, RequestId};
 use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
 use sha2::{Digest as _, Sha256};
 
-use super::context::PageContext;
+use super::{context::PageContext, outline};
 
 pub struct Switches {
-    /// Sorted by name, so that child purposes follow their parent.
+    /// In display order, in which child purposes follow their parent.
     items: Vec<Switch>,
     /// Descriptions of the essential purposes, which have no switch.
     essential: Vec<String>,
     last_revision: u64,
-    request_id: RequestId,
+    /// `None` in a preview.
+    request_id: Option<RequestId>,
 }
 
 struct Switch {
@@ -25,6 +26,9 @@ struct Switch {
     title: String,
     description: String,
     consent_text: String,
+    depth: usize,
+    /// Whether to render only the title, because a switch would also change a hidden descendant.
+    is_heading: bool,
     allowed: bool,
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
@@ -54,44 +58,63 @@ impl Switches {
                 .or_default()
                 .push(decision);
         }
+        let switches = Self::build(ctx, |purpose| {
+            let decisions = decisions.get(purpose.name.as_str())?;
+            Some((
+                decisions
+                    .iter()
+                    .any(|decision| decision.decision() == Decision::Allow),
+                decisions
+                    .iter()
+                    .any(|decision| decision.reason() == Reason::DefaultDeny),
+            ))
+        });
+        let revisions = preferences.iter().map(|response| response.last_revision);
+        Self {
+            last_revision: revisions.max().unwrap_or_default(),
+            request_id: Some(request_id),
+            ..switches
+        }
+    }
+
+    /// Builds the switches of a person without preferences.
+    pub fn defaults(ctx: &PageContext) -> Self {
+        Self::build(ctx, |purpose| {
+            Some((!purpose.default_deny, purpose.default_deny))
+        })
+    }
+
+    /// `decide` returns whether a purpose is allowed, and whether its default denies it.
+    fn build(ctx: &PageContext, decide: impl Fn(&Purpose) -> Option<(bool, bool)>) -> Self {
         let registry = ctx.web.authority().registry();
-        let (mut switches, mut essential) = (Vec::new(), Vec::new());
-        for (name, decisions) in decisions {
-            let Some(purpose) = PurposeName::parse(name)
-                .ok()
-                .and_then(|parsed| registry.get(&parsed))
-            else {
+        let listed = ctx.pages().shown(&ctx.namespace);
+        let (mut items, mut essential) = (Vec::new(), Vec::new());
+        for entry in outline::entries(&registry, listed.as_deref()) {
+            let (purpose, name) = (entry.purpose, entry.purpose.name.as_str());
+            let Some((allowed, denied_by_default)) = decide(purpose) else {
                 continue;
             };
             let description = ctx.describe_purpose(name, &purpose.description);
             if purpose.essential {
                 essential.push(description);
             } else {
-                switches.push(Switch {
+                items.push(Switch {
                     name: name.to_owned(),
                     title: ctx.pages().purpose_title(&ctx.language, name),
                     description,
                     consent_text: purpose.consent_text.clone(),
-                    allowed: decisions
-                        .iter()
-                        .any(|decision| decision.decision() == Decision::Allow),
-                    by_region: !purpose.regions.is_empty()
-                        && decisions
-                            .iter()
-                            .any(|decision| decision.reason() == Reason::DefaultDeny),
+                    depth: entry.depth,
+                    is_heading: entry.covers_hidden,
+                    allowed,
+                    by_region: denied_by_default && !purpose.regions.is_empty(),
                 });
             }
         }
-        let last_revision = preferences
-            .iter()
-            .map(|response| response.last_revision)
-            .max()
-            .unwrap_or_default();
         Self {
-            items: switches,
+            items,
             essential,
-            last_revision,
-            request_id,
+            last_revision: 0,
+            request_id: None,
         }
     }
 
@@ -103,25 +126,18 @@ impl Switches {
 
     /// Returns the switch for a purpose, followed by those of its descendants.
     fn group<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Switch> {
-        let first = self
-            .items
-            .binary_search_by(|switch| switch.name.as_str().cmp(name));
         self.items
             .iter()
-            .skip(first.unwrap_or(usize::MAX))
-            .take_while(move |switch| {
-                switch
-                    .name
-                    .strip_prefix(name)
-                    .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-            })
+            .skip_while(move |switch| switch.name != name)
+            .take_while(move |switch| purpose_tree::is_within(&switch.name, name))
     }
 
     /// Returns a hash of the displayed text, which the form sends back on submission. Consent
     /// evidence must quote exactly the text that the person saw, so a form with an outdated hash is
     /// rejected.
     fn digest(&self, ctx: &PageContext) -> String {
-        let texts = self.items.iter().map(|switch| {
+        let switches = self.items.iter().filter(|switch| !switch.is_heading);
+        let texts = switches.map(|switch| {
             (
                 &switch.name,
                 &switch.title,
@@ -139,6 +155,9 @@ impl Switches {
     /// lists each descendant explicitly. Descendants that have a different consent text or would
     /// exceed the request limits are left out.
     pub fn consent(&self, ctx: &PageContext, name: &str) -> Option<Consent> {
+        if self.group(name).next()?.is_heading {
+            return None;
+        }
         let mut consent = Consent {
             purposes: Vec::new(),
             text: String::new(),
@@ -160,7 +179,7 @@ impl Switches {
                 }
             }
         }
-        (!consent.purposes.is_empty()).then_some(consent)
+        Some(consent)
     }
 
     /// Renders the switches. `pressed` is the name of the switch that the person just toggled. That
@@ -170,48 +189,82 @@ impl Switches {
         html! {
             form method="post" action={ "?lang=" (ctx.language) } {
                 input type="hidden" name="last_revision" value=(self.last_revision);
-                input type="hidden" name="request_id" value=(self.request_id);
+                input type="hidden" name="request_id" value=[&self.request_id];
                 input type="hidden" name="shown" value=(self.digest(ctx));
-                button type="submit" name="off" value="*" { (ctx.text("all_off")) }
-                @if self.group(pressed).next().is_none() { (notice) }
-                p.note { (ctx.text(if ctx.for_site { "only_off" } else { "consent" })) }
-                ul.switches {
-                    @for switch in &self.items {
-                        // Show a switch as off only if the purpose and all its descendants are
-                        // denied.
-                        @let on = self.group(&switch.name).any(|member| member.allowed);
-                        li.part[switch.name.contains('.')] {
-                            button type="submit" role="switch" aria-checked=(on)
-                                name=(if on { "off" } else { "on" }) value=(switch.name)
-                                disabled[ctx.for_site && !on]
-                                autofocus[switch.name == pressed && !ctx.for_site] {
-                                span {
-                                    strong { (switch.title) }
-                                    @if switch.description != switch.name {
-                                        " " span { (switch.description) }
-                                    }
-                                }
-                                small aria-hidden="true" {
-                                    (ctx.text(if on { "on" } else { "off" }))
-                                }
-                            }
-                            @if switch.by_region && !on {
-                                p.said {
-                                    (ctx.text("by_region"))
-                                    button.quiet type="submit" name="off" value=(switch.name) {
-                                        (ctx.text("by_region_button"))
-                                    }
-                                }
-                            }
-                            @if switch.name == pressed { (notice) }
-                        }
-                    }
-                }
+                (self.controls(ctx, pressed, notice))
             }
+            (self.always_on(ctx))
+        }
+    }
+
+    /// Renders the buttons, which have no effect outside [`Self::form`].
+    pub fn controls(&self, ctx: &PageContext, pressed: &str, notice: &Markup) -> Markup {
+        html! {
+            button type="submit" name="off" value="*" { (ctx.text("all_off")) }
+            @if self.group(pressed).next().is_none() { (notice) }
+            @if !self.items.is_empty() {
+                p.note { (ctx.text(if ctx.for_site { "only_off" } else { "consent" })) }
+                ul.switches { (list_items(ctx, &self.items, pressed, notice)) }
+            }
+        }
+    }
+
+    pub fn always_on(&self, ctx: &PageContext) -> Markup {
+        html! {
             @if !self.essential.is_empty() {
                 details {
                     summary { (ctx.text("always")) }
                     ul { @for description in &self.essential { li { (description) } } }
+                }
+            }
+        }
+    }
+}
+
+/// Renders sibling purposes, each with a nested list of its descendants.
+fn list_items(ctx: &PageContext, mut items: &[Switch], pressed: &str, notice: &Markup) -> Markup {
+    let mut groups = Vec::new();
+    while let Some((switch, rest)) = items.split_first() {
+        let deeper = rest.iter().take_while(|next| next.depth > switch.depth);
+        let (descendants, siblings) = rest.split_at(deeper.count());
+        groups.push((switch, descendants));
+        items = siblings;
+    }
+    html! {
+        @for (switch, descendants) in groups {
+            li {
+                @if switch.is_heading {
+                    h2 { (switch.title) }
+                } @else {
+                    // Show a switch as off only if the purpose and all its descendants are denied.
+                    @let on = switch.allowed || descendants.iter().any(|member| member.allowed);
+                    (toggle(ctx, switch, on, pressed))
+                }
+                @if switch.name == pressed { (notice) }
+                @if !descendants.is_empty() {
+                    ul { (list_items(ctx, descendants, pressed, notice)) }
+                }
+            }
+        }
+    }
+}
+
+fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup {
+    html! {
+        button type="submit" role="switch" aria-checked=(on)
+            name=(if on { "off" } else { "on" }) value=(switch.name)
+            disabled[ctx.for_site && !on] autofocus[switch.name == pressed && !ctx.for_site] {
+            span {
+                strong { (switch.title) }
+                @if switch.description != switch.name { " " span { (switch.description) } }
+            }
+            small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
+        }
+        @if switch.by_region && !on {
+            p.said {
+                (ctx.text("by_region"))
+                button.quiet type="submit" name="off" value=(switch.name) {
+                    (ctx.text("by_region_button"))
                 }
             }
         }

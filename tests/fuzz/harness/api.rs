@@ -129,7 +129,7 @@ async fn service() -> Service {
         decision_key: DecisionKey::derive(&[7; 32]),
         link_key: refrain_api::LinkKey::derive(&[7; 32]),
         opt_in_link_key: refrain_api::LinkKey::derive(&[7; 32]),
-        pages: refrain_config::pages::Pages::default(),
+        pages: refrain_config::pages::ActivePages::default(),
         proxies: refrain_config::proxies::Rules::new(),
         clock,
         entropy: Arc::new(entropy),

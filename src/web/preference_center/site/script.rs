@@ -1,6 +1,10 @@
 //! Assembles `refrain.js` from its bundle and the texts of the pages file.
 
-use std::{collections::BTreeMap, io::Write as _};
+use std::{
+    collections::BTreeMap,
+    io::Write as _,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use axum::{
     extract::State,
@@ -39,7 +43,21 @@ pub fn translations(pages: &Pages) -> Value {
     by_language.collect()
 }
 
-pub struct Script {
+/// The script, and the version of the pages file from which it was assembled.
+#[derive(Default)]
+pub struct ScriptCache(Mutex<Option<(Arc<Pages>, Script)>>);
+
+impl ScriptCache {
+    fn get(&self, pages: &Arc<Pages>) -> Script {
+        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.take_if(|(source, _)| !Arc::ptr_eq(source, pages));
+        let (_, script) = cached.get_or_insert_with(|| (Arc::clone(pages), Script::new(pages)));
+        script.clone()
+    }
+}
+
+#[derive(Clone)]
+struct Script {
     text: Bytes,
     gzip: Option<Bytes>,
 }
@@ -61,7 +79,7 @@ impl Script {
 }
 
 pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response {
-    let script = (web.shared.script).get_or_init(|| Script::new(&web.parts().pages));
+    let script = web.shared.script.get(&web.parts().pages.current());
     let headers = [
         (header::CONTENT_TYPE, "text/javascript; charset=utf-8"),
         (header::CACHE_CONTROL, "public, max-age=3600"),
@@ -71,9 +89,9 @@ pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response 
     let encodings = request.get(header::ACCEPT_ENCODING);
     let encodings = encodings.and_then(|value| value.to_str().ok());
     let accepts_gzip = (encodings.unwrap_or_default().split(',')).any(|name| name.trim() == "gzip");
-    match script.gzip.clone().filter(|_| accepts_gzip) {
+    match script.gzip.filter(|_| accepts_gzip) {
         Some(gzip) => (headers, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),
-        None => (headers, script.text.clone()).into_response(),
+        None => (headers, script.text).into_response(),
     }
 }
 

@@ -7,6 +7,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use refrain_base::limits::EVENT_SOURCE_RETRY;
+use refrain_config::pages::Pages;
 use refrain_domain::{
     Change, Decision, Preferences, PurposeName, Reason, Region, Registry, StoredPreference,
     SubjectToken,
@@ -67,8 +68,8 @@ pub fn follow(ctx: &PageContext, holder: LinkHolder) -> Response {
 struct Follower {
     holder: LinkHolder,
     region: Option<Region>,
-    /// The registry and the GPC purposes in the latest event that contained rules.
-    sent_rules: Option<(Arc<Registry>, Vec<PurposeName>)>,
+    /// The registry, GPC purposes and pages file in the latest event that contained rules.
+    sent_rules: Option<(Arc<Registry>, Vec<PurposeName>, Arc<Pages>)>,
 }
 
 impl Follower {
@@ -87,20 +88,22 @@ impl Follower {
         let mut data = account(&preferences, &registry);
         data["signal"] = json!(has_signal(&preferences, &holder.tokens, &gpc));
         data["now"] = json!(web.authority().time_for_ids().0);
-        let is_sent = (self.sent_rules.as_ref())
-            .is_some_and(|sent| Arc::ptr_eq(&sent.0, &registry) && sent.1 == gpc);
+        let pages = web.parts().pages.current();
+        let is_sent = (self.sent_rules.as_ref()).is_some_and(|sent| {
+            Arc::ptr_eq(&sent.0, &registry) && sent.1 == gpc && Arc::ptr_eq(&sent.2, &pages)
+        });
         if !is_sent {
             let rules = Rules {
                 registry: &registry,
-                pages: &web.parts().pages,
+                pages: &pages,
                 namespace: holder.namespace.as_str(),
                 published: registry.purposes().collect(),
                 gpc: &gpc,
-                used: &web.parts().pages.used(holder.namespace.as_str()),
+                used: &pages.used(holder.namespace.as_str()),
                 region: self.region,
             };
             data["rules"] = rules.to_json();
-            self.sent_rules = Some((registry, gpc));
+            self.sent_rules = Some((registry, gpc, pages));
         }
         (data, true)
     }
