@@ -22,6 +22,8 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 priorityClassName: system-cluster-critical
 podAnnotations: {example.org/team: privacy}
+podLabels: {example.org/cost-center: "42"}
+serviceAccount: {create: true, annotations: {example.org/team: privacy}}
 extraVolumes: [{name: extra, secret: {secretName: connectors, defaultMode: 288}}]
 extraVolumeMounts: [{name: extra, mountPath: /etc/extra, readOnly: true}]
 networkPolicy:

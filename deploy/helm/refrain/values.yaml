@@ -46,7 +46,7 @@ issuers: []
 settings: {}
 
 # The preference center's configuration, with the keys of pages.toml. Give files as absolute paths
-# into extraVolumeMounts.
+# into extraVolumeMounts. The nodes reload it without a restart.
 pages: {}
 
 # Kubernetes does not allow changing these later. To grow a volume, edit its claim.
@@ -69,6 +69,18 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+
+# Further labels for all pods, including those of Jobs and tests. The selector labels
+# app.kubernetes.io/name, instance and component are rejected.
+podLabels: {}
+
+# The service account of all pods. It needs no RBAC permissions, and its API token is not mounted.
+serviceAccount:
+  create: false
+  # Default: the StatefulSet's name with `create`, and otherwise the namespace's default account.
+  name: ""
+  # Requires `create`.
+  annotations: {}
 
 # Further volumes for the nodes, such as a Secret with an OIDC client secret. Give Secrets
 # `defaultMode: 288` (0440), because the nodes reject world-readable secrets.
@@ -119,7 +131,7 @@ sync:
   # The pod's service account, such as one with an IAM role for Amazon SES.
   serviceAccount:
     create: false
-    # Default: the StatefulSet's name with `create`, and otherwise the namespace's default account.
+    # Default: the StatefulSet's name with `create`, and otherwise the account of the other pods.
     name: ""
     # Requires `create`.
     annotations: {}

@@ -28,6 +28,20 @@ labels:
 {{- (get (first .).Values (last .)).existingSecret | default (printf "%s-%s" (include "refrain.name" (first .)) (last .)) -}}
 {{- end }}
 
+{{/* Empty for the namespace's default account. With `--reuse-values`, the value may be missing. */}}
+{{- define "refrain.serviceAccountName" -}}
+{{- with .Values.serviceAccount -}}
+{{- if .name }}{{ .name }}{{ else if .create }}{{ include "refrain.name" $ }}{{ end -}}
+{{- end -}}
+{{- end }}
+
+{{/* Empty unless the connectors have their own service account. */}}
+{{- define "refrain.syncAccountName" -}}
+{{- with .Values.sync.serviceAccount -}}
+{{- if .name }}{{ .name }}{{ else if .create }}{{ include "refrain.name" $ }}-sync{{ end -}}
+{{- end -}}
+{{- end }}
+
 {{/* The domain of the nodes' host names. */}}
 {{- define "refrain.domain" -}}
 {{ include "refrain.name" . }}-peers.{{ .Release.Namespace }}.svc

@@ -1,5 +1,22 @@
-{{/* The fields that all pods share. */}}
+{{/* Takes a list of the root context and a component. */}}
+{{- define "refrain.podLabels" -}}
+{{- $selector := include "refrain.selector" . -}}
+{{ $selector }}
+{{- range $key, $value := (first .).Values.podLabels }}
+{{- if hasKey (fromYaml $selector) $key }}
+{{- fail (printf "podLabels cannot set %s, which the chart's selectors use; remove it" $key) }}
+{{- end }}
+{{ quote $key }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all pods share. Takes a map of root and optionally account. */}}
 {{- define "refrain.pod" -}}
+{{- with .account | default (include "refrain.serviceAccountName" .root) -}}
+serviceAccountName: {{ quote . }}
+{{- /* Kubernetes restores a removed name from this alias, so an upgrade must remove both. */}}
+serviceAccount: {{ quote . }}
+{{ end -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
@@ -10,14 +27,14 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
-{{- with .Values.image.pullSecrets }}
+{{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
-nodeSelector: {{ toJson .Values.nodeSelector }}
-tolerations: {{ toJson .Values.tolerations }}
+nodeSelector: {{ toJson .root.Values.nodeSelector }}
+tolerations: {{ toJson .root.Values.tolerations }}
 {{- end }}
 
 {{/* The fields that all containers share. */}}
@@ -34,11 +51,11 @@ securityContext:
 
 {{/*
 The spec of a pod that calls the nodes. It receives the CA certificate and only its own token. Takes
-a map of root, principal and args, and optionally resources, env, mounts, volumes, and container for
-other container fields.
+a map of root, principal and args, and optionally account, resources, env, mounts, volumes, and
+container for other container fields.
 */}}
 {{- define "refrain.clientPod" -}}
-{{ include "refrain.pod" .root }}
+{{ include "refrain.pod" . }}
 containers:
   - {{ include "refrain.container" .root | indent 4 | trim }}
     args: {{ toJson (append .args "--token-file=/etc/refrain/client/token") }}

@@ -30,7 +30,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "refrain.selector" (list . "backup") | nindent 8 }}
+        {{- include "refrain.podLabels" (list . "backup") | nindent 8 }}
     spec:
       {{- include "refrain.clientPod" $pod | nindent 6 }}
 {{- end }}

@@ -10,13 +10,13 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   {{- /* A Job cannot be changed, so a different one needs a new name. */}}
-  {{- include "refrain.metadata" (list . "init" (printf "-init-%s" (print $pod .Release.Revision | sha256sum | trunc 6))) | nindent 2 }}
+  {{- include "refrain.metadata" (list . "init" (printf "-init-%s" (print $pod .Release.Revision (.Values.podLabels | default "") | sha256sum | trunc 6))) | nindent 2 }}
 spec:
   backoffLimit: 20
   template:
     metadata:
       labels:
-        {{- include "refrain.selector" (list . "init") | nindent 8 }}
+        {{- include "refrain.podLabels" (list . "init") | nindent 8 }}
     spec:
       restartPolicy: OnFailure
       {{- $pod | nindent 6 }}
@@ -39,7 +39,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "refrain.selector" (list . "bring-in") | nindent 8 }}
+        {{- include "refrain.podLabels" (list . "bring-in") | nindent 8 }}
     spec:
       restartPolicy: Never
       # Most volumes can be mounted only on the machine to which they are attached.

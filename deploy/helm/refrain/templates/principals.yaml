@@ -35,6 +35,7 @@ data:
     {{- include "refrain.toml" . | trim | nindent 4 }}
     {{- end }}
   pages.toml: |
+    # This comment lets you remove all settings, because nodes do not reload an empty file.
     {{- include "refrain.toml" .Values.pages | trim | nindent 4 }}
 {{- if not .Values.tokens.existingSecret }}
 ---

@@ -32,11 +32,12 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "refrain.selector" (list . "node") | nindent 8 }}
-      annotations:
-        {{- toYaml (merge (dict "checksum/pages" (toJson .Values.pages | sha256sum)) .Values.podAnnotations) | nindent 8 }}
+        {{- include "refrain.podLabels" (list . "node") | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
-      {{- include "refrain.pod" . | nindent 6 }}
+      {{- include "refrain.pod" (dict "root" .) | nindent 6 }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}

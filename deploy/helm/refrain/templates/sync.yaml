@@ -39,19 +39,6 @@ readinessProbe:
 {{- /* With `helm upgrade --reuse-values`, these values may be missing. */}}
 {{- $mounts = concat $mounts ($sync.extraVolumeMounts | default list) }}
 {{- $volumes = concat $volumes ($sync.extraVolumes | default list) }}
-{{- $account := $sync.serviceAccount | default dict }}
-{{- $accountName := $account.name | default (ternary $name "" (not (empty $account.create))) }}
-{{- if $account.create }}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ quote $accountName }}
-  {{- omit (include "refrain.metadata" (list . "sync" "-sync") | fromYaml) "name" | toYaml | nindent 2 }}
-  annotations: {{ toJson ($account.annotations | default dict) }}
----
-{{- else if $account.annotations }}
-{{- fail "sync.serviceAccount.annotations requires sync.serviceAccount.create" }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -75,14 +62,12 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "refrain.selector" (list . "sync") | nindent 8 }}
+        {{- include "refrain.podLabels" (list . "sync") | nindent 8 }}
       annotations:
         checksum/config: {{ toJson $config | sha256sum }}
     spec:
-      {{- with $accountName }}
-      serviceAccountName: {{ quote . }}
-      {{- end }}
       {{- include "refrain.clientPod" (dict "root" . "principal" "sync" "resources" $sync.resources "mounts" $mounts "volumes" $volumes
+        "account" (include "refrain.syncAccountName" .)
         "env" $sync.extraEnv "container" (include "refrain.syncProbes" $config.health.listen | fromYaml)
         "args" (list "sync" "--config=/etc/refrain/config/refrain-sync.toml")) | nindent 6 }}
   volumeClaimTemplates:

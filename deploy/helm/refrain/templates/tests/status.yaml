@@ -8,7 +8,9 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- include "refrain.metadata" (list $ "test" (printf "-test-%s" $name)) | nindent 2 }}
+  {{- $metadata := include "refrain.metadata" (list $ "test" (printf "-test-%s" $name)) | fromYaml }}
+  {{- $labels := include "refrain.podLabels" (list $ "test") | fromYaml }}
+  {{- mergeOverwrite $metadata (dict "labels" $labels) | toYaml | nindent 2 }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation

@@ -1,0 +1,83 @@
+"""Renders the chart, and verifies the labels and service accounts of its pods."""
+
+from typing import Any
+
+import pytest
+import yaml
+from harness import ROOT, attempt, run
+
+RENDER = ["helm", "template", "refrain", ROOT / "deploy/helm/refrain", "--set=bringIn=0"]
+RENDER += ["--values", ROOT / "tests/deployment/all-options.yaml"]
+COMPONENT = "app.kubernetes.io/component"
+
+
+def render(values: str, *kinds: str) -> list[Any]:
+    objects = yaml.safe_load_all(run(*RENDER, f"--set={values}"))
+    return [one for one in objects if one and one["kind"] in kinds]
+
+
+def pods(values: str) -> dict[str, Any]:
+    """Returns a pod or pod template of each component."""
+    owners = render(values, "StatefulSet", "Job", "Pod")
+    templates = [owner["spec"].get("template", owner) for owner in owners]
+    found = {pod["metadata"]["labels"][COMPONENT]: pod for pod in templates}
+    assert set(found) == {"node", "init", "bring-in", "backup", "sync", "test"}
+    return found
+
+
+def test_pod_labels_reach_every_pod_and_no_selector() -> None:
+    for pod in pods("podLabels.team=privacy").values():
+        assert pod["metadata"]["labels"]["team"] == "privacy"
+    for one in render("podLabels.team=privacy", "StatefulSet", "Service", "PodDisruptionBudget"):
+        assert "team" not in str(one["spec"]["selector"])
+
+
+def test_changed_pages_restart_no_node() -> None:
+    assert pods("pages.company.name=Other")["node"] == pods("")["node"]
+
+
+@pytest.mark.parametrize("change", ["podLabels.team=privacy", "serviceAccount.name=own"])
+def test_changed_init_job_gets_new_name(change: str) -> None:
+    before = {job["metadata"]["name"] for job in render("", "Job")}
+    assert {job["metadata"]["name"] for job in render(change, "Job")} != before
+
+
+@pytest.mark.parametrize(
+    ("values", "shared", "sync", "created"),
+    [
+        ("", "refrain", "refrain-sync", ["refrain", "refrain-sync"]),
+        ("serviceAccount.name=own,sync.serviceAccount=null", "own", "own", ["own"]),
+        (
+            "serviceAccount.name=own,serviceAccount.create=false,serviceAccount.annotations=null",
+            "own",
+            "refrain-sync",
+            ["refrain-sync"],
+        ),
+        # An upgrade with `--reuse-values` lacks the values that the earlier chart did not have.
+        ("serviceAccount=null,sync.serviceAccount=null,podLabels=null", None, None, []),
+    ],
+)
+def test_service_accounts(values: str, shared: object, sync: object, created: list[str]) -> None:
+    assert sorted(one["metadata"]["name"] for one in render(values, "ServiceAccount")) == created
+    for component, pod in pods(values).items():
+        for field in ("serviceAccountName", "serviceAccount"):
+            assert pod["spec"].get(field) == (sync if component == "sync" else shared)
+        assert pod["spec"]["automountServiceAccountToken"] is False
+
+
+@pytest.mark.parametrize(
+    ("values", "error"),
+    [
+        (r"podLabels.app\.kubernetes\.io/name=other", "selectors"),
+        (r"podLabels.app\.kubernetes\.io/instance=other", "selectors"),
+        (r"podLabels.app\.kubernetes\.io/component=node", "selectors"),
+        ("podLabels.team=true", "string"),
+        ("serviceAccount.nmae=own", "nmae"),
+        ("serviceAccount.create=false", "requires serviceAccount.create"),
+        ("sync.serviceAccount.create=false", "requires sync.serviceAccount.create"),
+        ("serviceAccount.name=refrain-sync", "both create"),
+    ],
+)
+def test_invalid_values_are_rejected(values: str, error: str) -> None:
+    result = attempt(*RENDER, f"--set={values}")
+    assert result.returncode != 0 and error in result.stderr
