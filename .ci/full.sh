@@ -104,6 +104,7 @@ full_kubernetes() {
     local tool
     for tool in docker helm kubernetes; do require "$tool"; done
     export TEST_IMAGE=refrain:test REFRAIN_BIN=$target/static/debug/refrain
+    step "chart values" deployment test_chart.py
     step "image" deploy/build-image.sh --dev --tag "$TEST_IMAGE"
     step "chart and overlay" deployment test_kubernetes.py
 }
@@ -131,6 +132,8 @@ full_alerts() {
     require prometheus
     need disk
     ignored faults alerts::each_fault_raises_only_its_own_alert alerts::alert_rules_pass_promtool_tests
+    export REFRAIN_BIN=$target/debug/refrain
+    step "scrape configuration" deployment test_prometheus.py
 }
 
 full_valgrind() {

@@ -9,12 +9,18 @@ rule_files:
 scrape_configs:
   - job_name: refrain
     metrics_path: /metrics
+    # Omit `scheme` and `tls_config` if the nodes have no certificate.
+    scheme: https
+    tls_config:
+      # A copy of the `ca.pem` that `refrain cert` creates.
+      ca_file: /etc/prometheus/refrain-ca.pem
     # Access token of a principal with the `metrics` permission. Omit this section if no principals
-    # are configured (loopback only).
+    # are configured.
     authorization:
       type: Bearer
       credentials_file: /etc/prometheus/refrain.token
     static_configs:
+      # Each host name must be in its node's certificate.
       - targets:
           - node-1.example.org:7400
           - node-2.example.org:7400

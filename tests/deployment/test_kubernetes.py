@@ -7,26 +7,20 @@ import json
 import os
 import re
 import shlex
-import textwrap
 import time
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 from control_plane import control_plane
-from harness import ROOT, attempt, binary, code_blocks, probe, run, wait_until
+from guides import block
+from harness import ROOT, attempt, binary, probe, run, wait_until
 from kubelet import Kubelet
 
 CHART = ROOT / "deploy/helm/refrain"
 ALL_OPTIONS = Path(__file__).with_name("all-options.yaml")
 ADA = ["--email", "ada@example.com", "--purpose", "marketing.email"]
 CLAIM = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-
-
-def block(page, marker):
-    """Returns the shell block of a guide that contains the marker."""
-    (found,) = [one for one in code_blocks((ROOT / "docs/guides" / page).read_text(), "sh") if marker in one]
-    return textwrap.dedent(found)
 
 
 class Deployment:

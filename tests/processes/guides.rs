@@ -37,6 +37,17 @@ fn import_and_scrub_guide_works() {
 }
 
 #[test]
+fn apply_guide_works() {
+    Guide {
+        page: "apply.md",
+        setup: "start",
+        expect: &["add purpose marketing.push", "the cluster matches the file"],
+        ..Guide::default()
+    }
+    .run();
+}
+
+#[test]
 fn audit_guide_works() {
     Guide {
         page: "audit.md",
@@ -216,7 +227,10 @@ fn monitor_guide_works() {
     Guide {
         page: "monitor.md",
         setup: "start",
-        skip: &[("kubectl", "needs Kubernetes")],
+        skip: &[
+            ("prometheus", "the Prometheus deployment test runs it"),
+            ("kubectl", "needs Kubernetes"),
+        ],
         replace: &[("# run continuously", "&")],
         finish: "passed() { curl -fsS 127.0.0.1:9101/metrics | grep '^refrain_probe_ok 1'; }
             retry passed
