@@ -20,13 +20,14 @@ use crate::{
 };
 
 /// Pages that the console's menu does not link to.
-const UNLISTED: [&str; 10] = [
+const UNLISTED: [&str; 11] = [
     "/console/audit?who=nobody@example.com",
     "/console/audit/export",
     "/console/audit/export?format=jsonl",
     "/console/reports/compliance",
     "/console/reports/compliance.csv",
     "/console/receipts/1",
+    "/console/namespaces/default/preview",
     "/admin/v1/purposes",
     "/admin/v1/statistics?totals=true",
     "/metrics",

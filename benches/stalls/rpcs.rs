@@ -108,6 +108,7 @@ pub async fn preferences(driver: &Driver) -> Result<()> {
         identifiers: person(CONSENTING), revision: opted_in.revision, reason: "audit");
     rpc!(driver, "BackupService/ExportEvidenceKeys", ExportEvidenceKeysRequest,
         from_revision: 1_u64, to_revision: u64::MAX);
+    rpc!(driver, "BackupService/ReportBackup", ReportBackupRequest, destination: "/mnt/backup");
     rpc!(driver, "PreferenceService/EraseEvidence", EraseEvidenceRequest, identifiers: listed());
     rpc!(driver, "PreferenceService/ErasePerson", ErasePersonRequest, identifiers: listed(),
         linked: true, related_namespaces: true, preview: true);

@@ -23,7 +23,7 @@ fn rejections() -> Vec<Rejection> {
     all
 }
 
-const INPUTS: [Input; 51] = [
+const INPUTS: [Input; 52] = [
     Input::BatchEmpty,
     Input::BatchTooLarge,
     Input::CorrelationIdInvalid,
