@@ -215,7 +215,7 @@ def namespaces(ida):
         ("default", "Settings saved"),
         ("", "permits additional use of personal data"),
     ):
-        ida.page.get_by_role("link", name="outlet").click()
+        ida.page.get_by_role("link", name="outlet", exact=True).click()
         ida.page.get_by_label("Parent namespace").fill(parent)
         ida.press("Save")
         ida.expect_text(expected)

@@ -140,7 +140,7 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
         }
         dl {
             @if let Some(change) = change {
-                dt { "Effect" } dd { (changes::effect(visitor, change).await?) }
+                dt { "Effect" } dd { (changes::effect(visitor, change, titles).await?) }
             }
             // A new purpose can share its title with an existing one.
             @if let Some(Change::Purpose(purpose)) = change {

@@ -59,7 +59,7 @@ where
             .await
             .map(FormOutcome::Submitted);
     }
-    let effect = effect(visitor, &change).await?;
+    let effect = effect(visitor, &change, &Titles::new(visitor)).await?;
     if visitor
         .web
         .needs_approval(visitor.call(PROPOSE)?, change)
@@ -142,18 +142,21 @@ pub async fn propose(
 }
 
 /// Describes how a change would affect people and services.
-pub async fn effect(visitor: &Visitor, change: &Change) -> Result<Markup, Failure> {
-    let titles = Titles::new(visitor);
+pub async fn effect(
+    visitor: &Visitor,
+    change: &Change,
+    titles: &Titles,
+) -> Result<Markup, Failure> {
     Ok(html! {
         @match change {
-            Change::Purpose(new) => (purpose_effect(visitor, new, &titles)),
+            Change::Purpose(new) => (purpose_effect(visitor, new, titles)),
             Change::Floor(floor) => {
                 @if floor.version == 0 { "Services could use any version" }
                 @else { "Services would need version " (floor.version) " or later" }
                 " of the purpose list"
                 @if !floor.purpose.is_empty() { " to check " (titles.list([&floor.purpose])) } "."
             }
-            Change::Settings(settings) => (settings_effect(visitor, settings, &titles).await?),
+            Change::Settings(settings) => (settings_effect(visitor, settings, titles).await?),
             Change::Unlink(_) => "These identifiers would no longer inherit opt-outs from the \
                  person's other identifiers.",
             Change::UndoImport(undo) => {

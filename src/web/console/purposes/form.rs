@@ -193,7 +193,7 @@ pub async fn submit(
         FormOutcome::Submitted(_) if is_unconfirmed => Ok(FormOutcome::Previewed(html! {
             p { "Nothing has changed yet. To continue, "
                 a href="#confirm" { "confirm the new consent text and save again" } "." }
-            p { (changes::effect(visitor, &change).await?) }
+            p { (changes::effect(visitor, &change, &Titles::new(visitor)).await?) }
         })),
         outcome => Ok(outcome),
     }
