@@ -93,6 +93,7 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
         "Shop (name entered by local)",
         "Only the records of <code>brand</code>",
         "<code>/u/verify</code>",
+        "refrain verify FILE",
         ADA,
     ] {
         assert!(page.contains(text), "{text}: {page}");
@@ -232,6 +233,59 @@ async fn lookup_reveals_only_permitted_namespaces() {
     }
     let form = format!("{ADA_FORM}&new_type=account&new=7&confirmed=yes");
     (clerk.post("/console/person/address", &form).await).assert_status(403);
+}
+
+#[tokio::test]
+async fn address_preview_warns_about_type_region_and_erasure() {
+    let node = Node::start().await;
+    let (browser, path) = (Browser::new(&node), "/console/person/address");
+    for (new, text) in [
+        ("new=a@example.com", "The email address <strong>"),
+        ("new=a@example.com&new_type=account", "type may be wrong"),
+        ("new=8&confirmed=yes", "Select the address type"),
+    ] {
+        let form = format!("who=7&type=account&{new}");
+        browser.post(path, &form).await.assert_contains(text);
+    }
+    let regions = json!([{ "region": "DE", "deny": true }]);
+    let rule = json!({ "default_deny": false, "essential": false, "regions": regions });
+    (call(&node, "PUT", "/admin/v1/purposes/surveys", &rule).await).ok();
+    let subject = json!({ "identifiers": [email(ADA)] });
+    let mut body = subject.clone();
+    (body["region"], body["preferences"]) = (json!("DE"), json!({ "sale": "out" }));
+    (call(&node, "PATCH", "/v1/default/preferences", &body).await).ok();
+    (change_address(&node, "b@example.com", "").await).assert_contains("Blocked for the old");
+    (call(&node, "POST", "/v1/default/people:erase", &subject).await).ok();
+    let preview = change_address(&node, "b@example.com", "").await;
+    preview.assert_contains("This person was erased");
+    assert!(!preview.body.contains("Opt-outs to carry over"));
+}
+
+#[tokio::test]
+async fn address_change_considers_child_and_unrelated_namespaces() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    let (browser, opt_out) = (Browser::new(&node), "/console/person/opt-out");
+    for purpose in ["sale", "sharing"] {
+        let form = format!("{ADA_FORM}&namespace=company&purpose={purpose}");
+        let page = browser.post(opt_out, &form).await;
+        assert!(page.status == 200 && !page.body.contains("View in brand"));
+    }
+    set(&node, "analytics", "out").await;
+    let form = "who=b@example.com&namespace=brand&what=all";
+    browser.post(opt_out, form).await.assert_status(200);
+    let page = browser.post("/console/person", "who=b@example.com&namespace=company");
+    page.await.assert_contains("View in brand");
+    for (extra, text) in [
+        ("", "It has a record in <code>brand</code>"),
+        (
+            "same_person=yes",
+            "Repeat this change in <code>default</code>,",
+        ),
+    ] {
+        let form = format!("namespace=company&confirmed=yes&{extra}");
+        (change_address(&node, "b@example.com", &form).await).assert_contains(text);
+    }
 }
 
 type Files = BTreeMap<String, Vec<u8>>;

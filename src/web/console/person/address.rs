@@ -10,17 +10,23 @@ use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_auth::Permission;
 use refrain_formats::labels;
-use refrain_proto::v1::{LinkIdentifiersRequest, Reason};
+use refrain_proto::v1::{Decision, GetPreferencesResponse, LinkIdentifiersRequest, Reason};
 
 use super::{
     PersonQuery,
     decisions::{Choice, has_record, topmost},
     identifiers::Identifiers,
-    lookup::{KINDS, kind_noun, looks_like_name},
-    render_person, typos,
+    lookup::{KINDS, infer_kind, kind_noun, looks_like_name},
+    other_namespaces, render_person,
+    request_dates::RequestDates,
+    typos,
 };
 use crate::{
-    console::{components::Notice, titles::Titles, visitor::Visitor},
+    console::{
+        components::{Notice, names},
+        titles::Titles,
+        visitor::Visitor,
+    },
     fields::Fields,
 };
 
@@ -30,7 +36,7 @@ const LINK: CallPolicy = CallPolicy::of("PreferenceService/LinkIdentifiers");
 /// Renders the form, with the values in `entered` if there are any.
 pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
     let entered = entered.filter(|fields| fields.has("new"));
-    let chosen = entered.map_or(&*person.kind, |fields| fields.get("new_type"));
+    let chosen = entered.map_or("", |fields| fields.get("new_type"));
     html! {
         details open[entered.is_some()] {
             summary { "Add or replace an address" }
@@ -44,6 +50,7 @@ pub fn form(person: &PersonQuery, entered: Option<&Fields>) -> Markup {
                 }
                 label { "Address type"
                     select name="new_type" {
+                        option value="" { "Automatic" }
                         @for (kind, caption) in KINDS {
                             @if kind != "device" {
                                 option value=(kind) selected[kind == chosen] { (caption) }
@@ -62,7 +69,10 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
     let old = PersonQuery::from_fields(&fields);
     let new = PersonQuery {
         namespace: old.namespace.clone(),
-        kind: fields.get("new_type").to_owned(),
+        kind: match fields.get("new_type") {
+            "" => infer_kind(fields.get("new")).to_owned(),
+            kind => kind.to_owned(),
+        },
         value: fields.get("new").to_owned(),
     };
     let change = AddressChange {
@@ -86,6 +96,12 @@ impl AddressChange<'_> {
     async fn handle(&self, fields: &Fields) -> Result<Notice, Failure> {
         let Self { visitor, old, new } = *self;
         visitor.require_all_purposes(Permission::OptOut, &old.namespace)?;
+        if new.kind.is_empty() {
+            return Ok(Notice::Preview(html! {
+                p { "Nothing has changed. Select the address type under "
+                    a href="#more" { "Other actions" } ", and preview the change again." }
+            }));
+        }
         let (preferences, new_choices) = new.preferences(visitor).await?;
         let known = Identifiers::load(visitor, old).await?;
         let added = Identifiers::load(visitor, new).await?;
@@ -96,11 +112,20 @@ impl AddressChange<'_> {
         }
         // The confirmation repeats this check, because the address may have gained a record.
         let is_linked = known.is_linked_to(&added);
-        let is_in_use = !is_linked && (has_record(&preferences) || added.linked_count() > 0);
+        // A link also applies in the child namespaces.
+        let (elsewhere, _) = other_namespaces::search(visitor, new, Some(old)).await?;
+        let children = elsewhere.into_iter().filter(|found| found.is_child);
+        let children: Vec<_> = children.map(|found| found.name).collect();
+        let is_in_use = !children.is_empty()
+            || !is_linked && (has_record(&preferences) || added.linked_count() > 0);
         if fields.has("confirmed") && (!is_in_use || fields.has("same_person")) {
             return self.link().await.map(Notice::Success);
         }
-        let (_, old_choices) = old.preferences(visitor).await?;
+        let (old_preferences, old_choices) = old.preferences(visitor).await?;
+        let events = RequestDates::load(visitor, old, &old_choices).await?;
+        let (erased, old_choices): (Vec<_>, Vec<_>) =
+            (old_choices.into_iter()).partition(|choice| events.is_erasure(choice));
+        let inferred = infer_kind(&new.value);
         let suggestion = typos::suggestion(&new.value).filter(|_| new.kind == "email");
         Ok(Notice::Preview(html! {
             p {
@@ -112,12 +137,25 @@ impl AddressChange<'_> {
                 p { strong { "The domain may be mistyped. " } "Did you mean " (suggestion) "?" }
             }
             @if looks_like_name(&new.value) { p { strong { "This looks like a name." } } }
+            @if !inferred.is_empty() && inferred != new.kind {
+                p.notice.warning {
+                    strong { "The type may be wrong. " } "This link will not cover the "
+                    (kind_noun(inferred)) " " (new.value) "."
+                }
+            }
             (self.consequences(&old_choices))
+            @if !erased.is_empty() {
+                p.notice.warning { "This person was erased, and that opt-out will not carry over. \
+                    Look up the new address and record an opt-out for it instead." }
+            }
+            (self.lost_restrictions(&old_preferences, &preferences))
             form method="post" action=(PATH) {
                 (old.hidden_inputs())
                 input type="hidden" name="new" value=(new.value);
                 input type="hidden" name="new_type" value=(new.kind);
-                @if is_in_use { (self.in_use_warning(&new_choices, added.linked_count())) }
+                @if is_in_use {
+                    (self.in_use_warning(&new_choices, added.linked_count(), &children))
+                }
                 button type="submit" name="confirmed" value="yes" { "Link address" }
             }
         }))
@@ -143,6 +181,32 @@ impl AddressChange<'_> {
         }
     }
 
+    /// Warns about purposes that are denied without an opt-out, and allowed for the new address.
+    fn lost_restrictions(
+        &self,
+        old: &GetPreferencesResponse,
+        new: &GetPreferencesResponse,
+    ) -> Markup {
+        let denied: HashSet<_> = (old.decisions.iter())
+            .filter(|old| old.decision() != Decision::Allow && old.reason() != Reason::OptedOut)
+            .map(|old| &old.purpose)
+            .collect();
+        let lost: Vec<_> = (new.decisions.iter())
+            .filter(|new| new.reason() == Reason::DefaultAllow && denied.contains(&new.purpose))
+            .map(|new| &new.purpose)
+            .collect();
+        html! {
+            @if !lost.is_empty() {
+                p.notice.warning {
+                    strong { "Blocked for the old address, but allowed for the new one: " }
+                    (Titles::new(self.visitor).list(lost))
+                    ". A link does not copy the person's region, or consent that has ended or is \
+                     unconfirmed. To keep these blocked, record an opt-out for the new address."
+                }
+            }
+        }
+    }
+
     fn old_address_note(&self) -> Markup {
         html! {
             (self.old.value) " stays on record with its opt-outs and any consent. If the new \
@@ -150,7 +214,7 @@ impl AddressChange<'_> {
         }
     }
 
-    fn in_use_warning(&self, choices: &[Choice], linked: usize) -> Markup {
+    fn in_use_warning(&self, choices: &[Choice], linked: usize, children: &[String]) -> Markup {
         let titles = Titles::new(self.visitor);
         let opted_out = topmost(choices, Reason::OptedOut);
         let opted_in = topmost(choices, Reason::OptedIn);
@@ -172,6 +236,7 @@ impl AddressChange<'_> {
                     p { "It keeps its consent wherever that is newer than the opt-out: "
                         (titles.list(opted_in)) "." }
                 }
+                @if !children.is_empty() { p { "It has a record in " (names(children)) "." } }
                 label.tick {
                     input type="checkbox" name="same_person" value="yes" required;
                     "Both records belong to the same person"
@@ -194,7 +259,7 @@ impl AddressChange<'_> {
         });
         Ok(html! {
             p {
-                strong { (new.value) }
+                "The " (kind_noun(&new.kind)) " " strong { (new.value) }
                 @if response.changed { " is now" } @else { " was already" }
                 " linked to " (old.value) ". Consent was not copied."
             }
@@ -208,8 +273,10 @@ impl AddressChange<'_> {
 
     /// Reports whether the opt-outs carried over. A link does not copy every kind of opt-out.
     async fn verify(&self) -> Result<Markup, Failure> {
-        let (_, mut choices) = self.old.preferences(self.visitor).await?;
-        let (_, new_choices) = self.new.preferences(self.visitor).await?;
+        let (old, mut choices) = self.old.preferences(self.visitor).await?;
+        let (new, new_choices) = self.new.preferences(self.visitor).await?;
+        let (unlinked, skipped) =
+            other_namespaces::search(self.visitor, self.old, Some(self.new)).await?;
         let is_opt_out = |choice: &&Choice| choice.reason == Reason::OptedOut;
         let has_opt_outs = choices.iter().any(|choice| is_opt_out(&choice));
         let covered = new_choices.iter().filter(is_opt_out);
@@ -225,7 +292,18 @@ impl AddressChange<'_> {
                      hashed phone list. If the person still objects, record an opt-out below."
                 }
             } @else if has_opt_outs {
-                p { "In this namespace, all of the person's opt-outs apply to the new address." }
+                p { "In " (names([&self.old.namespace]))
+                    ", all of the person's opt-outs apply to the new address." }
+            }
+            (self.lost_restrictions(&old, &new))
+            @if !unlinked.is_empty() {
+                p.notice.warning {
+                    "Repeat this change in " (names(unlinked.iter().map(|found| &found.name)))
+                    ", where the old address also has a record."
+                }
+            }
+            @if skipped > 0 {
+                p { "Not checked: " (labels::pluralize(skipped, "other namespace")) "." }
             }
         })
     }

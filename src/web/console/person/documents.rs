@@ -188,16 +188,19 @@ impl<'a> Document<'a> {
 
     /// Explains where to verify the document. The console's own address is usually not public.
     fn verification(&self) -> Markup {
+        let public_url = |namespace: &str| self.pages.brand(namespace).public_url.clone();
         html! {
             "This file is digitally signed, so any change to it can be detected. Keep the \
              original: a printout or a copy saved from a browser has no signature. To verify it, \
              upload it at "
-            @if let Some(base) = &self.pages.brand(&self.person.namespace).public_url {
+            @if let Some(base) = public_url(&self.person.namespace).or_else(|| public_url("")) {
                 @let url = format!("{}/u/verify", base.trim_end_matches('/'));
                 a href=(url) { (url) } "."
             } @else {
                 code { "/u/verify" } " on the website that our unsubscribe links lead to."
             }
+            " For a large file, or to verify offline, run "
+            code { "refrain verify FILE --keys KEYS" } " with the public keys from that page."
         }
     }
 

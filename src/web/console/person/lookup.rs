@@ -116,7 +116,7 @@ impl PersonQuery {
 
 /// Returns the identifier type if the syntax of `value` leaves no doubt, and otherwise an empty
 /// string. Any text could be an account ID, so that type is never inferred.
-fn infer_kind(value: &str) -> &'static str {
+pub fn infer_kind(value: &str) -> &'static str {
     if value.contains('@') {
         "email"
     } else if looks_like_phone(value) && value.starts_with('+') {

@@ -223,11 +223,12 @@ async fn override_notices(visitor: &Visitor, person: &PersonQuery) -> Result<Mar
         Ok(active.map(|entry| entry.terms.clone()).collect::<Vec<_>>())
     });
     let active = details.await?;
+    let titles = Titles::new(visitor);
     Ok(html! {
         @for terms in &active {
             p.notice.warning {
                 "An override allows " (names(&terms.services)) " to process data for "
-                (Titles::new(visitor).list(&terms.purposes)) " despite "
+                (titles.list(&terms.purposes)) " despite "
                 @if terms.subject.is_some() {
                     "this person's earlier opt-outs"
                 } @else {

@@ -2,7 +2,11 @@
 
 use maud::{Markup, html};
 use refrain_api::{convert, status::Failure};
-use refrain_auth::{Permission::Check, Requirement};
+use refrain_auth::{
+    Permission::{Audit, Check},
+    Requirement,
+};
+use refrain_domain::{Namespace, Token};
 use refrain_formats::labels;
 
 use super::{
@@ -14,9 +18,48 @@ use crate::console::visitor::Visitor;
 /// Maximum number of namespaces per search. The identifier is hashed again for each of them.
 const MAX_SEARCHED: usize = 100;
 
-/// Renders a notice that leads to the identifier's other records, if it has any. The result does
+/// Maximum number of events that are read to recognize copies of the parent's opt-outs.
+const MAX_EVENTS: usize = 400;
+
+/// An identifier's record in another namespace.
+pub struct Found {
+    pub name: String,
+    pub is_child: bool,
+    /// Each token with the revision of its latest event.
+    heads: Vec<(Token, u64)>,
+}
+
+impl Found {
+    /// Returns whether the record is known to consist of copies from the parent namespace.
+    async fn is_copy(&self, visitor: &Visitor, budget: &mut usize) -> bool {
+        for (token, mut revision) in self.heads.iter().copied() {
+            while revision > 0 {
+                if *budget == 0 {
+                    return false;
+                }
+                *budget -= 1;
+                let events = visitor.web.parts().feed.events(vec![revision]).await;
+                let copies = events.iter().flatten().filter(|event| event.from_parent);
+                let mut tokens = copies.flat_map(|event| &event.tokens);
+                let Some(entry) = tokens.find(|entry| entry.subject.token == token) else {
+                    return false;
+                };
+                revision = entry.previous;
+            }
+        }
+        true
+    }
+}
+
+/// Returns the identifier's other records and the number of skipped namespaces. The result does
 /// not depend on namespaces in which the user could not look up the person.
-pub async fn notice(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, Failure> {
+///
+/// Omits the namespaces in which the identifier is visibly linked to `unless_linked_to`.
+pub async fn search(
+    visitor: &Visitor,
+    person: &PersonQuery,
+    unless_linked_to: Option<&PersonQuery>,
+) -> Result<(Vec<Found>, u64), Failure> {
     let (web, call) = (&visitor.web, visitor.call(LOOK_UP)?);
     let (current, identifiers) = (convert::namespace(&person.namespace)?, person.identifiers());
     let is_national = person.kind == "phone" && !person.value.starts_with('+');
@@ -26,6 +69,9 @@ pub async fn notice(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, F
             let need = Requirement::over(Check, Some(*namespace)).into();
             **namespace != current && visitor.caller().authorize(&need, None).is_ok()
         });
+        let is_child_of = |child: &Namespace, parent: &Namespace| {
+            state.parent(child).is_some_and(|(_, name)| name == *parent)
+        };
         let (mut found, mut skipped) = (Vec::new(), 0);
         for (index, namespace) in visible.enumerate() {
             // A subject token is valid in one namespace, and a national number in one country.
@@ -38,13 +84,43 @@ pub async fn notice(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, F
             }
             // `last_revision_of` would include the parent, which the user may not be able to see.
             let tokens = web.tokens_at(state, namespace, &identifiers)?;
-            if (tokens.iter()).any(|subject| state.last_revision(namespace, &subject.token) > 0) {
-                found.push(namespace.to_string());
+            let is_child = is_child_of(namespace, &current);
+            let is_related = is_child || is_child_of(&current, namespace);
+            if let Some(other) = unless_linked_to
+                && (is_related || visitor.has_all_purposes(Audit, namespace.as_str()))
+                && let Ok(other) = web.tokens_at(state, namespace, &other.identifiers())
+                && let Some(other) = other.first()
+                && (state.identifiers(namespace, &tokens)?.iter().flatten())
+                    .any(|linked| linked.token == other.token)
+            {
+                continue;
+            }
+            let heads = tokens
+                .iter()
+                .map(|own| (own.token, state.last_revision(namespace, &own.token)));
+            let heads: Vec<_> = heads.filter(|(_, revision)| *revision > 0).collect();
+            if !heads.is_empty() {
+                found.push(Found {
+                    name: namespace.to_string(),
+                    is_child,
+                    heads,
+                });
             }
         }
         Ok((found, skipped))
     });
-    let (found, skipped) = search.await?;
+    search.await
+}
+
+/// Renders a notice that leads to the identifier's other records, if it has any.
+pub async fn notice(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, Failure> {
+    let (records, skipped) = search(visitor, person, None).await?;
+    let (mut found, mut budget) = (Vec::new(), MAX_EVENTS);
+    for record in records {
+        if !record.is_child || !record.is_copy(visitor, &mut budget).await {
+            found.push(record.name);
+        }
+    }
     Ok(html! {
         @if !found.is_empty() {
             form.notice method="post" action=(NAV_ITEM.path) {

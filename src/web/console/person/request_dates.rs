@@ -11,7 +11,7 @@ use refrain_formats::labels;
 use refrain_proto::v1::{Event, Signal};
 
 use super::{PersonQuery, decisions::Choice, timeline::list_events};
-use crate::console::{components::if_permitted, visitor::Visitor};
+use crate::console::visitor::Visitor;
 
 /// The events behind a person's choices, by ID.
 pub struct RequestDates(HashMap<String, Event>);
@@ -25,15 +25,23 @@ impl RequestDates {
         let records = choices.iter().filter_map(|choice| choice.record.as_ref());
         let revisions: BTreeSet<_> = records.map(|record| record.revision).collect();
         let feed = &visitor.web.parts().feed;
-        let events = feed.events(revisions.into_iter().collect()).await?;
+        let retained = revisions.range(feed.earliest()..).copied().collect();
+        let events = feed.events(retained).await?;
         let mut events: Vec<_> = events.into_iter().map(responses::event).collect();
-        // A copy of a linked identifier's opt-out lacks the date of the original request.
+        // A copy of a linked identifier's opt-out lacks the date of the original request. If the
+        // history is compacted or not permitted, the copy still gives an upper bound.
         if events.iter().any(|event| !event.follows.is_empty()) {
             let history = list_events(visitor, person, 0, MAX_DOSSIER_ENTRIES).await;
-            events.extend(if_permitted(history)?.unwrap_or_default().events);
+            events.extend(history.unwrap_or_default().events);
         }
         let by_id = events.into_iter().map(|event| (event.id.clone(), event));
         Ok(Self(by_id.collect()))
+    }
+
+    /// Returns whether the choice is the opt-out that an erasure left.
+    pub fn is_erasure(&self, choice: &Choice) -> bool {
+        let event = (choice.record.as_ref()).and_then(|record| self.0.get(&record.event_id));
+        event.is_some_and(|event| event.erasure.is_some())
     }
 
     /// Returns the date of the request, or an upper bound if the request itself is not available.

@@ -68,7 +68,8 @@ pub struct Timeline {
     lacks_erasures: bool,
     /// `None` on later pages, which list only older events.
     processing: Option<Result<ListProcessingResponse, Failure>>,
-    identifiers: Identifiers,
+    /// `None` if the lookup failed. The entries are then shown without their identifiers.
+    identifiers: Option<Identifiers>,
     /// The identifier of each report.
     report_labels: Vec<String>,
 }
@@ -77,7 +78,7 @@ struct Entry {
     at: Option<Timestamp>,
     /// The CSS class of the entry's marker.
     class: &'static str,
-    identifier: String,
+    identifier: Option<String>,
     body: Markup,
 }
 
@@ -103,12 +104,13 @@ impl Timeline {
         if before == 0 {
             processing = Some(reports::load(visitor, person, limits::MAX_LISTED_REPORTS).await);
         }
-        let identifiers = Identifiers::load(visitor, person).await?;
+        let identifiers = Identifiers::load(visitor, person).await.ok();
         let mut report_labels = Vec::new();
-        if let Some(Ok(processing)) = &processing {
+        if let (Some(identifiers), Some(Ok(processing))) = (&identifiers, &processing) {
             report_labels = identifiers
                 .report_labels(visitor, person, processing, limits::MAX_LISTED_REPORTS)
-                .await?;
+                .await
+                .unwrap_or_default();
         }
         Ok(Self {
             history,
@@ -120,7 +122,10 @@ impl Timeline {
     }
 
     pub fn linked(&self) -> Vec<String> {
-        self.identifiers.linked_labels()
+        self.identifiers
+            .as_ref()
+            .map(Identifiers::linked_labels)
+            .unwrap_or_default()
     }
 
     fn reports(&self) -> impl Iterator<Item = &refrain_proto::v1::ReportedProcessing> {
@@ -148,7 +153,7 @@ impl Timeline {
         let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
-            identifier: self.identifiers.event_label(event),
+            identifier: (self.identifiers.as_ref()).map(|known| known.event_label(event)),
             class: if event.kind() == EventKind::OptIn {
                 "in"
             } else {
@@ -165,10 +170,10 @@ impl Timeline {
                 }
             },
         });
-        let reports = self.reports().zip(&self.report_labels);
-        let reports = reports.map(|(report, label)| Entry {
+        let reports = self.reports().enumerate();
+        let reports = reports.map(|(index, report)| Entry {
             at: report.processed_at,
-            identifier: label.clone(),
+            identifier: self.report_labels.get(index).cloned(),
             class: if report.violation.is_some() {
                 "violation"
             } else {
@@ -190,7 +195,11 @@ impl Timeline {
                 ol.timeline {
                     @for (_, entry) in entries {
                         li class=(entry.class) {
-                            small.when { (time(entry.at.as_ref())) " · For " (entry.identifier) }
+                            small.when {
+                                (time(entry.at.as_ref()))
+                                @if let Some(label) = &entry.identifier { " · For " (label) }
+                                @else { " · Identifier unavailable" }
+                            }
                             div { (entry.body) }
                         }
                     }
