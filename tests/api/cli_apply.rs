@@ -76,6 +76,9 @@ async fn second_run_changes_nothing_and_dry_run_detects_drift() {
     run_as(&node, "ada", manual, 0).await;
     let drift = apply(&node, BRANDS, "--dry-run", 2).await;
     assert_contains(&drift, &["- consent_text = \"v2\"", "invalidates"]);
+    assert_contains(&apply(&node, BRANDS, "", 77).await, &["--yes"]);
+    assert_contains(&export(&node).await, &["v2"]);
+    apply(&node, BRANDS, "--yes", 0).await;
 }
 
 #[tokio::test]
@@ -141,8 +144,10 @@ async fn only_prune_removes_and_never_opt_outs() {
     apply(&node, added, "", 0).await;
     let person = "--email a@example.com --purpose used";
     run_as(&node, "ada", &format!("opt-out {person}"), 0).await;
-    let sibling = apply(&node, "purpose.spare.default_deny = false", "", 0).await;
+    let spare = "purpose.spare.default_deny = false";
+    let sibling = apply(&node, spare, "", 77).await;
     assert_contains(&sibling, &["allowed for people who opted out of used"]);
+    apply(&node, spare, "--yes", 0).await;
 
     let kept = apply(&node, &file, "", 0).await;
     assert_contains(&kept, &["namespace spare, purpose spare, purpose used"]);
@@ -161,6 +166,11 @@ async fn invalid_file_changes_nothing() {
     for (entry, message) in [
         ("purpose.sale.default_denny = true", "unknown field"),
         ("[purpose.marketing.push]", "need quotes"),
+        ("purpose.service.default_deny = false", "essential = false"),
+        (
+            "[namespace]\na.parent = 'b'\nb.parent = 'default'",
+            "nested",
+        ),
         ("[purpose.new]", "default_deny"),
         ("[purpose.profiling]", "renamed to `scoring`"),
         ("purpose.sale.also_denied_by = ['shring']", "does not exist"),
@@ -173,4 +183,15 @@ async fn invalid_file_changes_nothing() {
     }
     apply(&node, "", "--prune", 65).await;
     assert_eq!(export(&node).await, before);
+}
+
+#[tokio::test]
+async fn stricter_parent_names_children_that_stay_allowed() {
+    let node = ada_and_grace().await;
+    let file = r#"
+        purpose.advertising.regions.EU = "deny"
+        purpose."advertising.targeted".default_deny = true
+    "#;
+    let output = apply(&node, file, "", 0).await;
+    assert_contains(&output, &["do not apply to advertising.contextual;"]);
 }

@@ -117,7 +117,7 @@ impl From<&Purpose> for PurposeEntry {
         });
         Self {
             description,
-            essential: None,
+            essential: Some(false),
             default_deny: purpose.default_deny,
             regions: Some(regions.collect()),
             also_denied_by: Some(purpose.also_denied_by.clone()),

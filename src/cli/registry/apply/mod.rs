@@ -20,6 +20,9 @@ use crate::cli::shared::{
     Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
 };
 
+/// The most entries outside the file that the text output names.
+const MAX_NAMED: usize = 5;
+
 /// Make purposes and namespaces match a file
 ///
 /// Changes that can turn a DENY into an ALLOW are proposed for approval. Settings that the file
@@ -28,6 +31,7 @@ use crate::cli::shared::{
 /// Exits with 0 if the cluster matches the file, and with 2 if a dry run finds a difference or a
 /// change awaits approval.
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools)]
 pub struct ApplyArgs {
     /// TOML file to apply, or `-` for standard input
     #[arg(long, short, value_name = "FILE", required_unless_present = "export")]
@@ -41,12 +45,17 @@ pub struct ApplyArgs {
     #[arg(long)]
     prune: bool,
 
+    /// Accept a change that invalidates consents, or a new purpose that is allowed for people who
+    /// opted out of its siblings
+    #[arg(long, short)]
+    yes: bool,
+
     /// Reason for proposed changes, shown to the approver; must not contain personal data
     #[arg(long, value_name = "TEXT", default_value = "")]
     reason: String,
 
     /// Print the current purposes and namespaces as a file for --file
-    #[arg(long, conflicts_with_all = ["file", "dry_run", "prune", "reason"])]
+    #[arg(long, conflicts_with_all = ["file", "dry_run", "prune", "yes", "reason"])]
     export: bool,
 }
 
@@ -62,6 +71,19 @@ impl ApplyArgs {
         let mut warnings = Vec::new();
         for step in &steps {
             warnings.extend(warning(step, session).await);
+        }
+        if !(self.dry_run || self.yes || warnings.is_empty()) {
+            confirm(&warnings.join("\n  "), session)?;
+        }
+        for Step { name, after, .. } in &steps {
+            if after.contains_key("default_deny") || after.contains_key("regions") {
+                let laxer = registry.laxer_descendants(&file, name).join(", ");
+                if !laxer.is_empty() {
+                    warnings.push(format!(
+                        "the defaults of {name} do not apply to {laxer}; set theirs too"
+                    ));
+                }
+            }
         }
         let mut unlisted = Vec::new();
         if !self.prune {
@@ -93,7 +115,10 @@ impl ApplyArgs {
         let mut lines: Vec<_> = results.iter().map(|row| as_text(row, paint)).collect();
         lines.extend(warnings.iter().map(|text| format!("warning: {text}")));
         if !unlisted.is_empty() {
-            let names = unlisted.join(", ");
+            let names = match unlisted.len() {
+                ..=MAX_NAMED => unlisted.join(", "),
+                count => format!("{count} entries (--output json lists them)"),
+            };
             lines.push(format!(
                 "not in the file, and kept without --prune: {names}"
             ));
@@ -110,12 +135,20 @@ impl ApplyArgs {
     }
 }
 
+/// Asks the user to accept the warnings. Fails without a terminal, because an outdated file must
+/// not invalidate consents unattended.
+fn confirm(warnings: &str, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    if output.is_interactive() && output.confirm(&format!("warning: {warnings}\nApply anyway?")) {
+        return Ok(());
+    }
+    let failure = Failure::rejected(format!("nothing was changed: {warnings}"));
+    Err(failure.advise("correct the file, or accept this with --yes"))
+}
+
 /// Describes a consequence of a step that its difference does not show.
 async fn warning(step: &Step, session: &Session) -> Option<String> {
     let name = &step.name;
-    if let Some(obstacle) = step.obstacle {
-        return Some(format!("{name}: {obstacle}"));
-    }
     match &step.action {
         Action::AddPurpose(purpose) if !purpose.essential && !purpose.default_deny() => {
             let mut alone = purpose.clone();
@@ -146,7 +179,7 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
         }
         _ => {
             let had_text = step.before.get("consent_text").is_some_and(|old| old != "");
-            (had_text && step.after.contains_key("consent_text"))
+            (had_text && step.after.get("consent_text").is_some_and(|new| new != ""))
                 .then(|| format!("changing the consent text invalidates all consents to {name}"))
         }
     }
@@ -170,7 +203,7 @@ fn summarize(results: &[(Step, Outcome)]) -> (u8, String) {
         None if pending > 0 => (
             exit::ALARM,
             pending,
-            "pending; apply it again after approval",
+            "pending; run the command again after approval",
         ),
         None => return (exit::OK, "the cluster matches the file".to_owned()),
     };
@@ -189,7 +222,7 @@ fn as_text((step, outcome): &(Step, Outcome), paint: Paint) -> String {
         }
     }
     lines.extend(match outcome {
-        Outcome::Planned => None,
+        Outcome::Planned => step.obstacle.map(|why| format!("  would fail: {why}")),
         Outcome::Applied => Some("  applied".to_owned()),
         Outcome::Proposed(id) => Some(format!(
             "  proposed; another principal must run: refrain changes approve {id}"

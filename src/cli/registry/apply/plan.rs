@@ -127,6 +127,23 @@ impl Registry {
         namespaces.chain(purposes).collect()
     }
 
+    /// Returns the descendants of a purpose whose defaults will be more permissive than its own.
+    pub fn laxer_descendants(&self, file: &RegistryFile, name: &str) -> Vec<&str> {
+        // `plan` reports invalid entries.
+        let desired = |name: &str| {
+            let unlisted = PurposeEntry::default();
+            let entry = file.purpose.get(name).unwrap_or(&unlisted);
+            convert::purpose(merge(name, entry, self.purposes.get(name)).ok()?).ok()
+        };
+        let (prefix, Some(ancestor)) = (format!("{name}."), desired(name)) else {
+            return Vec::new();
+        };
+        (self.purposes.keys().map(String::as_str))
+            .filter(|other| other.starts_with(&prefix))
+            .filter(|other| desired(other).is_some_and(|other| other.allows_more_than(&ancestor)))
+            .collect()
+    }
+
     pub fn plan(&self, file: &RegistryFile, prune: bool) -> Result<Vec<Step>, Failure> {
         let planner = Planner {
             registry: self,
@@ -215,10 +232,15 @@ impl Planner<'_> {
         for purpose in entry.gpc_purposes.iter().flatten() {
             self.require_purpose(purpose)?;
         }
-        if let Some(parent) = entry.parent.as_deref()
-            && !["", "-", "default"].contains(&parent)
-        {
-            self.require(parent, &self.file.namespace, &self.registry.namespaces)?;
+        if let Some(parent) = self.parent(name) {
+            if parent != "default" {
+                self.require(parent, &self.file.namespace, &self.registry.namespaces)?;
+            }
+            let mut others = self.registry.namespaces.keys();
+            if self.parent(parent).is_some() || others.any(|other| self.parent(other) == Some(name))
+            {
+                return Err("namespaces can be nested only one level deep".into());
+            }
         }
         let mut steps = Vec::new();
         for (key, update) in updates(entry) {
@@ -249,6 +271,14 @@ impl Planner<'_> {
             steps.extend(step.with_difference(&before, &after));
         }
         Ok(steps)
+    }
+
+    /// Returns the parent that a namespace will have after the file is applied.
+    fn parent(&self, name: &str) -> Option<&str> {
+        let listed = self.file.namespace.get(name);
+        let listed = listed.and_then(|entry| entry.parent.as_deref());
+        let parent = listed.or_else(|| Some(self.registry.namespaces.get(name)?.parent.as_str()));
+        parent.filter(|parent| !["", "-"].contains(parent))
     }
 
     fn require_purpose(&self, name: &str) -> Validated<()> {
@@ -303,11 +333,14 @@ fn dependencies<'a>(name: &'a str, entry: &'a PurposeEntry) -> impl Iterator<Ite
 fn merge(name: &str, entry: &PurposeEntry, current: Option<&Purpose>) -> Validated<Purpose> {
     let mut kept = current.map(PurposeEntry::from).unwrap_or_default();
     let description = entry.description.clone().or(kept.description.take());
-    let stays_essential = kept.essential.is_some() && entry.default_deny.is_none();
-    let essential = entry.essential.unwrap_or(stays_essential);
+    let essential = entry.essential.or(kept.essential) == Some(true);
     if essential {
-        if entry.default_deny == Some(true) {
-            return Err("an essential purpose is always allowed; remove `default_deny`".into());
+        if entry.default_deny.is_some() {
+            return Err(
+                "an essential purpose has no `default_deny`; remove the key, or set \
+                `essential = false`"
+                    .into(),
+            );
         }
         kept = PurposeEntry::default();
     }
