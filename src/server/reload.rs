@@ -204,7 +204,8 @@ impl ActiveConfig {
             }
             // Compare the loaded settings, which include the logos and the mailer's secret.
             if let Some(path) = pages_file.clone() {
-                let read = tokio::task::spawn_blocking(move || Pages::read(&path).map(Arc::new));
+                let pages = self.0.pages.current();
+                let read = tokio::task::spawn_blocking(move || pages.reread(&path).map(Arc::new));
                 if let Ok(read) = read.await
                     && pages_changes.should_apply(&read, is_forced)
                 {

@@ -107,10 +107,28 @@ impl Pages {
     /// Loads the file and the files that it references. Relative paths are resolved against the
     /// file's directory.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        Self::load(path, true)
+    }
+
+    /// Loads a newer version of the file. Rejects a file that has become empty, which is the usual
+    /// result of a failed `render > pages.toml`.
+    pub fn reread(&self, path: &Path) -> Result<Self, ConfigError> {
+        Self::load(path, *self == Self::default())
+    }
+
+    fn load(path: &Path, allow_empty: bool) -> Result<Self, ConfigError> {
         let read = || {
             let text =
                 fs::read_to_string(path).map_err(|error| format!("cannot be read: {error}"))?;
-            let mut pages: Self = toml::from_str(&text).map_err(|error| error.to_string())?;
+            if !allow_empty && text.trim().is_empty() {
+                return Err("the file is empty: to remove all settings, keep a comment".to_owned());
+            }
+            let mut pages: Self = toml::from_str(&text).map_err(|error| {
+                // The error's `Display` output quotes the line, which may contain a secret.
+                let before = error.span().and_then(|span| text.get(..span.start));
+                let line = 1 + before.unwrap_or_default().matches('\n').count();
+                format!("line {line}: {}", error.message())
+            })?;
             pages.resolve(path.parent().unwrap_or(path)).map(|()| pages)
         };
         read().map_err(|error: String| {
