@@ -433,6 +433,11 @@ async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() 
     for (form, expected) in [
         ("rule=deny&allowed_in=us&consent_text=v1", "was saved"),
         ("rule=deny", "is unchanged"),
+        ("rule=deny&adding=yes&denied_in=EU", "already in use"),
+        (
+            "rule=deny&editing=sharing&denied_in=EU",
+            "renamed or removed",
+        ),
         (
             "rule=deny&editing=sale&allowed_in=US",
             "version cannot be removed",
@@ -466,6 +471,16 @@ async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() 
     let form = "name=sale&what=save&rule=deny&consent_text=v2&confirmed_text=v2";
     let page = browser.post("/console/purposes", form).await.body;
     assert_contains(&page, &["was saved", "(consent text v2)"]);
+}
+
+#[tokio::test]
+async fn stricter_parent_lists_children_that_remain_allowed() {
+    let node = Node::start().await;
+    for action in ["preview", "save"] {
+        let form = format!("name=marketing&rule=allow&denied_in=EU&what={action}");
+        let page = Browser::new(&node).post("/console/purposes", &form).await;
+        page.assert_contains("is denied: <span class=\"purpose\" title=\"marketing.email\">");
+    }
 }
 
 #[tokio::test]

@@ -155,6 +155,7 @@ def purposes(ida, ole):
         ida.page.get_by_label("Consent text version").fill(version)
         ida.press("Save")
         ida.expect_text(expected)
+    expect(ida.page.locator("#change input[name=name]")).not_to_be_editable()
     check_page(ida, "new consent text")
     ida.page.get_by_label("I understand").check()
     ida.press("Save")

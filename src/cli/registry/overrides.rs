@@ -162,7 +162,9 @@ impl ProposeArgs {
 
 fn warn_of_unseen(services: &[String], session: &Session) {
     if let Some(warning) = labels::unseen_services(services) {
-        session.output.note(format!("warning: {warning}"));
+        session.output.note(format!(
+            "warning: {warning}\n  new callers are reported once a minute"
+        ));
     }
 }
 

@@ -203,6 +203,31 @@ fn purpose_effect(visitor: &Visitor, new: &Purpose, titles: &Titles) -> Markup {
                  longer covers it."
             }
         } @else { " This is a new purpose." }
+        " " (looser_children(visitor, new, titles))
+    }
+}
+
+/// Lists the descendants that are allowed by default somewhere that `parent` is denied. Unlike
+/// opt-outs, defaults are not inherited.
+pub fn looser_children(visitor: &Visitor, parent: &Purpose, titles: &Titles) -> Markup {
+    // The API reports an invalid definition.
+    let Ok(parent) = convert::purpose(parent.clone()) else {
+        return Markup::default();
+    };
+    let registry = visitor.web.authority().registry();
+    let prefix = format!("{}.", registry.get(&parent.name).unwrap_or(&parent).name);
+    let children: Vec<&str> = registry
+        .purposes()
+        .filter(|child| child.name.as_str().starts_with(&prefix) && child.allows_more_than(&parent))
+        .map(|child| child.name.as_str())
+        .collect();
+    html! {
+        @if !children.is_empty() {
+            strong {
+                "Defaults do not apply to child purposes. Until you edit them, these remain \
+                 allowed where this purpose is denied: " (titles.list(&children)) "."
+            }
+        }
     }
 }
 

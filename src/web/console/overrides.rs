@@ -182,7 +182,8 @@ fn unseen_warning(services: &[String]) -> Markup {
     html! {
         @if let Some(warning) = labels::unseen_services(services) {
             div.notice.warning {
-                strong { "Warning: " } (with_code_spans(&capitalize(&warning))) "."
+                strong { "Warning: " } (with_code_spans(&capitalize(&warning)))
+                ". New callers are reported once a minute."
             }
         }
     }

@@ -81,6 +81,7 @@ pub fn render(
     current: Option<&Purpose>,
     needs_approval: bool,
 ) -> Markup {
+    let current = current.filter(|_| !fields.has("adding"));
     let purpose = edited(fields, current.unwrap_or(&Purpose::default()));
     let rule = match purpose.default_deny {
         _ if purpose.essential => "essential",
@@ -97,13 +98,24 @@ pub fn render(
         && current.is_some_and(|current| changes::invalidates_consent(current, &purpose));
     html! {
         section #change aria-labelledby="put" {
-            h2 #put { @if current.is_some() { "Edit purpose" } @else { "Add purpose" } }
+            h2 #put {
+                @if current.is_some() {
+                    "Edit purpose " small { a href=(NAV_ITEM.path) { "Cancel" } }
+                } @else { "Add purpose" }
+            }
             form method="post" action=(NAV_ITEM.path) {
                 div.row {
                     label { "Name"
-                        small { "Use dots to nest purposes. For example, marketing.sms is a child \
-                            of marketing." }
-                        input name="name" required value=(purpose.name) placeholder="marketing.sms";
+                        small {
+                            @if current.is_some() {
+                                "To change it, use " code { "refrain purpose rename" } "."
+                            } @else {
+                                "Use dots to nest purposes. For example, marketing.sms is a child \
+                                 of marketing."
+                            }
+                        }
+                        input name="name" required readonly[current.is_some()] value=(purpose.name)
+                            placeholder="marketing.sms";
                     }
                     label.wide { "Public description"
                         input name="description" maxlength="1024" value=(purpose.description);
@@ -111,6 +123,8 @@ pub fn render(
                 }
                 @if let Some(current) = current {
                     input type="hidden" name="editing" value=(current.name);
+                } @else {
+                    input type="hidden" name="adding" value="yes";
                 }
                 fieldset {
                     legend { "Default for people with no recorded preference" }
@@ -180,6 +194,18 @@ pub async fn submit(
     fields: &Fields,
     current: Option<&Purpose>,
 ) -> Result<FormOutcome, Failure> {
+    if fields.has("adding") && current.is_some() {
+        return Err(invalid(
+            "this name is already in use; choose another, or select the purpose in the list to \
+             edit it",
+        ));
+    }
+    let name = current.map_or("", |purpose| purpose.name.as_str());
+    if fields.has("editing") && fields.get("editing") != name {
+        return Err(invalid(
+            "the purpose was renamed or removed; select it in the list again",
+        ));
+    }
     let current = current.cloned().unwrap_or_default();
     let purpose = definition(fields, &current)?;
     let is_unconfirmed = fields.get("what") == "save"
@@ -213,10 +239,9 @@ async fn put(
              and give it the same default as everywhere else",
         ));
     }
-    let name = purpose.name.clone();
     let request = PutPurposeRequest {
         request_id: String::new(),
-        purpose: Some(purpose),
+        purpose: Some(purpose.clone()),
         dry_run,
     };
     let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
@@ -224,8 +249,9 @@ async fn put(
     if !dry_run {
         return Ok(html! {
             p {
-                (titles.list([&name]))
+                (titles.list([&purpose.name]))
                 @if response.changed { " was saved." } @else { " is unchanged." }
+                " " (changes::looser_children(visitor, &purpose, &titles))
             }
         });
     }
