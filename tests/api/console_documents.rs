@@ -236,7 +236,7 @@ async fn lookup_reveals_only_permitted_namespaces() {
 }
 
 #[tokio::test]
-async fn address_preview_warns_about_type_region_and_erasure() {
+async fn address_preview_warns_about_type_ended_consent_and_erasure() {
     let node = Node::start().await;
     let (browser, path) = (Browser::new(&node), "/console/person/address");
     for (new, text) in [
@@ -247,14 +247,18 @@ async fn address_preview_warns_about_type_region_and_erasure() {
         let form = format!("who=7&type=account&{new}");
         browser.post(path, &form).await.assert_contains(text);
     }
-    let regions = json!([{ "region": "DE", "deny": true }]);
-    let rule = json!({ "default_deny": false, "essential": false, "regions": regions });
-    (call(&node, "PUT", "/admin/v1/purposes/surveys", &rule).await).ok();
+    let set_consent_text = async |text: &str| {
+        let rule = json!({ "default_deny": false, "essential": false, "consent_text": text });
+        (call(&node, "PUT", "/admin/v1/purposes/surveys", &rule).await).ok();
+    };
+    set_consent_text("v1").await;
+    let form = format!("{ADA_FORM}&purpose=surveys&statement=call&consent_text=v1");
+    (browser.post("/console/person/opt-in", &form).await).assert_status(200);
+    set_consent_text("v2").await;
+    let preview = change_address(&node, "b@example.com", "").await;
+    preview.assert_contains("Blocked for the old");
+    preview.assert_contains("region does not carry over");
     let subject = json!({ "identifiers": [email(ADA)] });
-    let mut body = subject.clone();
-    (body["region"], body["preferences"]) = (json!("DE"), json!({ "sale": "out" }));
-    (call(&node, "PATCH", "/v1/default/preferences", &body).await).ok();
-    (change_address(&node, "b@example.com", "").await).assert_contains("Blocked for the old");
     (call(&node, "POST", "/v1/default/people:erase", &subject).await).ok();
     let preview = change_address(&node, "b@example.com", "").await;
     preview.assert_contains("This person was erased");

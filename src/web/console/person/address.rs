@@ -174,6 +174,8 @@ impl AddressChange<'_> {
                 }
                 li { "Consent does not carry over. Record it for the new address if the person \
                     gives it." }
+                li { "The person's recorded region does not carry over, so a purpose that is \
+                    blocked only in that region may be allowed for the new address." }
                 li { (self.old_address_note()) }
                 li { "If the old address has records in other namespaces, link it there too." }
                 li { "Removing the link later needs a second person's approval." }
