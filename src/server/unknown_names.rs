@@ -1,4 +1,4 @@
-//! Warnings about names in the pages file's `shown` setting that are not registered.
+//! Warnings about names in the pages file that are not registered.
 
 use std::collections::BTreeSet;
 
@@ -24,18 +24,9 @@ pub async fn watch(pages: ActivePages, consensus: Consensus) {
 }
 
 fn find(pages: &Pages, consensus: &Consensus) -> BTreeSet<String> {
-    let mut problems = BTreeSet::new();
-    for namespace in pages.shown_namespaces() {
-        let (exists, registry) = consensus.with_state(|state| {
-            let exists = state.namespaces().any(|name| name.as_str() == namespace);
-            (exists, state.shared_registry())
-        });
-        if !exists {
-            problems.insert(format!("shown.{namespace}: unknown namespace"));
-        }
-        for purpose in pages.unknown_shown(namespace, &registry) {
-            problems.insert(format!("shown.{namespace}: unknown purpose `{purpose}`"));
-        }
-    }
-    problems
+    let (namespaces, registry) = consensus.with_state(|state| {
+        let names: BTreeSet<_> = state.namespaces().map(ToString::to_string).collect();
+        (names, state.shared_registry())
+    });
+    pages.unknown_names(&registry, |name| namespaces.contains(name))
 }

@@ -153,11 +153,12 @@ def preview(browser, anonymous, ida):
     call("PUT", "/admin/v1/purposes/marketing.email.recipes", weekly)
     pages = FOLDER / "pages.toml"
     shown = '[shown]\noutlet = ["marketing", "marketing.sms", "marketing.email", "analytics", "sael"]\noutlte = []\n'
-    pages.write_text(pages.read_text() + shown)
+    pages.write_text(pages.read_text().replace('purposes = ["sale",', 'purposes = ["shraing", "sale",') + shown)
     ida.open("/namespaces")
     reload_until(ida, lambda html: "sael" in html)
-    ida.expect_text("unknown purposes: sael")
-    ida.expect_text("unknown namespace: outlte")
+    ida.expect_text("shown.outlet: unknown purpose sael")
+    ida.expect_text("forms.do-not-sell: unknown purpose shraing")
+    ida.expect_text("unknown namespace outlte")
     check_page(ida, "namespaces")
     ida.page.get_by_role("link", name="Preview the preference center of outlet").click()
     ida.expect_text("Example Outlet")
@@ -170,6 +171,13 @@ def preview(browser, anonymous, ida):
     check_page(ida, "preview")
     ida.page.get_by_role("link", name="Deutsch").click()
     ida.expect_text("Unser Newsletter")
+    call("POST", "/admin/v1/purposes/marketing.email/rename", {"new_name": "marketing.mail"})
+    path = call("POST", "/v1/outlet/page-links", {"identifiers": email(ADA)})["path"]
+    assert "Unser Newsletter" in anonymous.page.goto(URL + path + "?lang=de").text()
+    assert "All non-essential purposes" not in anonymous.page.goto(URL + path).text()
+    anonymous.expect_text("Weekly newsletter")
+    anonymous.press("Turn everything off")
+    anonymous.expect_text("All non-essential purposes")
     outlet = Window(browser, "outlet")
     for window, namespace, status in ((outlet, "outlet", 200), (outlet, "default", 403), (ida, "outlte", 404)):
         assert window.page.goto(f"{URL}/console/namespaces/{namespace}/preview").status == status, namespace

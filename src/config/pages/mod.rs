@@ -2,6 +2,7 @@
 //! specified by the `pages` setting.
 
 mod active;
+mod references;
 mod shown;
 #[cfg(test)]
 mod tests;

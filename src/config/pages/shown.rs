@@ -12,13 +12,7 @@ impl Pages {
         self.shown.get(namespace).map(|names| parse_all(names))
     }
 
-    /// Returns the namespaces that have a list. They may not exist.
-    pub fn shown_namespaces(&self) -> impl Iterator<Item = &str> {
-        self.shown.keys().map(String::as_str)
-    }
-
-    /// Returns the listed purposes that are not registered under a current or former name. They do
-    /// not invalidate the file, because removing a purpose must not prevent a node from starting.
+    /// Returns the listed purposes that are not registered under a current or former name.
     pub fn unknown_shown(&self, namespace: &str, registry: &Registry) -> Vec<PurposeName> {
         let mut names = self.shown(namespace).unwrap_or_default();
         names.retain(|name| registry.get(name).is_none());

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
-use refrain_domain::{Purpose, default_purposes};
+use refrain_domain::{Purpose, PurposeName, Registry, default_purposes};
 
 use super::{Pages, Texts};
 
@@ -25,6 +25,15 @@ pub(super) static BUILT_IN: LazyLock<Pages> = LazyLock::new(|| {
 
 fn find<'a>(texts: &'a Texts, language: &str, name: &str) -> Option<&'a str> {
     Some(texts.get(language)?.get(name)?)
+}
+
+/// Returns the current or former name under which `texts` has an entry for a purpose.
+fn find_key(texts: &Texts, registry: &Registry, language: &str, name: &str) -> Option<String> {
+    let aliases = registry.aliases(&PurposeName::parse(name).ok()?);
+    let mut names = std::iter::once(name).chain(aliases.iter().map(PurposeName::as_str));
+    names
+        .find(|name| find(texts, language, name).is_some())
+        .map(str::to_owned)
 }
 
 impl Pages {
@@ -100,6 +109,19 @@ impl Pages {
             first.make_ascii_uppercase();
         }
         title
+    }
+
+    /// Returns the name to pass to [`Self::purpose_title`], so that a title survives a rename.
+    pub fn title_key(&self, registry: &Registry, language: &str, name: &str) -> String {
+        let lookup = |language| find_key(&self.titles, registry, language, name);
+        lookup(language)
+            .or_else(|| lookup(ENGLISH))
+            .unwrap_or_else(|| name.to_owned())
+    }
+
+    /// Like [`Self::title_key`], for [`Self::purpose_description`].
+    pub fn description_key(&self, registry: &Registry, language: &str, name: &str) -> String {
+        find_key(&self.purposes, registry, language, name).unwrap_or_else(|| name.to_owned())
     }
 
     pub(super) fn check_texts(&self) -> Result<(), String> {

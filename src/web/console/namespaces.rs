@@ -111,24 +111,17 @@ async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure>
     visitor.ensure_valid()
 }
 
-/// Renders a warning for each name in the pages file's `shown` setting that is not registered.
+/// Renders a warning for each name in the pages file that is not registered.
 fn unknown_names(visitor: &Visitor, namespaces: &[(String, NamespaceSettings)]) -> Markup {
     let pages = visitor.web.parts().pages.current();
     let registry = visitor.web.authority().registry();
+    let exists = |namespace: &str| namespaces.iter().any(|(name, _)| name == namespace);
+    let problems = pages.unknown_names(&registry, exists);
     html! {
-        @for namespace in pages.shown_namespaces() {
-            @let unknown = pages.unknown_shown(namespace, &registry);
-            @if !namespaces.iter().any(|(name, _)| name == namespace) {
-                p.notice.warning {
-                    "The pages file lists purposes for an unknown namespace: " (names([namespace]))
-                    ". Correct the name under " code { "[shown]" } ", or add the namespace."
-                }
-            } @else if !unknown.is_empty() {
-                p.notice.warning {
-                    "The preference center of " (names([namespace])) " cannot show unknown \
-                    purposes: " (names(&unknown)) ". Correct the names under " code { "[shown]" }
-                    " in the pages file, or add the purposes."
-                }
+        @if !problems.is_empty() {
+            div.notice.warning {
+                p { "These entries in the pages file have no effect. Correct or add the names." }
+                ul { @for problem in &problems { li { (problem.replace('`', "")) } } }
             }
         }
     }

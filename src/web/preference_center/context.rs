@@ -83,11 +83,13 @@ impl PageContext {
 
     /// Returns a purpose's localized description as a single line.
     pub fn describe_purpose(&self, name: &str, description: &str) -> String {
+        let registry = self.web.authority().registry();
+        let key = self.pages.description_key(&registry, &self.language, name);
         let text = match name {
             "*" => self.text("everything"),
             _ => self
                 .pages()
-                .purpose_description(&self.language, name, description),
+                .purpose_description(&self.language, &key, description),
         };
         text.replace(['\n', '\r', '\t'], " ")
     }

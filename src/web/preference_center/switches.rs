@@ -16,6 +16,8 @@ pub struct Switches {
     items: Vec<Switch>,
     /// Descriptions of the essential purposes, which have no switch.
     essential: Vec<String>,
+    /// Whether to state that everything is off, which switches cannot show for hidden purposes.
+    is_all_off: bool,
     last_revision: u64,
     /// `None` in a preview.
     request_id: Option<RequestId>,
@@ -98,9 +100,10 @@ impl Switches {
             if purpose.essential {
                 essential.push(description);
             } else {
+                let key = ctx.pages().title_key(&registry, &ctx.language, name);
                 items.push(Switch {
                     name: name.to_owned(),
-                    title: ctx.pages().purpose_title(&ctx.language, name),
+                    title: ctx.pages().purpose_title(&ctx.language, &key),
                     description,
                     consent_text: purpose.consent_text.clone(),
                     depth: entry.depth,
@@ -113,6 +116,10 @@ impl Switches {
         Self {
             items,
             essential,
+            is_all_off: listed.is_some()
+                && registry
+                    .purposes()
+                    .all(|purpose| purpose.essential || decide(purpose) == Some((false, false))),
             last_revision: 0,
             request_id: None,
         }
@@ -201,6 +208,9 @@ impl Switches {
     pub fn controls(&self, ctx: &PageContext, pressed: &str, notice: &Markup) -> Markup {
         html! {
             button type="submit" name="off" value="*" { (ctx.text("all_off")) }
+            @if self.is_all_off {
+                p.said { (ctx.text("unsubscribed")) " " strong { (ctx.text("everything")) } }
+            }
             @if self.group(pressed).next().is_none() { (notice) }
             @if !self.items.is_empty() {
                 p.note { (ctx.text(if ctx.for_site { "only_off" } else { "consent" })) }
