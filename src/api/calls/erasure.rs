@@ -297,9 +297,8 @@ impl Api {
         response.events = erasure.counts.map(event_counts);
         response.other_identifiers = erasure.other_identifiers;
         let pages = self.parts().pages.current();
-        let brand = pages.brand(first.namespace.as_ref().map_or("", Namespace::as_str));
-        let public_url = brand.public_url.as_deref();
-        let (page, summary) = confirmation(&response, first, identifiers, public_url);
+        let url = pages.verify_url(first.namespace.as_ref().map_or("", Namespace::as_str));
+        let (page, summary) = confirmation(&response, first, identifiers, url.as_deref());
         let summary: Vec<_> = summary
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
@@ -346,7 +345,7 @@ fn confirmation(
     response: &ErasePersonResponse,
     event: &Event,
     identifiers: &[Identifier],
-    public_url: Option<&str>,
+    verify_url: Option<&str>,
 ) -> (String, Vec<(&'static str, String)>) {
     const TITLE: &str = "Confirmation of erasure";
     let named = identifiers.iter().map(|identifier| match &identifier.form {
@@ -398,13 +397,13 @@ fn confirmation(
                 }
                 footer {
                     "This file is digitally signed. To verify it, keep the original and "
-                    @if let Some(base) = public_url {
-                        @let url = format!("{}/u/verify", base.trim_end_matches('/'));
+                    @if let Some(url) = verify_url {
                         "upload it at " a href=(url) { (url) } "."
                     } @else {
                         "upload it at " code { "/u/verify" }
                         " on the website that our unsubscribe links lead to."
                     }
+                    " To verify it offline, run " code { "refrain verify FILE --keys KEYS" } "."
                 }
             }
         }

@@ -175,6 +175,13 @@ impl Pages {
     pub fn brand(&self, namespace: &str) -> &Brand {
         self.brands.get(namespace).unwrap_or(&self.company)
     }
+
+    /// Returns the public URL of the page that verifies a namespace's signed documents.
+    pub fn verify_url(&self, namespace: &str) -> Option<String> {
+        let base = self.brand(namespace).public_url.as_ref();
+        let base = base.or(self.company.public_url.as_ref())?;
+        Some(format!("{}/u/verify", base.trim_end_matches('/')))
+    }
 }
 
 /// Returns `true` if `text` is a plain origin that cannot inject other directives into a

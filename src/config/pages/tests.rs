@@ -117,3 +117,13 @@ fn invalid_file_error_names_the_setting() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[test]
+fn verify_url_falls_back_to_company() {
+    let mut pages = Pages::default();
+    pages.brands.insert("shop".into(), Pages::default().company);
+    assert_eq!(pages.verify_url("shop"), None);
+    pages.company.public_url = Some("https://example.com/".into());
+    let url = pages.verify_url("shop").unwrap();
+    assert_eq!(url, "https://example.com/u/verify");
+}

@@ -4,6 +4,7 @@ use std::{collections::HashSet, fmt::Display, sync::Arc};
 
 use maud::{Markup, html};
 use refrain_config::pages::Pages;
+use refrain_domain::Registry;
 use refrain_formats::labels;
 use refrain_proto::v1::{NamespaceSettings, Purpose};
 
@@ -15,6 +16,7 @@ const LANGUAGE: &str = "en";
 /// rows of a table.
 pub struct Titles {
     pages: Arc<Pages>,
+    registry: Arc<Registry>,
     /// Titles that belong to more than one purpose.
     ambiguous: HashSet<String>,
 }
@@ -26,10 +28,14 @@ impl Titles {
         let mut seen = HashSet::new();
         let ambiguous = registry
             .purposes()
-            .map(|purpose| pages.purpose_title(LANGUAGE, purpose.name.as_str()))
+            .map(|purpose| title(&pages, &registry, purpose.name.as_str()))
             .filter_map(|title| seen.replace(title))
             .collect();
-        Self { pages, ambiguous }
+        Self {
+            pages,
+            registry,
+            ambiguous,
+        }
     }
 
     /// Returns a purpose's title, followed by its name if another purpose has the same title.
@@ -37,7 +43,7 @@ impl Titles {
         if name == "*" {
             return "all purposes".to_owned();
         }
-        let title = self.pages.purpose_title(LANGUAGE, name);
+        let title = title(&self.pages, &self.registry, name);
         if self.ambiguous.contains(&title) {
             format!("{title} ({name})")
         } else {
@@ -76,4 +82,8 @@ impl Titles {
             ..purpose.clone()
         })
     }
+}
+
+fn title(pages: &Pages, registry: &Registry, name: &str) -> String {
+    pages.purpose_title(LANGUAGE, &pages.title_key(registry, LANGUAGE, name))
 }

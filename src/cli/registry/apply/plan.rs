@@ -377,24 +377,24 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
     }
     if let Some(country) = &entry.phone_country {
         add("phone_country", &|update| {
-            update.phone_country.clone_from(country)
+            update.phone_country.clone_from(country);
         });
     }
     if let Some(purposes) = &entry.gpc_purposes {
         add("gpc_purposes", &|update| {
-            update.gpc_purposes.clone_from(purposes)
+            update.gpc_purposes.clone_from(purposes);
         });
     }
     if let Some(types) = &entry.linked_types {
         let none = vec![NO_LINKED_TYPES.to_owned()];
         let types = if types.is_empty() { &none } else { types };
         add("linked_types", &|update| {
-            update.linked_types.clone_from(types)
+            update.linked_types.clone_from(types);
         });
     }
     if let days @ Some(_) = entry.ask_again_after_days {
         add("ask_again_after_days", &|update| {
-            update.ask_again_after_days = days
+            update.ask_again_after_days = days;
         });
     }
     updates

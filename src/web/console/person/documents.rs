@@ -155,10 +155,12 @@ impl<'a> Document<'a> {
                 .ok()
                 .and_then(|name| registry.get(&name));
             let description = purpose.map_or("", |purpose| &purpose.description);
+            let title_key = pages.title_key(&registry, "en", name);
+            let text_key = pages.description_key(&registry, "en", name);
             vec![
                 html! {
-                    strong { (pages.purpose_title("en", name)) }
-                    small.more { (pages.purpose_description("en", name, description)) }
+                    strong { (pages.purpose_title("en", &title_key)) }
+                    small.more { (pages.purpose_description("en", &text_key, description)) }
                 },
                 html! {
                     @match choice.reason {
@@ -188,13 +190,11 @@ impl<'a> Document<'a> {
 
     /// Explains where to verify the document. The console's own address is usually not public.
     fn verification(&self) -> Markup {
-        let public_url = |namespace: &str| self.pages.brand(namespace).public_url.clone();
         html! {
             "This file is digitally signed, so any change to it can be detected. Keep the \
              original: a printout or a copy saved from a browser has no signature. To verify it, \
              upload it at "
-            @if let Some(base) = public_url(&self.person.namespace).or_else(|| public_url("")) {
-                @let url = format!("{}/u/verify", base.trim_end_matches('/'));
+            @if let Some(url) = self.pages.verify_url(&self.person.namespace) {
                 a href=(url) { (url) } "."
             } @else {
                 code { "/u/verify" } " on the website that our unsubscribe links lead to."
