@@ -234,7 +234,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let pages_task = config
         .pages
         .is_some()
-        .then(|| unknown_names::watch(active_config.pages(), consensus.clone()).boxed());
+        .then(|| unknown_names::watch(active_config.clone(), consensus.clone()).boxed());
     let node = Node {
         consensus,
         edge,

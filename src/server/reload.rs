@@ -17,7 +17,7 @@ use refrain_telemetry::metrics::Meters;
 use tokio::{signal::unix::Signal, time::MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::issuers;
+use super::{issuers, unknown_names::NameCheck};
 use crate::limits::{CONFIG_ERROR_CHARS, CONFIG_INTERVAL};
 
 /// The active configuration of a running node. Clones share the same state.
@@ -41,6 +41,8 @@ struct State {
     rejection: Option<String>,
     /// Like `rejection`, for the pages file. An error in one file does not block the other.
     pages_rejection: Option<String>,
+    /// `None` until the node has been ready once.
+    name_check: Option<NameCheck>,
     /// Names of the changed settings that require a restart.
     needs_restart: Vec<String>,
 }
@@ -76,6 +78,7 @@ impl ActiveConfig {
                 config: config.clone(),
                 rejection: None,
                 pages_rejection: None,
+                name_check: None,
                 needs_restart: Vec::new(),
             }),
         }))
@@ -135,7 +138,37 @@ impl ActiveConfig {
         self.0.meters.config_refused(state.rejections().is_some());
     }
 
-    fn reload_pages(&self, read: Result<Arc<Pages>, ConfigError>) {
+    pub(super) fn set_name_check(&self, check: NameCheck) {
+        self.state().name_check = Some(check);
+    }
+
+    /// Rejects a file that adds an unknown name to a form, which would then drop opt-outs.
+    fn check_forms(&self, read: Result<Arc<Pages>, ConfigError>) -> Result<Arc<Pages>, String> {
+        let pages = read.map_err(|error| error.to_string())?;
+        let current = self.0.pages.current();
+        if pages.forms == current.forms {
+            return Ok(pages);
+        }
+        let state = self.state();
+        let Some(check) = &state.name_check else {
+            return Err("pages file: cannot check the forms until the node is ready".to_owned());
+        };
+        let (old, new) = (check(&current), check(&pages));
+        let added: Vec<&str> = new
+            .difference(&old)
+            .map(String::as_str)
+            .filter(|problem| problem.starts_with("forms."))
+            .collect();
+        if added.is_empty() {
+            return Ok(pages);
+        }
+        Err(format!(
+            "pages file: {}; correct the name or register it",
+            added.join("; ")
+        ))
+    }
+
+    fn reload_pages(&self, read: Result<Arc<Pages>, String>) {
         let mut state = self.state();
         match read {
             Ok(pages) => {
@@ -145,7 +178,7 @@ impl ActiveConfig {
                 }
             }
             Err(error) => {
-                let reason = to_single_line(&error.to_string());
+                let reason = to_single_line(&error);
                 tracing::error!(
                     "rejected the new pages file; still using the previous one: {reason}"
                 );
@@ -206,7 +239,8 @@ impl ActiveConfig {
             if let Some(path) = pages_file.clone() {
                 let pages = self.0.pages.current();
                 let read = tokio::task::spawn_blocking(move || pages.reread(&path).map(Arc::new));
-                if let Ok(read) = read.await
+                // Check on every poll, so that a file is accepted once its names exist.
+                if let Ok(read) = read.await.map(|read| self.check_forms(read))
                     && pages_changes.should_apply(&read, is_forced)
                 {
                     self.reload_pages(read);

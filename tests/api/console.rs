@@ -474,6 +474,39 @@ async fn purpose_form_confirms_new_consent_text_and_rejects_ineffective_input() 
 }
 
 #[tokio::test]
+async fn saving_allowed_purpose_names_siblings_with_opt_outs() {
+    let node = Node::start().await;
+    node.opt_out("ada@example.com", "marketing.email").await;
+    node.opt_out("bob@example.com", "marketing").await;
+    for (name, rule, warns) in [("fax", "allow", true), ("post", "deny", false)] {
+        let form = format!("name=marketing.{name}&rule={rule}&adding=yes&what=save");
+        let page = Browser::new(&node).post("/console/purposes", &form).await;
+        page.assert_contains("was saved");
+        let remedy = format!("put marketing.{name} --also-denied-by marketing.email</code>");
+        assert_eq!(page.body.contains(&remedy), warns, "{}", page.body);
+    }
+}
+
+#[tokio::test]
+async fn stale_purpose_form_is_rejected() {
+    let node = Node::start().await;
+    let browser = Browser::new(&node);
+    let page = browser.get("/console/purposes?name=sale").await.body;
+    let shown = &page.split_once("name=\"fingerprint\" value=\"").unwrap().1[..64];
+    for (edit, expected) in [
+        ("description=First&what=preview", shown),
+        ("description=First&what=save", "was saved"),
+        ("description=Second&what=preview", shown),
+        ("description=Second&what=save", "has changed since"),
+        ("description=Second&what=propose", "has changed since"),
+    ] {
+        let form = format!("name=sale&rule=deny&fingerprint={shown}&{edit}");
+        (browser.post("/console/purposes", &form).await).assert_contains(expected);
+    }
+    (browser.get("/console/purposes").await).assert_contains(">First<");
+}
+
+#[tokio::test]
 async fn stricter_parent_lists_children_that_remain_allowed() {
     let node = Node::start().await;
     for action in ["preview", "save"] {

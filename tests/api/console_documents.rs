@@ -83,7 +83,10 @@ async fn confirmation_lists_only_the_choices_that_the_person_made() {
 #[tokio::test]
 async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
     let node = Node::start().await;
+    let scope = "Only the records of <code>default</code>";
+    assert!(!confirmation(&node).await.contains(scope));
     add_company_and_brand(&node).await;
+    assert!(confirmation(&node).await.contains(scope));
     let form = format!("{ADA_FORM}&company=Shop&namespace=brand");
     let page = Browser::new(&node)
         .post("/console/person/confirmation", &form)
@@ -258,6 +261,7 @@ async fn address_preview_warns_about_type_ended_consent_and_erasure() {
     let preview = change_address(&node, "b@example.com", "").await;
     preview.assert_contains("Blocked for the old");
     preview.assert_contains("region does not carry over");
+    preview.assert_contains("A future opt-out recorded in <code>default</code>");
     let subject = json!({ "identifiers": [email(ADA)] });
     (call(&node, "POST", "/v1/default/people:erase", &subject).await).ok();
     let preview = change_address(&node, "b@example.com", "").await;

@@ -72,6 +72,34 @@ async fn reload_updates_principals_and_ignores_invalid_file() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn form_with_unknown_name_is_rejected_until_the_name_exists() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = token_key(dir.path());
+    let file = dir.path().join("pages.toml");
+    fs::write(&file, "").unwrap();
+    let args = ["--pages", file.to_str().unwrap()];
+    let mut node = Node::start(&dir.path().join("node"), &key, &args).await;
+    node.until_ready().await;
+    let reload = || {
+        kill_process(node.pid().unwrap(), Signal::HUP).unwrap();
+        node.run(&["cluster", "status"])
+    };
+    fs::write(&file, "[forms.stop]\npurposes = [\"sale\", \"fax\"]\n").unwrap();
+    eventually("the unknown purpose is reported", || async {
+        let printed = String::from_utf8(reload().stdout).unwrap();
+        printed.contains("unknown purpose `fax`").then_some(())
+    })
+    .await;
+    expect(&node.run(&["purpose", "put", "fax", "--default-deny"]), 0);
+    eventually("the file is accepted without a signal", || async {
+        let output = node.run(&["cluster", "status"]);
+        output.status.success().then_some(())
+    })
+    .await;
+    assert!(node.terminate().await.success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_attached_to_terminal_stops_on_sighup() {
     let dir = tempfile::tempdir().unwrap();
     let ready = dir.path().join("ready.json");

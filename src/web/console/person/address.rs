@@ -170,7 +170,9 @@ impl AddressChange<'_> {
                         "Opt-outs to carry over: "
                         (Titles::new(self.visitor).list(opted_out)) ". "
                     }
-                    "A future opt-out for either address will apply to both."
+                    "A future opt-out recorded in " (names([&self.old.namespace]))
+                    " for either address will apply to both. One recorded in another namespace \
+                     may cover only one address, unless you link them there too."
                 }
                 li { "Consent does not carry over. Record it for the new address if the person \
                     gives it." }

@@ -11,13 +11,17 @@ use std::{
 use axum::response::Response;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use refrain_api::{
+    convert,
     middleware::access::CallPolicy,
     status::{Failure, Input},
 };
-use refrain_auth::Permission::{Audit, Check, Evidence, OptOut};
+use refrain_auth::{
+    Permission::{Audit, Check, Evidence, OptOut},
+    Requirement,
+};
 use refrain_base::limits::MAX_DOSSIER_ENTRIES;
 use refrain_config::pages::Pages;
-use refrain_domain::{Namespace, PurposeName, Rejection, escaped};
+use refrain_domain::{PurposeName, Rejection, escaped};
 use refrain_formats::{labels, receipt, signed_file};
 use refrain_lists::events::{readable_header, readable_line};
 use refrain_proto::v1::{
@@ -219,6 +223,12 @@ impl<'a> Document<'a> {
             ("Issued", &issued),
             ("Issued by", principal),
         ];
+        let call = self.visitor.call(LOOK_UP)?;
+        let namespace = convert::namespace(&person.namespace)?;
+        let need = Requirement::over(Check, Some(&namespace));
+        let namespace_count = web
+            .read(&call, need, |state, _| Ok(state.namespaces().count()))
+            .await?;
         let page = html! {
             (DOCTYPE)
             html lang="en" {
@@ -242,7 +252,7 @@ impl<'a> Document<'a> {
                         dl {
                             dt { "Concerns" }
                             dd { strong { (identifier) } " (" (kind_noun(&person.kind)) ")" }
-                            @if person.namespace != Namespace::default_namespace().as_str() {
+                            @if namespace_count > 1 {
                                 dt { "Scope" }
                                 dd { "Only the records of " code { (person.namespace) } }
                             }
@@ -254,7 +264,7 @@ impl<'a> Document<'a> {
                 }
             }
         };
-        let deadline = self.visitor.call(LOOK_UP)?.deadline().step();
+        let deadline = call.deadline().step();
         web.sign_document(&sanitize::html(page.into_string()), &summary, deadline)
             .await
     }

@@ -5,6 +5,7 @@ use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_domain::Rejection;
 use refrain_formats::labels;
 use refrain_proto::v1::{Purpose, PutPurposeRequest, RegionalDefault, pending_change::Change};
+use sha2::{Digest as _, Sha256};
 
 use super::NAV_ITEM;
 use crate::{
@@ -75,6 +76,20 @@ fn edited(fields: &Fields, current: &Purpose) -> Purpose {
     purpose
 }
 
+/// Returns a hash of the settings that the form overwrites, to detect a stale form.
+fn fingerprint(purpose: &Purpose) -> String {
+    let regions = purpose.regions.iter();
+    let regions: Vec<_> = regions.map(|entry| (&entry.region, entry.deny)).collect();
+    let settings = serde_json::json!([
+        purpose.description,
+        purpose.default_deny,
+        purpose.essential,
+        purpose.consent_text,
+        regions,
+    ]);
+    hex::encode(Sha256::digest(settings.to_string().as_bytes()))
+}
+
 pub fn render(
     visitor: &Visitor,
     fields: &Fields,
@@ -92,6 +107,10 @@ pub fn render(
         let regions = purpose.regions.iter().filter(|entry| entry.deny == deny);
         let codes: Vec<&str> = regions.map(|entry| entry.region.as_str()).collect();
         codes.join(", ")
+    };
+    let shown = match fields.get("fingerprint") {
+        "" => current.map(fingerprint),
+        submitted => Some(submitted.to_owned()),
     };
     let needs_confirmation = !needs_approval
         && !purpose.consent_text.is_empty()
@@ -123,6 +142,7 @@ pub fn render(
                 }
                 @if let Some(current) = current {
                     input type="hidden" name="editing" value=(current.name);
+                    input type="hidden" name="fingerprint" value=[shown];
                 } @else {
                     input type="hidden" name="adding" value="yes";
                 }
@@ -207,6 +227,12 @@ pub async fn submit(
         ));
     }
     let current = current.cloned().unwrap_or_default();
+    if fields.has("fingerprint") && fields.get("fingerprint") != fingerprint(&current) {
+        return Err(invalid(
+            "the purpose has changed since you opened this form; select it in the list again and \
+             repeat your edit",
+        ));
+    }
     let purpose = definition(fields, &current)?;
     let is_unconfirmed = fields.get("what") == "save"
         && changes::invalidates_consent(&current, &purpose)
@@ -225,6 +251,38 @@ pub async fn submit(
     }
 }
 
+/// Warns if a new purpose is allowed for people who opted out of its siblings.
+async fn sibling_warning(visitor: &Visitor, purpose: &Purpose) -> Result<Markup, Failure> {
+    if purpose.default_deny != Some(false) && purpose.regions.iter().all(|entry| entry.deny) {
+        return Ok(Markup::default());
+    }
+    let request = PutPurposeRequest {
+        request_id: String::new(),
+        purpose: Some(purpose.clone()),
+        dry_run: true,
+    };
+    let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
+    // The response also lists the parent, whose opt-outs do apply.
+    let depth = purpose.name.matches('.').count();
+    let siblings: Vec<&str> = (response.siblings.iter())
+        .filter(|sibling| sibling.opted_out + sibling.signalled > 0)
+        .map(|sibling| sibling.purpose.as_str())
+        .filter(|name| *name != "*" && name.matches('.').count() == depth)
+        .collect();
+    Ok(html! {
+        @if !siblings.is_empty() {
+            p.notice.warning {
+                strong { "Opt-outs of these sibling purposes do not apply to the new purpose: " }
+                (Titles::new(visitor).list(&siblings)) ". To apply them, run "
+                code {
+                    "refrain purpose put " (purpose.name) " --also-denied-by " (siblings.join(","))
+                }
+                "."
+            }
+        }
+    })
+}
+
 async fn put(
     visitor: &Visitor,
     current: &Purpose,
@@ -239,6 +297,11 @@ async fn put(
              and give it the same default as everywhere else",
         ));
     }
+    let warning = if current.name.is_empty() && !dry_run {
+        sibling_warning(visitor, &purpose).await?
+    } else {
+        Markup::default()
+    };
     let request = PutPurposeRequest {
         request_id: String::new(),
         purpose: Some(purpose.clone()),
@@ -253,6 +316,7 @@ async fn put(
                 @if response.changed { " was saved." } @else { " is unchanged." }
                 " " (changes::looser_children(visitor, &purpose, &titles))
             }
+            (warning)
         });
     }
     let siblings: Vec<_> = response
