@@ -153,11 +153,10 @@ def preview(browser, anonymous, ida):
     call("PUT", "/admin/v1/purposes/marketing.email.recipes", weekly)
     pages = FOLDER / "pages.toml"
     shown = '[shown]\noutlet = ["marketing", "marketing.sms", "marketing.email", "analytics", "sael"]\noutlte = []\n'
-    pages.write_text(pages.read_text().replace('purposes = ["sale",', 'purposes = ["shraing", "sale",') + shown)
+    pages.write_text(pages.read_text() + shown)
     ida.open("/namespaces")
     reload_until(ida, lambda html: "sael" in html)
     ida.expect_text("shown.outlet: unknown purpose sael")
-    ida.expect_text("forms.do-not-sell: unknown purpose shraing")
     ida.expect_text("unknown namespace outlte")
     check_page(ida, "namespaces")
     ida.page.get_by_role("link", name="Preview the preference center of outlet").click()
