@@ -1,3 +1,5 @@
+import { validate } from "./options.js";
+
 const PREFIX = "refrain_choices=";
 const MAX_BYTES = 4096;
 const ENTRY = /^(\*|[a-z][a-z0-9_.]*)-([bgaxic])-[0-9]+(?:-[0-9]+)?$/;
@@ -11,8 +13,10 @@ type Header = string | readonly string[] | null | undefined;
 export function cookieDenies(
   cookieHeader: Header,
   purpose: string,
-  { signedIn = false }: { signedIn?: boolean } = {},
+  options: { signedIn?: boolean } = {},
 ): boolean {
+  validate("cookieDenies", options, { signedIn: true });
+  const { signedIn = false } = options;
   // Some proxies join repeated headers with commas.
   return splitHeader(cookieHeader, /[;,]/).some(
     (pair) => pair.startsWith(PREFIX) && denies(pair.slice(PREFIX.length), purpose, signedIn),

@@ -2,7 +2,8 @@ import { isDeepStrictEqual } from "node:util";
 import { DeniedError, RefrainError } from "./errors.js";
 import type { Identifier, Person } from "./identifier.js";
 import type { Checker } from "./middleware.js";
-import type { Answer, CheckOptions, Result, SignalResult } from "./types.js";
+import { CHECK, validate, WRITE } from "./options.js";
+import type { Answer, CheckOptions, Result, SignalResult, WriteOptions } from "./types.js";
 
 /**
  * A `Checker` for unit tests that returns configured answers and errors. Any other call fails with
@@ -53,7 +54,8 @@ export class StubClient implements Checker {
     return this;
   }
 
-  async check(person: Person, purpose: string, options?: CheckOptions): Promise<Answer> {
+  async check(person: Person, purpose: string, options: CheckOptions = {}): Promise<Answer> {
+    validate("check", options, CHECK);
     const result = this.#find(person, purpose, options);
     if (!result.allowed) throw result.error;
     return result.answer;
@@ -62,12 +64,14 @@ export class StubClient implements Checker {
   async checkMany(
     people: readonly Person[],
     purpose: string,
-    options?: CheckOptions,
+    options: CheckOptions = {},
   ): Promise<Result[]> {
+    validate("checkMany", options, CHECK);
     return Array.from(people, (person) => this.#find(person, purpose, options));
   }
 
-  async reportSignal(person: Person): Promise<SignalResult> {
+  async reportSignal(person: Person, options: WriteOptions = {}): Promise<SignalResult> {
+    validate("reportSignal", options, WRITE);
     this.signals.push(person);
     if (this.#signal === "spooled") return { spooled: true };
     if (this.#signal !== "recorded") throw this.#signal;

@@ -54,6 +54,47 @@ test("invalid settings are rejected", () => {
   }
 });
 
+test("every options argument is validated before any request", async (t) => {
+  const { client, requests } = await fakeNode(t, () => change);
+  const feed = new Client({ endpoints: await listen(t, (_, response) => response.end()) });
+  const stub = new StubClient().allow("sale").onSignal("recorded");
+  const factories = [
+    (options) => new Client(options),
+    (tls) => new Client({ endpoints: "https://node:7400", tls }),
+    (options) => guard(client, "sale", () => ada, options),
+    (options) => cookieDenies("", "sale", options),
+  ];
+  const calls = [
+    ...[client, stub].flatMap((checker) => [
+      (options) => checker.check(ada, "sale", options),
+      (options) => checker.checkMany([], "sale", options),
+      (options) => checker.reportSignal(ada, options),
+    ]),
+    ...["optOut", "optIn", "unsubscribeLink"].map(
+      (method) => (options) => client[method](ada, "sale", options),
+    ),
+    ...["preferences", "siteLink", "pageLink", "linkIdentifiers", "erasePerson"].map(
+      (method) => (options) => client[method]([ada], options),
+    ),
+    (options) => client.reportProcessing([], options),
+    (options) => feed.watch(options),
+  ];
+  const nonObjects = [true, false, null, 5, "sharing", [], () => {}, new Date(), t.signal];
+  for (const [options, message] of [
+    ...nonObjects.map((value) => [value, /options must be an object/]),
+    [{ forwardGPC: true }, /unknown option "forwardGPC"; expected one of \w+/],
+    [{ nameSpace: undefined }, /unknown option "nameSpace"/],
+    [{ forSite: true }, /unknown option "forSite"/],
+    [{ "ada@example.com": true }, /unknown option; expected/],
+  ]) {
+    const error = { reason: "SETTING_INVALID", outcome: "not_applied", message };
+    for (const call of calls) await assert.rejects(call(options), error);
+    for (const create of factories) assert.throws(() => create(options), error);
+  }
+  for (const call of calls) await assert.rejects(call({ namespace: "b" }), /"namespace"/);
+  assert.deepEqual([requests, stub.checks, stub.signals], [[], [], []]);
+});
+
 test("a malformed identifier is never sent as another value", async (t) => {
   const { client, requests } = await fakeNode(t, () => answer("allow"));
   const malformed = [
