@@ -3,7 +3,7 @@ import { DeniedError, fromProblem, invalidAnswer, invalidSetting, RefrainError }
 import { type Identifier, identifiers, type Person } from "./identifier.js";
 import { isObject, type Json, toCamelCase, toSnakeCase } from "./json.js";
 import { Nodes, type Request } from "./nodes.js";
-import { CALL, CHANGE, CHECK, ERASE, LINK, READ, validate, WATCH, WRITE } from "./options.js";
+import { CALL, ERASE, LINK, validate, WATCH, WRITE, warnUnknown } from "./options.js";
 import type * as api from "./types.js";
 import { openWatch, type Watch } from "./watch.js";
 
@@ -35,7 +35,6 @@ export class Client {
     purpose: string,
     options: api.CheckOptions = {},
   ): Promise<api.Answer> {
-    validate("check", options, CHECK);
     const { abortSignal, ...fields } = options;
     const body = { ...this.#body(person, fields), purpose };
     const request = { method: "POST", path: "check", body, abortSignal };
@@ -50,7 +49,6 @@ export class Client {
     purpose: string,
     options: api.CheckOptions = {},
   ): Promise<api.Result[]> {
-    validate("checkMany", options, CHECK);
     const { abortSignal, ...fields } = options;
     const checks = Array.from(people, (person) => {
       // Too many identifiers could fail the whole batch, whereas none fail only this item.
@@ -78,19 +76,12 @@ export class Client {
   }
 
   /** Records an opt-out, and resolves once it is in effect on every node. */
-  async optOut(
-    person: Person,
-    purposes: Purposes,
-    options: api.OptOutOptions = {},
-  ): Promise<api.Change> {
-    validate("optOut", options, CHANGE);
+  optOut(person: Person, purposes: Purposes, options: api.OptOutOptions = {}): Promise<api.Change> {
     return this.#change(person, purposes, "out", options);
   }
 
   /** Records an opt-in. */
   async optIn(person: Person, purposes: Purposes, options: api.OptInOptions): Promise<api.Change> {
-    // Without options, the node explains that evidence is required.
-    if (options !== undefined) validate("optIn", options, CHANGE);
     const given = options?.evidence;
     const evidence = typeof given === "string" ? { statement: given } : given && toSnakeCase(given);
     return this.#change(person, purposes, "in", { ...options, evidence });
@@ -98,7 +89,6 @@ export class Client {
 
   /** Returns the person's recorded preferences, and the decision for each purpose. */
   async preferences(person: Person, options: api.ReadOptions = {}): Promise<api.Preferences> {
-    validate("preferences", options, READ);
     const { abortSignal, ...fields } = options;
     const body = this.#body(person, fields);
     const response = await this.#nodes.call(
@@ -115,7 +105,7 @@ export class Client {
     purposes: Purposes,
     options: api.CallOptions = {},
   ): Promise<string> {
-    validate("unsubscribeLink", options, CALL);
+    warnUnknown("unsubscribeLink", options, CALL);
     const body = { identifiers: identifiers(person), purposes: [purposes].flat() };
     const response = await this.#nodes.call(
       { method: "POST", path: "links", body, abortSignal: options.abortSignal },
@@ -126,7 +116,7 @@ export class Client {
 
   /** Creates a link for the browser script on your website. */
   async siteLink(person: Person, options: api.SiteLinkOptions = {}): Promise<api.SiteLink> {
-    validate("siteLink", options, LINK);
+    warnUnknown("siteLink", options, LINK);
     return this.#pageLink(person, options, true);
   }
 
@@ -168,7 +158,7 @@ export class Client {
 
   /** Records a Global Privacy Control signal. */
   async reportSignal(person: Person, options: api.WriteOptions = {}): Promise<api.SignalResult> {
-    validate("reportSignal", options, WRITE);
+    warnUnknown("reportSignal", options, WRITE);
     const headers = { "sec-gpc": "1" };
     const request = { method: "POST", path: "signals", headers, body: this.#body(person, {}) };
     const isValid = (body: Json): boolean => isChange(body) || body.in_force === false;
@@ -185,7 +175,7 @@ export class Client {
     uses: readonly api.Processing[],
     options: api.CallOptions = {},
   ): Promise<api.ReportResult> {
-    validate("reportProcessing", options, CALL);
+    warnUnknown("reportProcessing", options, CALL);
     const reports = uses.map(({ person, processedAt = new Date(), ...fields }) => ({
       ...toSnakeCase({ ...fields, processedAt }),
       identifiers: identifiers(person),
@@ -200,7 +190,7 @@ export class Client {
 
   /** Opens the change feed. By default, it includes every event after this call resolves. */
   async watch(options: api.WatchOptions = {}): Promise<Watch> {
-    validate("watch", options, WATCH);
+    warnUnknown("watch", options, WATCH);
     const query = new URLSearchParams();
     for (const [name, value] of Object.entries(this.#caller)) {
       if (value) query.set(name, String(value));

@@ -1,4 +1,4 @@
-import { validate } from "./options.js";
+import { warnUnknown } from "./options.js";
 
 const PREFIX = "refrain_choices=";
 const MAX_BYTES = 4096;
@@ -15,7 +15,7 @@ export function cookieDenies(
   purpose: string,
   options: { signedIn?: boolean } = {},
 ): boolean {
-  validate("cookieDenies", options, { signedIn: true });
+  warnUnknown("cookieDenies", options, { signedIn: true });
   const { signedIn = false } = options;
   // Some proxies join repeated headers with commas.
   return splitHeader(cookieHeader, /[;,]/).some(

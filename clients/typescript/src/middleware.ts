@@ -2,7 +2,7 @@ import type { Client } from "./client.js";
 import { cookieDenies, splitHeader } from "./cookie.js";
 import { DeniedError, invalidAnswer, RefrainError } from "./errors.js";
 import type { Person } from "./identifier.js";
-import { validate } from "./options.js";
+import { warnUnknown } from "./options.js";
 import type { Answer } from "./types.js";
 
 /** The part of `Client` that the guard uses. `refrain-client/testing` provides a stub. */
@@ -41,7 +41,7 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
   identify: (request: Req) => Person | undefined | Promise<Person | undefined>,
   options: GuardOptions<Req, Res> = {},
 ): (request: Req, response: Res, next: () => void) => Promise<void> {
-  validate("guard", options, { forwardGpc: true, onRefusal: true });
+  warnUnknown("guard", options, { forwardGpc: true, onRefusal: true });
   const { forwardGpc = false, onRefusal = refuse } = options;
   return async (request, response, next) => {
     try {

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext, type SecureContext } from "node:tls";
 import { fromResponse, invalidAnswer, invalidSetting, RefrainError, unanswered } from "./errors.js";
 import { isObject, type Json, parse } from "./json.js";
-import { CLIENT, TLS, validate } from "./options.js";
+import { CLIENT, warnUnknown } from "./options.js";
 import type { ClientOptions } from "./types.js";
 
 export const MAX_RESPONSE_LENGTH = 16 << 20;
@@ -60,9 +60,8 @@ export class Nodes {
   #closed = false;
 
   constructor(options: ClientOptions) {
-    validate("Client", options, CLIENT);
+    warnUnknown("Client", options, CLIENT);
     const { endpoints = [], deadlineMs = 5000, tls } = options;
-    if (tls !== undefined) validate("tls", tls, TLS);
     const addresses = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
     if (addresses.length === 0) throw invalidSetting("at least one endpoint is required");
     if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {

@@ -11,12 +11,32 @@ export function validate(caller: string, options: unknown, names: Record<string,
     throw invalidSetting(`${caller}: options must be an object`);
   }
   for (const key of Object.keys(options as object)) {
-    if (Object.hasOwn(names, key)) continue;
-    // A key that does not look like an option could be an identifier.
-    const name = /^[a-z_]{1,32}$/i.test(key) ? ` "${key}"` : "";
-    const expected = Object.keys(names).join(", ");
-    throw invalidSetting(`${caller}: unknown option${name}; expected one of ${expected}`);
+    if (!Object.hasOwn(names, key)) throw invalidSetting(describe(caller, key, names));
   }
+}
+
+const warned = new Set<string>();
+
+/**
+ * Warns once per function about unknown keys, for calls to which existing programs may pass a wider
+ * object. Rejects an option in the wrong case, because ignoring it would give a wrong result.
+ */
+export function warnUnknown(caller: string, options: object, names: Record<string, true>): void {
+  const fold = (key: string): string => key.toLowerCase().replaceAll("_", "");
+  for (const key of Object.keys(options)) {
+    if (Object.hasOwn(names, key)) continue;
+    const message = describe(caller, key, names);
+    const isMeant = (name: string): boolean => fold(name) === fold(key) && !(name in options);
+    if (Object.keys(names).some(isMeant)) throw invalidSetting(message);
+    if (!warned.has(caller)) process.emitWarning(message, "RefrainWarning");
+    warned.add(caller);
+  }
+}
+
+function describe(caller: string, key: string, names: Record<string, true>): string {
+  // A key that does not look like an option could be an identifier.
+  const name = /^[a-z_]{1,32}$/i.test(key) ? ` "${key}"` : "";
+  return `${caller}: unknown option${name}; expected one of ${Object.keys(names).join(", ")}`;
 }
 
 function names<Name extends string>(...list: Name[]): Record<NoInfer<Name>, true> {
@@ -34,19 +54,4 @@ export const WATCH: Names<api.WatchOptions> = { ...CALL, ...names("fromRevision"
 export const ERASE: Names<api.EraseOptions> = {
   ...WRITE,
   ...names("linked", "relatedNamespaces", "preview", "scope"),
-};
-
-// These options are forwarded to `node:tls` or the REST API, which accept more than the types list.
-export const TLS: Names<NonNullable<api.ClientOptions["tls"]>> = {
-  ...names("ca", "cert", "key"),
-  ...names("passphrase", "pfx", "crl", "ciphers", "minVersion", "maxVersion"),
-};
-const COMMON = { ...CALL, ...names("region", "minRevision", "service", "schemaVersion") };
-export const CHECK: Names<api.CheckOptions> = { ...COMMON, wantStamp: true };
-export const READ: Names<api.ReadOptions> = { ...COMMON, linked: true };
-export const CHANGE: Names<api.OptInOptions> = {
-  ...COMMON,
-  ...names("requestId", "ifLastRevision", "expressedAt", "receipt"),
-  ...names("evidence", "validForDays", "consentText", "confirm"),
-  ...names("signal", "list", "returnAtCommit", "channel", "reference"),
 };

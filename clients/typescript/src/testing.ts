@@ -2,8 +2,7 @@ import { isDeepStrictEqual } from "node:util";
 import { DeniedError, RefrainError } from "./errors.js";
 import type { Identifier, Person } from "./identifier.js";
 import type { Checker } from "./middleware.js";
-import { CHECK, validate, WRITE } from "./options.js";
-import type { Answer, CheckOptions, Result, SignalResult, WriteOptions } from "./types.js";
+import type { Answer, CheckOptions, Result, SignalResult } from "./types.js";
 
 /**
  * A `Checker` for unit tests that returns configured answers and errors. Any other call fails with
@@ -54,8 +53,7 @@ export class StubClient implements Checker {
     return this;
   }
 
-  async check(person: Person, purpose: string, options: CheckOptions = {}): Promise<Answer> {
-    validate("check", options, CHECK);
+  async check(person: Person, purpose: string, options?: CheckOptions): Promise<Answer> {
     const result = this.#find(person, purpose, options);
     if (!result.allowed) throw result.error;
     return result.answer;
@@ -64,14 +62,12 @@ export class StubClient implements Checker {
   async checkMany(
     people: readonly Person[],
     purpose: string,
-    options: CheckOptions = {},
+    options?: CheckOptions,
   ): Promise<Result[]> {
-    validate("checkMany", options, CHECK);
     return Array.from(people, (person) => this.#find(person, purpose, options));
   }
 
-  async reportSignal(person: Person, options: WriteOptions = {}): Promise<SignalResult> {
-    validate("reportSignal", options, WRITE);
+  async reportSignal(person: Person): Promise<SignalResult> {
     this.signals.push(person);
     if (this.#signal === "spooled") return { spooled: true };
     if (this.#signal !== "recorded") throw this.#signal;
