@@ -153,7 +153,10 @@ async fn only_prune_removes_and_never_opt_outs() {
     assert_contains(&kept, &["namespace spare, purpose spare, purpose used"]);
     let planned = apply(&node, "[namespace.default]", "--prune --dry-run", 2).await;
     assert_contains(&planned, &["remove namespace spare", "1 change"]);
-    assert_contains(&apply(&node, &file, "--prune", 77).await, &["STILL_IN_USE"]);
+    let unconfirmed = apply(&node, &file, "--prune", 77).await;
+    assert_contains(&unconfirmed, &["nothing was changed", "unsubscribe links"]);
+    let pruned = apply(&node, &file, "--prune --yes", 77).await;
+    assert_contains(&pruned, &["STILL_IN_USE"]);
     assert!(!export(&node).await.contains("spare"));
     run_as(&node, "ada", &format!("check {person}"), 3).await;
 }

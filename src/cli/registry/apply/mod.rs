@@ -45,8 +45,8 @@ pub struct ApplyArgs {
     #[arg(long)]
     prune: bool,
 
-    /// Accept a change that invalidates consents, or a new purpose that is allowed for people who
-    /// opted out of its siblings
+    /// Accept removals, changes that invalidate consents, and new purposes that are allowed for
+    /// people who opted out of their siblings
     #[arg(long, short)]
     yes: bool,
 
@@ -177,6 +177,9 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
                 )),
             }
         }
+        Action::RemovePurpose | Action::RemoveNamespace => Some(format!(
+            "removing {name} breaks the unsubscribe links that were sent for it"
+        )),
         _ => {
             let had_text = step.before.get("consent_text").is_some_and(|old| old != "");
             (had_text && step.after.get("consent_text").is_some_and(|new| new != ""))
