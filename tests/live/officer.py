@@ -91,7 +91,7 @@ def name_is_not_taken_for_an_account(ida):
 
 def reports_survive_a_restart(ida):
     ida.look_up(ADA)
-    expect(ida.timeline("newsletter")).to_contain_text("The service ran its check before the person opted out")
+    expect(ida.timeline("newsletter used")).to_contain_text("The service ran its check before the person opted out")
     height = ida.page.evaluate("document.documentElement.scrollHeight")
     assert height < 1_500, height
 
@@ -164,7 +164,7 @@ def undone_import(ida, ole):
     ole.open("/approvals")
     ole.press("Approve")
     ole.look_up("reader7@example.com")
-    expect(ole.timeline("Import undone")).to_contain_text("opt-out removed for Marketing email")
+    expect(ole.timeline("Import undone")).to_contain_text("opt-out removed for Weekly newsletter")
     check(ole, "undone import")
 
 
