@@ -161,7 +161,7 @@ pub fn start_session(
 }
 
 /// Returns the top-level page for the URL in `next`, never an action URL such as an export. The
-/// original form fields are no longer available after sign-in, so an export would run without its
+/// original form fields are not available after sign-in, so an export would run without its
 /// filters and include every person's events.
 fn landing_page(next: &str) -> &'static str {
     MENU.iter()
