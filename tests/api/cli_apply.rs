@@ -109,6 +109,14 @@ async fn widening_changes_are_proposed_once_and_delay_no_others() {
 }
 
 #[tokio::test]
+async fn new_custom_linked_type_is_flagged() {
+    let node = ada_and_grace().await;
+    let file = r#"namespace.default.linked_types = ["emial", "device"]"#;
+    let output = apply(&node, file, "--dry-run", 2).await;
+    assert_contains(&output, &["not built in: emial;"]);
+}
+
+#[tokio::test]
 async fn empty_values_are_applied_or_rejected() {
     let node = ada_and_grace().await;
     apply(&node, BRANDS, "", 0).await;

@@ -76,7 +76,11 @@ async fn form_with_unknown_name_is_rejected_until_the_name_exists() {
     let dir = tempfile::tempdir().unwrap();
     let key = token_key(dir.path());
     let file = dir.path().join("pages.toml");
-    fs::write(&file, "").unwrap();
+    let write_form = |purpose: &str| {
+        let form = format!("[forms.stop]\npurposes = [\"sale\", \"{purpose}\"]\n");
+        fs::write(&file, form).unwrap();
+    };
+    write_form("fax");
     let args = ["--pages", file.to_str().unwrap()];
     let mut node = Node::start(&dir.path().join("node"), &key, &args).await;
     node.until_ready().await;
@@ -84,18 +88,22 @@ async fn form_with_unknown_name_is_rejected_until_the_name_exists() {
         kill_process(node.pid().unwrap(), Signal::HUP).unwrap();
         node.run(&["cluster", "status"])
     };
-    fs::write(&file, "[forms.stop]\npurposes = [\"sale\", \"fax\"]\n").unwrap();
-    eventually("the unknown purpose is reported", || async {
-        let printed = String::from_utf8(reload().stdout).unwrap();
-        printed.contains("unknown purpose `fax`").then_some(())
-    })
-    .await;
-    expect(&node.run(&["purpose", "put", "fax", "--default-deny"]), 0);
-    eventually("the file is accepted without a signal", || async {
-        let output = node.run(&["cluster", "status"]);
-        output.status.success().then_some(())
-    })
-    .await;
+    // The node started with the first name, and reloads the second.
+    for purpose in ["fax", "telex"] {
+        write_form(purpose);
+        eventually("the unknown purpose is reported", || async {
+            let printed = String::from_utf8(reload().stdout).unwrap();
+            let problem = format!("unknown purpose `{purpose}`");
+            printed.contains(&problem).then_some(())
+        })
+        .await;
+        expect(&node.run(&["purpose", "put", purpose, "--default-deny"]), 0);
+        eventually("the file is accepted without a signal", || async {
+            let output = node.run(&["cluster", "status"]);
+            output.status.success().then_some(())
+        })
+        .await;
+    }
     assert!(node.terminate().await.success());
 }
 

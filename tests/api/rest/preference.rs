@@ -424,3 +424,22 @@ async fn signal_requires_sec_gpc_header() {
     let response = json(&node, "POST", "/v1/default/check", &body).await.ok();
     assert_eq!(response["decision"], "deny");
 }
+
+#[tokio::test]
+async fn rejected_signal_still_opts_out_its_valid_identifiers() {
+    let node = Node::start().await;
+    for (valid, other, reason) in [
+        ("ada@example.com", "", "IDENTIFIER_INVALID"),
+        ("bob@example.com", "Bob@example.com", "DUPLICATE_IDENTIFIER"),
+    ] {
+        let body = json!({ "identifiers": [email(other), email(valid)] }).to_string();
+        let headers = [JSON, ("sec-gpc", "1")];
+        let response = send(&node, "POST", "/v1/default/signals", &headers, body).await;
+        let problem = response.json();
+        assert_eq!(problem["reason"], reason);
+        assert_eq!(problem["outcome"], "opt_outs_taken");
+        let body = json!({ "identifiers": [email(valid)], "purpose": "sale" });
+        let response = json(&node, "POST", "/v1/default/check", &body).await.ok();
+        assert_eq!(response["decision"], "deny");
+    }
+}
