@@ -3,7 +3,7 @@
 //! opt-out to be lost.
 
 use refrain_domain::{
-    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal, SubjectToken,
+    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal,
 };
 use refrain_proto::v1::{Identifier, SetPreferencesRequest};
 
@@ -62,19 +62,7 @@ impl Api {
         identifiers: &[Identifier],
         converter: &Converter<'_>,
     ) -> Result<SetPreference, Rejection> {
-        let mut tokens: Vec<SubjectToken> = Vec::new();
-        for identifier in identifiers.chunks(1).take(limits::MAX_IDENTIFIERS) {
-            for token in converter.write_tokens(identifier).unwrap_or_default() {
-                if !tokens.iter().any(|existing| existing.token == token.token) {
-                    tokens.push(token);
-                }
-            }
-        }
-        if tokens.is_empty() {
-            // `with_converter` tries again after this error if the phone country was stale.
-            let why = "none of the identifiers is valid";
-            return Err(Rejection::IdentifierInvalid { why });
-        }
+        let tokens = converter.valid_tokens(identifiers)?;
         let mut opt_out: Vec<PurposeName> = Vec::new();
         for name in request
             .opt_out

@@ -5,6 +5,7 @@ use std::mem;
 use refrain_auth::Permission;
 use refrain_domain::{
     Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
+    SubjectToken,
 };
 use refrain_proto::v1::{ReportSignalRequest, ReportSignalResponse};
 use tokio::time::Instant;
@@ -12,8 +13,16 @@ use tokio::time::Instant;
 use crate::{
     Api, Call,
     convert::{self, Converter, RawIdentifiers, RawSubject, responses},
-    status::Failure,
+    status::{Failure, OptOutsTaken},
 };
+
+/// The rejections that may concern only some of a signal's identifiers.
+const IDENTIFIER_ERRORS: [&str; 4] = [
+    "IDENTIFIER_INVALID",
+    "DUPLICATE_IDENTIFIER",
+    "TOO_MANY_IDENTIFIERS",
+    "TOKEN_INCOMPLETE",
+];
 
 /// A signal whose identifiers have not been converted yet.
 struct PendingSignal {
@@ -24,6 +33,16 @@ struct PendingSignal {
     identifiers: RawIdentifiers,
 }
 
+impl PendingSignal {
+    fn subject(&self) -> RawSubject<'_> {
+        RawSubject {
+            namespace: &self.namespace,
+            identifiers: &self.identifiers,
+            permissions: &[Permission::OptOut],
+        }
+    }
+}
+
 impl Api {
     pub async fn report_signal(
         &self,
@@ -31,8 +50,13 @@ impl Api {
         request: ReportSignalRequest,
     ) -> Result<ReportSignalResponse, Failure> {
         let signal = self.parse_signal(&call, request)?;
-        self.write_signal(&call, &signal, call.deadline.step())
+        match self
+            .write_signal(&call, &signal, call.deadline.step())
             .await
+        {
+            Err(failure) => Err(self.salvage_signal(&call, &signal, failure).await),
+            response => response,
+        }
     }
 
     /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
@@ -46,17 +70,22 @@ impl Api {
         request: ReportSignalRequest,
     ) -> Result<Option<ReportSignalResponse>, Failure> {
         let (signal, deadline) = (self.parse_signal(&call, request)?, call.deadline.step());
-        if signal.identifiers.depend_on_country() {
-            return self.write_signal(&call, &signal, deadline).await.map(Some);
-        }
-        let until = self.authority().deadline_before_spooling(deadline);
+        let may_spool = !signal.identifiers.depend_on_country();
+        let until = if may_spool {
+            self.authority().deadline_before_spooling(deadline)
+        } else {
+            deadline
+        };
         let maybe_applied = match self.write_signal(&call, &signal, until).await {
-            Err(Failure::Unavailable(_)) => false,
-            Err(Failure::Unknown(_)) => true,
-            response => return response.map(Some),
+            Ok(response) => return Ok(Some(response)),
+            Err(Failure::Unavailable(_)) if may_spool => false,
+            Err(Failure::Unknown(_)) if may_spool => true,
+            Err(failure) => return Err(self.salvage_signal(&call, &signal, failure).await),
         };
         let converter = self.local_converter(&signal.namespace);
-        let body = self.signal_command(&call, &signal, &converter).await?;
+        let tokens = converter.write_tokens(&signal.identifiers)?;
+        let command = self.signal_command(&call, &signal, &converter, tokens);
+        let body = Body::ReportSignal(command.await?);
         (self.authority())
             .spool(&call.caller, body, maybe_applied)
             .await?;
@@ -84,11 +113,12 @@ impl Api {
         call: &Call,
         signal: &PendingSignal,
         converter: &Converter<'_>,
-    ) -> Result<Body, Failure> {
-        Ok(Body::ReportSignal(ReportSignal {
+        tokens: Vec<SubjectToken>,
+    ) -> Result<ReportSignal, Failure> {
+        Ok(ReportSignal {
             request_id: signal.request_id,
             namespace: signal.namespace.clone(),
-            tokens: converter.write_tokens(&signal.identifiers)?,
+            tokens,
             signal: convert::signal(signal.request.signal)?,
             // A signal is accepted even from a service that was built for a newer schema version.
             schema_version: 0,
@@ -97,7 +127,44 @@ impl Api {
                 .idempotency_key(call, &signal.request.request_id, false)?
                 .1,
             children: converter.child_tokens(&signal.identifiers).await,
-        }))
+        })
+    }
+
+    /// If a signal failed because of some of its identifiers, records it for the others. Returns
+    /// `failure`, with details of what was recorded.
+    async fn salvage_signal(
+        &self,
+        call: &Call,
+        signal: &PendingSignal,
+        failure: Failure,
+    ) -> Failure {
+        let Failure::Rejected(rejection) = &failure else {
+            return failure;
+        };
+        if !IDENTIFIER_ERRORS.contains(&rejection.reason()) {
+            return failure;
+        }
+        let (subject, deadline) = (signal.subject(), call.deadline.step());
+        let written = self.with_converter(call, subject, deadline, |converter| async move {
+            let tokens = converter.valid_tokens(&signal.identifiers)?;
+            let command = self
+                .signal_command(call, signal, &converter, tokens)
+                .await?;
+            // The caller can reuse its request ID for the corrected request.
+            let body = Body::ReportSignal(ReportSignal {
+                request_id: self.request_id("")?,
+                opaque_key: None,
+                ..command
+            });
+            self.write_converted(call, &converter, body, deadline).await
+        });
+        match written.await {
+            Ok(CommandOutcome::Signal { recorded, purposes }) => {
+                OptOutsTaken::wrap(failure, &recorded, &purposes)
+            }
+            Err(unknown @ Failure::Unknown(_)) => unknown,
+            _ => failure,
+        }
     }
 
     async fn write_signal(
@@ -106,13 +173,11 @@ impl Api {
         signal: &PendingSignal,
         deadline: Instant,
     ) -> Result<ReportSignalResponse, Failure> {
-        let subject = RawSubject {
-            namespace: &signal.namespace,
-            identifiers: &signal.identifiers,
-            permissions: &[Permission::OptOut],
-        };
+        let subject = signal.subject();
         let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let body = self.signal_command(call, signal, &converter).await?;
+            let tokens = converter.write_tokens(&signal.identifiers)?;
+            let command = self.signal_command(call, signal, &converter, tokens);
+            let body = Body::ReportSignal(command.await?);
             self.write_converted(call, &converter, body, deadline).await
         });
         let (written, request) = (written.await, &signal.request);

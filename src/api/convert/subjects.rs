@@ -138,6 +138,24 @@ impl Converter<'_> {
         ))
     }
 
+    /// Like [`Self::write_tokens`], but skips invalid, duplicate and excess identifiers.
+    pub fn valid_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
+        let mut tokens: Vec<SubjectToken> = Vec::new();
+        for identifier in identifiers.chunks(1).take(limits::MAX_IDENTIFIERS) {
+            for token in self.write_tokens(identifier).unwrap_or_default() {
+                if !tokens.iter().any(|existing| existing.token == token.token) {
+                    tokens.push(token);
+                }
+            }
+        }
+        if tokens.is_empty() {
+            // `with_converter` tries again after this error if the phone country was stale.
+            let why = "none of the identifiers is valid";
+            return Err(Rejection::IdentifierInvalid { why });
+        }
+        Ok(tokens)
+    }
+
     /// Returns [`Self::write_tokens`], followed by the tokens for the trailing digits of each phone
     /// number. Imported opt-outs can be stored under those, so the state machine needs them to
     /// detect changes made since the caller's last read.

@@ -435,9 +435,7 @@ async fn rejected_signal_still_opts_out_its_valid_identifiers() {
         let body = json!({ "identifiers": [email(other), email(valid)] }).to_string();
         let headers = [JSON, ("sec-gpc", "1")];
         let response = send(&node, "POST", "/v1/default/signals", &headers, body).await;
-        let problem = response.json();
-        assert_eq!(problem["reason"], reason);
-        assert_eq!(problem["outcome"], "opt_outs_taken");
+        response.assert_opted_out(400, reason, "sale,sharing,advertising.targeted");
         let body = json!({ "identifiers": [email(valid)], "purpose": "sale" });
         let response = json(&node, "POST", "/v1/default/check", &body).await.ok();
         assert_eq!(response["decision"], "deny");
