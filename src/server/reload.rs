@@ -10,14 +10,14 @@ use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
 use refrain_base::clock::Clock;
 use refrain_config::{
     Config, ConfigError, PROXIED, ServeArgs,
-    pages::{ActivePages, Pages},
+    pages::{ActivePages, KnownNames, Pages},
 };
 use refrain_consensus::{CONFIG_REJECTED, Setting, SettingsFn};
 use refrain_telemetry::metrics::Meters;
 use tokio::{signal::unix::Signal, time::MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{issuers, unknown_names::NameCheck};
+use super::issuers;
 use crate::limits::{CONFIG_ERROR_CHARS, CONFIG_INTERVAL};
 
 /// The active configuration of a running node. Clones share the same state.
@@ -42,7 +42,7 @@ struct State {
     /// Like `rejection`, for the pages file. An error in one file does not block the other.
     pages_rejection: Option<String>,
     /// `None` until the node has been ready once.
-    name_check: Option<NameCheck>,
+    known_names: Option<KnownNames>,
     /// Names of the changed settings that require a restart.
     needs_restart: Vec<String>,
 }
@@ -78,7 +78,7 @@ impl ActiveConfig {
                 config: config.clone(),
                 rejection: None,
                 pages_rejection: None,
-                name_check: None,
+                known_names: None,
                 needs_restart: Vec::new(),
             }),
         }))
@@ -138,33 +138,24 @@ impl ActiveConfig {
         self.0.meters.config_refused(state.rejections().is_some());
     }
 
-    pub(super) fn set_name_check(&self, check: NameCheck) {
-        self.state().name_check = Some(check);
+    pub(super) fn set_known_names(&self, known: KnownNames) {
+        self.state().known_names = Some(known);
     }
 
-    /// Rejects a file that adds an unknown name to a form, which would then drop opt-outs.
+    /// Rejects a file with an unknown name in a form, which would drop opt-outs. If the node
+    /// started with that file, the rejection only raises the alarm.
     fn check_forms(&self, read: Result<Arc<Pages>, ConfigError>) -> Result<Arc<Pages>, String> {
         let pages = read.map_err(|error| error.to_string())?;
-        let current = self.0.pages.current();
-        if pages.forms == current.forms {
-            return Ok(pages);
-        }
-        let state = self.state();
-        let Some(check) = &state.name_check else {
-            return Err("pages file: cannot check the forms until the node is ready".to_owned());
+        let problems = match &self.state().known_names {
+            Some(known) => pages.unknown_names_in_forms(known).join("; "),
+            None if pages.forms == self.0.pages.current().forms => return Ok(pages),
+            None => return Err("pages file: cannot check the forms until the node is ready".into()),
         };
-        let (old, new) = (check(&current), check(&pages));
-        let added: Vec<&str> = new
-            .difference(&old)
-            .map(String::as_str)
-            .filter(|problem| problem.starts_with("forms."))
-            .collect();
-        if added.is_empty() {
+        if problems.is_empty() {
             return Ok(pages);
         }
         Err(format!(
-            "pages file: {}; correct the name or register it",
-            added.join("; ")
+            "pages file: {problems}; correct the name or register it"
         ))
     }
 

@@ -2,15 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use refrain_config::pages::Pages;
+use refrain_config::pages::KnownNames;
 use refrain_consensus::Consensus;
 
 use crate::{limits::CONFIG_INTERVAL, reload::ActiveConfig};
 
-/// Returns a message for each name that is missing from a snapshot of the registry.
-pub type NameCheck = Box<dyn Fn(&Pages) -> BTreeSet<String> + Send>;
-
-/// Logs each unknown name once, and supplies the check for reloads. Polls, because both the file
+/// Logs each unknown name once, and supplies the names for reloads. Polls, because both the file
 /// and the registry can change.
 pub async fn watch(config: ActiveConfig, consensus: Consensus) {
     let mut logged = BTreeSet::new();
@@ -18,21 +15,16 @@ pub async fn watch(config: ActiveConfig, consensus: Consensus) {
         tokio::time::sleep(CONFIG_INTERVAL).await;
         // The registry is incomplete until the node has caught up.
         if consensus.health().borrow().ready {
-            let check = name_check(&consensus);
-            let problems = check(&config.pages().current());
-            config.set_name_check(check);
+            let known = consensus.with_state(|state| KnownNames {
+                namespaces: state.namespaces().map(ToString::to_string).collect(),
+                registry: state.shared_registry(),
+            });
+            let problems = config.pages().current().unknown_names(&known);
+            config.set_known_names(known);
             for problem in problems.difference(&logged) {
                 tracing::warn!("pages file: {problem}; correct the name or register it");
             }
             logged = problems;
         }
     }
-}
-
-fn name_check(consensus: &Consensus) -> NameCheck {
-    let (namespaces, registry) = consensus.with_state(|state| {
-        let names: BTreeSet<_> = state.namespaces().map(ToString::to_string).collect();
-        (names, state.shared_registry())
-    });
-    Box::new(move |pages: &Pages| pages.unknown_names(&registry, |name| namespaces.contains(name)))
 }

@@ -22,7 +22,7 @@ use refrain_domain::{Namespace, PurposeName};
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-pub use self::active::ActivePages;
+pub use self::{active::ActivePages, references::KnownNames};
 use super::ConfigError;
 
 /// Display strings, keyed by language and then by name.

@@ -8,6 +8,7 @@ use refrain_auth::{
     Permission::{Check, Registry},
     Requirement,
 };
+use refrain_config::pages::KnownNames;
 use refrain_proto::v1::{
     AddNamespaceRequest, ConfigureNamespaceRequest, ListNamespacesRequest, NamespaceChange,
     NamespaceSettings, pending_change::Change,
@@ -114,9 +115,10 @@ async fn authorize_preview(visitor: &Visitor, name: &str) -> Result<(), Failure>
 /// Renders a warning for each name in the pages file that is not registered.
 fn unknown_names(visitor: &Visitor, namespaces: &[(String, NamespaceSettings)]) -> Markup {
     let pages = visitor.web.parts().pages.current();
-    let registry = visitor.web.authority().registry();
-    let exists = |namespace: &str| namespaces.iter().any(|(name, _)| name == namespace);
-    let problems = pages.unknown_names(&registry, exists);
+    let problems = pages.unknown_names(&KnownNames {
+        namespaces: namespaces.iter().map(|(name, _)| name.clone()).collect(),
+        registry: visitor.web.authority().registry(),
+    });
     html! {
         @if !problems.is_empty() {
             div.notice.warning {
