@@ -85,6 +85,7 @@ impl ApplyArgs {
                 }
             }
         }
+        warnings.extend(steps.iter().filter_map(custom_types));
         let mut unlisted = Vec::new();
         if !self.prune {
             let removals = registry.removals(&file).into_iter();
@@ -186,6 +187,18 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
                 .then(|| format!("changing the consent text invalidates all consents to {name}"))
         }
     }
+}
+
+/// Flags custom types in a change to `linked_types`. Any name is valid, including a misspelled one.
+fn custom_types(step: &Step) -> Option<String> {
+    const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "ctv"];
+    let types = step.after.get("linked_types")?.as_array()?;
+    let types = types.iter().filter_map(Value::as_str);
+    let custom: Vec<_> = types.filter(|name| !BUILT_IN.contains(name)).collect();
+    (!custom.is_empty()).then(|| {
+        let (name, custom) = (&step.name, custom.join(", "));
+        format!("{name} links types that are not built in: {custom}; check their spelling")
+    })
 }
 
 /// Returns the exit status and the last line of the output.
