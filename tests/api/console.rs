@@ -412,6 +412,19 @@ async fn purpose_is_previewed_and_html_escaped() {
 }
 
 #[tokio::test]
+async fn proposal_without_principals_links_to_setup_steps() {
+    let node = Node::start().await;
+    let browser = Browser::new(&node);
+    let form = "name=sale&rule=essential&what=propose&reason=test";
+    let page = browser.post("/console/purposes", form).await;
+    page.assert_status(409);
+    page.assert_contains("Approval needs two users");
+    page.assert_contains("href=\"/console/approvals#setup\"");
+    let page = browser.get("/console/approvals").await.body;
+    assert_contains(&page, &["id=\"setup\"", "refrain principal new"]);
+}
+
+#[tokio::test]
 async fn ordinary_node_has_no_demo_roles() {
     let local = Node::start_with(|_| {}).await;
     let secured = with_principals([("support".to_owned(), all_grants())]).await;
@@ -768,10 +781,12 @@ async fn approvals_page_describes_affected_import_and_namespace() {
     assert_contains(
         &page,
         &[
+            "<h2>Undo import into <code>bounces</code> (namespace default)</h2>",
             "ida imported 1 row into the list <code>bounces</code>",
             "<code>company</code> would no longer apply to this namespace",
         ],
     );
+    assert!(!page.contains("id=\"setup\""));
 }
 
 #[tokio::test]

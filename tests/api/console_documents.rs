@@ -108,6 +108,22 @@ async fn confirmation_names_its_namespace_and_attributes_an_entered_company() {
 }
 
 #[tokio::test]
+async fn erasure_preview_and_confirmation_use_plain_words() {
+    let node = Node::start().await;
+    let account = json!({ "type": "account", "value": "1" });
+    let body = json!({ "identifiers": [email(ADA), account, email("b@example.com")] });
+    (call(&node, "POST", "/v1/default/identifiers:link", &body).await).ok();
+    let (browser, form) = (Browser::new(&node), format!("{ADA_FORM}&linked=yes"));
+    let preview = browser.post("/console/person/erasure", &form).await;
+    let counts = "1 account ID, 2 email addresses";
+    preview.assert_contains(counts);
+    let erased = (call(&node, "POST", "/v1/default/people:erase", &body).await).ok();
+    let page = erased["confirmation"].as_str().unwrap();
+    assert!(page.contains(counts) && page.contains("Reference number"));
+    assert!(!page.contains("Revision") && !page.contains("keyed hash"));
+}
+
+#[tokio::test]
 async fn resubmitted_form_counts_once_unless_the_person_opted_in_again() {
     let node = Node::start().await;
     let browser = Browser::new(&node);

@@ -151,6 +151,8 @@ def purposes(ida, ole):
     ida.expect_text("was saved")
     ida.expect_text(XSS_PAYLOAD)
     ida.page.get_by_role("link", name="Post", exact=True).click()
+    ole.open("/purposes?name=marketing.post")
+    ole.page.get_by_label("Public description").fill("Letters")
     for version, expected in (("", "version cannot be removed"), ("2026-09", "invalidates every earlier consent")):
         ida.page.get_by_label("Consent text version").fill(version)
         ida.press("Save")
@@ -160,6 +162,9 @@ def purposes(ida, ole):
     ida.page.get_by_label("I understand").check()
     ida.press("Save")
     ida.expect_text("Denied, denied in EU, denied in GB (consent text 2026-09)")
+    ole.press("Save")
+    ole.expect_text("has changed since you opened this form")
+    check_page(ole, "stale purpose form")
     ida.page.get_by_role("link", name="Post", exact=True).click()
     ida.page.get_by_label("Denied in").clear()
     ida.page.get_by_label("Allowed until the person opts out").check()

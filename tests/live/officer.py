@@ -253,11 +253,13 @@ def changed_address(ida):
     request = {"identifiers": email(new), "preferences": {"ai_training": "out"}}
     for namespace in ("default", "outlet"):
         call("PATCH", f"/v1/{namespace}/preferences", request)
+    call("PATCH", "/v1/outlet/preferences", {**request, "identifiers": email(ADA)})
     ida.look_up(ADA)
     ida.page.get_by_text("Add or replace an address").click()
     ida.page.get_by_label("New address").fill(new)
     ida.press("Preview change")
     ida.expect_text(f"It is opted out of AI training. This will also apply to {ADA}")
+    ida.expect_text("One recorded in another namespace may cover only one address")
     check_page(ida, "address preview")
     ida.page.get_by_label("Both records belong to the same person").check()
     ida.press("Link address")
@@ -267,6 +269,7 @@ def changed_address(ida):
     for entry in ("Staff: Letter", "old-crm", "newsletter used"):
         expect(ida.timeline(entry)).to_contain_text("For a linked email address")
     expect(ida.page.locator("main")).not_to_contain_text("ai_training")
+    ida.expect_text("Repeat this change in outlet, where the old address also has a record")
     check_page(ida, "changed address")
     assert REQUESTED.encode() in ida.download("Download confirmation", "button")
     ida.press("View in outlet")
