@@ -121,6 +121,23 @@ pub fn event_label(event: &Event) -> &'static str {
     }
 }
 
+/// Counts identifiers by type: `1 account ID`, `2 email addresses`.
+fn identifier_counts(types: &[String]) -> Vec<String> {
+    let mut types: Vec<&str> = types.iter().map(String::as_str).collect();
+    types.sort_unstable();
+    let counts = types.chunk_by(|one, other| one == other).map(|group| {
+        let count = group.len() as u64;
+        match group[0] {
+            "email" if count == 1 => "1 email address".to_owned(),
+            "email" => format!("{count} email addresses"),
+            "phone" => pluralize(count, "phone number"),
+            kind @ ("account" | "device") => pluralize(count, &format!("{kind} ID")),
+            kind => pluralize(count, &format!("{kind} identifier")),
+        }
+    });
+    counts.collect()
+}
+
 /// Describes what an erasure covers, as labels and values.
 pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
     let with_rest = |covered: &[String], others: u32, noun: &str| match others {
@@ -149,7 +166,7 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
         (
             "Identifiers",
             with_rest(
-                &erasure.identifier_types,
+                &identifier_counts(&erasure.identifier_types),
                 erasure.other_identifiers,
                 "linked identifier",
             ),

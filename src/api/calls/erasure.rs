@@ -365,9 +365,9 @@ fn confirmation(
             labels::utc_minute(&responses::timestamp(event.received_at)),
         ),
         ("Erased by", event.principal.to_string()),
-        ("Revision", event.revision.to_string()),
     ];
-    let details = labels::erasure(response);
+    let mut details = labels::erasure(response);
+    details.insert(0, ("Reference number", event.revision.to_string()));
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -387,7 +387,7 @@ fn confirmation(
                     p {
                         "The consents, consent evidence, links, region, list memberships and \
                          processing reports for these identifiers were erased from Refrain, the \
-                         system that records privacy choices. A keyed hash of each identifier \
+                         system that records privacy choices. A coded form of each identifier \
                          remains with an opt-out of all non-essential purposes, so that the \
                          identifier is not used again. Other systems and earlier backups are not \
                          covered, nor is evidence that an erased device shares with an identifier \
@@ -408,6 +408,7 @@ fn confirmation(
             }
         }
     };
+    summary.push(("Revision", event.revision.to_string()));
     summary.push((
         "Namespace",
         event.namespace.iter().map(ToString::to_string).collect(),

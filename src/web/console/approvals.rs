@@ -64,6 +64,7 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         h1 { "Approvals" }
         p.soft { "Changes that permit additional use of personal data must be approved by a \
             second person. Proposals expire after 24 hours." }
+        @if !visitor.caller().is_authenticated() { (setup_steps()) }
         @if !visitor.has_permission(LIST.permissions) {
             p.soft { "Only proposed overrides are shown. To see other proposals, you need the "
                 code { (Registry) } " permission." }
@@ -80,6 +81,23 @@ async fn content(visitor: &Visitor) -> Result<Markup, Failure> {
         }
         @for card in cards { (card) }
     })
+}
+
+fn setup_steps() -> Markup {
+    html! {
+        section #setup {
+            h2 { "Set up two users" }
+            p {
+                "Approval needs two users, and this node has none. Ask your administrator to run "
+                code { "refrain principal new NAME" } " for each user, add both entries to every \
+                node's configuration, and grant them the " code { (Registry) } " permission."
+            }
+            p {
+                "After that, all users and services need credentials. For details, see "
+                code { "docs/guides/access-control.md" } "."
+            }
+        }
+    }
 }
 
 /// Returns the pending changes and proposed overrides that the current user is permitted to see.
@@ -127,6 +145,10 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
         }),
         _ => None,
     };
+    let heading = match change {
+        Some(Change::UndoImport(undo)) => changes::undo_heading(visitor, undo).await?,
+        _ => None,
+    };
     let details = html! {
         h2 {
             @match change {
@@ -135,7 +157,10 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
                 }
                 Some(Change::Floor(_)) => "Accept older versions of the purpose list",
                 Some(Change::Settings(change)) => { "Settings for " (change.namespace) }
-                _ => (capitalize(&labels::describe_pending(pending))),
+                _ => {
+                    @if let Some(heading) = &heading { (heading) }
+                    @else { (capitalize(&labels::describe_pending(pending))) }
+                }
             }
         }
         dl {

@@ -271,6 +271,17 @@ async fn settings_effect(
     })
 }
 
+/// Returns the heading of a proposal to undo an import, or `None` if its list is unknown.
+pub async fn undo_heading(visitor: &Visitor, undo: &UndoImport) -> Result<Option<Markup>, Failure> {
+    let heading = read_current(visitor, &undo.namespace, |state, namespace| {
+        let mut imports = state.imports_into(namespace).ok()?.into_iter();
+        let (_, import, _) = imports.find(|(id, ..)| id.to_string() == undo.import_id)?;
+        let (list, _) = import.list?;
+        Some(html! { "Undo import into " (names([list])) " (namespace " (namespace.as_str()) ")" })
+    });
+    heading.await
+}
+
 async fn import(visitor: &Visitor, undo: &UndoImport) -> Result<Markup, Failure> {
     let result = read_current(visitor, &undo.namespace, |state, namespace| {
         let mut imports = state.imports_into(namespace).ok()?.into_iter();

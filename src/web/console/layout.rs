@@ -96,6 +96,23 @@ impl Visitor {
         }
     }
 
+    /// Renders a failed action, with a link to the setup steps if it needs configured principals.
+    fn failure_notice(&self, failure: &Failure) -> Markup {
+        let needs_second_user = failure.info().reason == "SECOND_PRINCIPAL_REQUIRED";
+        if !needs_second_user || self.caller().is_authenticated() {
+            return components::error_notice(failure);
+        }
+        html! {
+            div.notice.bad role="alert" {
+                p {
+                    "Nothing has changed. Approval needs two users, one to propose and one to \
+                     approve, but this node has no users configured. "
+                    a href="/console/approvals#setup" { "Set up two users" } "."
+                }
+            }
+        }
+    }
+
     fn render_layout(&self, nav_item: &NavItem, notice: &Notice, content: &Markup) -> String {
         let body = html! {
             body data-revision=(self.revision) {
@@ -133,7 +150,7 @@ impl Visitor {
                             (message)
                         },
                         Notice::Failed(failure) => div data-said {
-                            (components::error_notice(failure))
+                            (self.failure_notice(failure))
                         },
                     }
                     // `data-typed` indicates that the page is redisplaying a form with the user's
