@@ -4,7 +4,9 @@ package refraintest
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -85,14 +87,14 @@ func (s *StubClient) Signals() []refrain.Person {
 	return slices.Clone(s.signals)
 }
 
-// Check returns the configured result. Like a node, it rejects a check without identifiers.
+// Check returns the configured result. Like a node, it rejects a missing or blank identifier.
 func (s *StubClient) Check(_ context.Context, check refrain.CheckRequest) (refrain.Answer, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	check.Person = slices.Clone(check.Person)
 	s.checks = append(s.checks, check)
-	if len(check.Person) == 0 {
-		return refrain.Answer{}, failure("IDENTIFIERS_REQUIRED", "the check names no person")
+	if err := identifierError(check.Person); err != nil {
+		return refrain.Answer{}, err
 	}
 	for _, e := range s.entries {
 		samePerson := containsAll(check.Person, e.person) && containsAll(e.person, check.Person)
@@ -115,13 +117,16 @@ func (s *StubClient) CheckMany(
 	return results
 }
 
-// ReportSignal returns the configured result.
+// ReportSignal returns the configured result. It rejects a missing or blank identifier.
 func (s *StubClient) ReportSignal(
 	_ context.Context, person refrain.Person,
 ) (refrain.Signal, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.signals = append(s.signals, slices.Clone(person))
+	if err := identifierError(person); err != nil {
+		return refrain.Signal{}, err
+	}
 	if s.signal == nil {
 		return refrain.Signal{}, failure(unconfigured, "the stub expects no signal; call OnSignal")
 	}
@@ -133,6 +138,25 @@ func (s *StubClient) add(purpose string, person refrain.Person, result refrain.R
 	defer s.mu.Unlock()
 	s.entries = slices.Insert(s.entries, 0, entry{purpose, slices.Clone(person), result})
 	return s
+}
+
+func identifierError(person refrain.Person) error {
+	var err *refrain.Error
+	switch {
+	case len(person) == 0:
+		err = failure("IDENTIFIERS_REQUIRED", "no identifiers were provided")
+	case slices.ContainsFunc(person, isBlank):
+		err = failure("IDENTIFIER_INVALID", "an identifier is blank")
+	default:
+		return nil
+	}
+	err.Status = http.StatusBadRequest
+	return err
+}
+
+func isBlank(id refrain.Identifier) bool {
+	text := id.Value + id.SHA256 + id.Token
+	return strings.TrimSpace(id.Type) == "" || strings.TrimSpace(text) == ""
 }
 
 func containsAll(person, wanted refrain.Person) bool {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"refrain.example/refrain"
@@ -54,5 +55,32 @@ func TestBatchReturnsEachConfiguredResult(t *testing.T) {
 	})
 	if !got[0].Allowed() || got[1].Err != broken || got[2].Err == nil || len(stub.Checks()) != 3 {
 		t.Errorf("results %v, checks %v", got, stub.Checks())
+	}
+}
+
+func TestMissingOrBlankIdentifierIsRejected(t *testing.T) {
+	ctx := context.Background()
+	stub := new(StubClient).Allow("sale").OnSignal(refrain.Signal{}, nil)
+	for i, test := range []struct {
+		person refrain.Person
+		reason string
+	}{
+		{nil, "IDENTIFIERS_REQUIRED"},
+		{refrain.Person{refrain.Account("")}, "IDENTIFIER_INVALID"},
+		{refrain.Person{ada, refrain.Account(" \t")}, "IDENTIFIER_INVALID"},
+	} {
+		_, checkErr := stub.Check(ctx, refrain.CheckRequest{Purpose: "sale", Person: test.person})
+		_, signalErr := stub.ReportSignal(ctx, test.person)
+		for _, err := range []error{checkErr, signalErr} {
+			var got *refrain.Error
+			if !errors.As(err, &got) || got.Reason != test.reason || got.Status != 400 {
+				t.Errorf("case %d: got %v, want %s with status 400", i, err, test.reason)
+			}
+		}
+	}
+	hash := refrain.Identifier{Type: "email", SHA256: strings.Repeat("0", 64)}
+	token := refrain.Identifier{Type: "email", Token: "t"}
+	if _, err := stub.ReportSignal(ctx, refrain.Person{hash, token}); err != nil {
+		t.Errorf("hash and token: %v", err)
 	}
 }

@@ -6,7 +6,17 @@ from unittest.mock import Mock
 import pytest
 from celery import Celery
 
-from refrain import AsyncChecker, AsyncClient, Checker, Client, Denied, Error, account, requires
+from refrain import (
+    AsyncChecker,
+    AsyncClient,
+    Checker,
+    Client,
+    Denied,
+    Error,
+    Identifier,
+    account,
+    requires,
+)
 from refrain.celery import current_permit, guarded
 from refrain.testing import AsyncStubClient, StubClient
 
@@ -72,3 +82,49 @@ def test_stub_applies_no_rules() -> None:
 def test_stub_rejects_invalid_configuration(args: Any) -> None:
     with pytest.raises(TypeError, match="expected a purpose"):
         StubClient().deny(*args)
+
+
+@pytest.mark.parametrize(
+    ("person", "reason"),
+    [
+        ([], "IDENTIFIERS_REQUIRED"),
+        (None, "IDENTIFIER_INVALID"),
+        (Identifier("account"), "IDENTIFIER_INVALID"),
+        (account(""), "IDENTIFIER_INVALID"),
+        ([account(1), account(" \t")], "IDENTIFIER_INVALID"),
+    ],
+)
+def test_stub_rejects_missing_or_blank_identifier(person: Any, reason: str) -> None:
+    stub = StubClient().allow("sale")
+    error = stub.check(person, "sale").error
+    assert error and (error.reason, error.code) == (reason, "INVALID_ARGUMENT")
+    with pytest.raises(Error, match=reason):
+        stub.permit(person, "sale")
+    with pytest.raises(Error, match=reason):
+        stub.on_signal("recorded").report_signal(person)
+
+
+def test_stub_accepts_hash_and_token() -> None:
+    person = [Identifier("email", sha256=bytes(32)), Identifier("email", token="t")]
+    assert StubClient().allow("sale").check(person, "sale")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_stub_returns_configured_signal_result(is_async: bool) -> None:
+    stub: StubClient | AsyncStubClient = AsyncStubClient() if is_async else StubClient()
+
+    def report() -> bool:
+        if isinstance(stub, AsyncStubClient):
+            return asyncio.run(stub.report_signal(account(1))).changed
+        return stub.report_signal(account(1)).changed
+
+    with pytest.raises(Error, match="STUB_UNCONFIGURED"):
+        report()
+    stub.on_signal("recorded")
+    assert report()
+    stub.on_signal(Error("NO_QUORUM", "no quorum", "UNAVAILABLE"))
+    with pytest.raises(Error, match="NO_QUORUM"):
+        report()
+    assert stub.signals == [account(1)] * 3
+    with pytest.raises(TypeError, match="recorded"):
+        stub.on_signal("spooled")  # type: ignore[arg-type]

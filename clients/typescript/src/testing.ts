@@ -1,12 +1,12 @@
 import { isDeepStrictEqual } from "node:util";
 import { DeniedError, RefrainError } from "./errors.js";
-import type { Identifier, Person } from "./identifier.js";
+import { type Identifier, identifiers, type Person } from "./identifier.js";
 import type { Checker } from "./middleware.js";
 import type { Answer, CheckOptions, Result, SignalResult } from "./types.js";
 
 /**
  * A `Checker` for unit tests that returns configured answers and errors. Any other call fails with
- * the reason `STUB_UNCONFIGURED`.
+ * the reason `STUB_UNCONFIGURED`. Like a node, the stub rejects a missing or blank identifier.
  *
  * The stub applies none of Refrain's rules: purposes and identifiers must match exactly, and a
  * signal changes no answer. The latest matching configuration applies.
@@ -69,6 +69,8 @@ export class StubClient implements Checker {
 
   async reportSignal(person: Person): Promise<SignalResult> {
     this.signals.push(person);
+    const error = identifierError(person);
+    if (error) throw error;
     if (this.#signal === "spooled") return { spooled: true };
     if (this.#signal !== "recorded") throw this.#signal;
     const change = { eventId: "stub", requestId: "stub", revision: 1, changed: true };
@@ -82,17 +84,27 @@ export class StubClient implements Checker {
 
   #find(person: Person, purpose: string, options?: CheckOptions): Result {
     this.checks.push({ ...options, person, purpose });
-    const given = [person ?? []].flat();
-    if (given.length === 0) {
-      const error = new RefrainError("IDENTIFIERS_REQUIRED", "the check names no person");
-      return { allowed: false, error };
-    }
+    const error = identifierError(person);
+    if (error) return { allowed: false, error };
+    const given = [person].flat();
     const matches = (wanted: Identifier[]): boolean =>
       wanted.length === 0 || isDeepStrictEqual(new Set(wanted), new Set(given));
     const entry = this.#entries.findLast((one) => one.purpose === purpose && matches(one.wanted));
     if (entry) return entry.result;
     return { allowed: false, error: unconfigured(`"${purpose}"; call allow, deny or fail`) };
   }
+}
+
+function identifierError(person: Person): RefrainError | undefined {
+  const texts = identifiers(person).flatMap((identifier) => Object.values<string>(identifier));
+  const fields = { status: 400 };
+  if (texts.length === 0) {
+    return new RefrainError("IDENTIFIERS_REQUIRED", "no identifiers were provided", fields);
+  }
+  if (texts.some((text) => text.trim() === "")) {
+    return new RefrainError("IDENTIFIER_INVALID", "an identifier is blank or malformed", fields);
+  }
+  return undefined;
 }
 
 function unconfigured(detail: string): RefrainError {

@@ -262,6 +262,23 @@ test("the stub returns each configured result of a batch", async () => {
   assert.deepEqual(stub.checks[0], { person: ada, purpose: "sale", region: "DE" });
 });
 
+test("the stub rejects a missing or blank identifier", async () => {
+  const stub = new StubClient().allow("sale").onSignal("recorded");
+  for (const [person, reason] of [
+    [[], "IDENTIFIERS_REQUIRED"],
+    [undefined, "IDENTIFIER_INVALID"],
+    [account(undefined), "IDENTIFIER_INVALID"],
+    [account(""), "IDENTIFIER_INVALID"],
+    [[ada, account(" \t")], "IDENTIFIER_INVALID"],
+  ]) {
+    const error = { name: "RefrainError", reason, status: 400, outcome: "not_applied" };
+    await assert.rejects(stub.check(person, "sale"), error);
+    await assert.rejects(stub.reportSignal(person), error);
+  }
+  await stub.check({ type: "email", sha256: "0".repeat(64) }, "sale");
+  await stub.check({ type: "email", token: "t" }, "sale");
+});
+
 test("an erasure sends its options and rejects a preview response", async (t) => {
   const preview = { namespaces: ["default"], scope: "s", event_id: "", revision: 0 };
   const { client, requests } = await fakeNode(t, () => preview);
