@@ -71,7 +71,7 @@ fn renamed(sample: &str, column: &str, word: &str) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(8))]
+    #![proptest_config(ProptestConfig::with_cases(cases(8)))]
 
     #[test]
     fn renamed_deciding_column_gives_the_same_people_or_a_question(word in "[Qq][xz][a-z]{2,8}") {

@@ -77,6 +77,7 @@ fn workbook_limits_do_not_depend_on_part_names() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run full cluster"]
 fn repeated_shared_string_cannot_multiply_the_size() {
     let string = format!("<si><t>{}</t></si>", "x".repeat(30_000));
     let rows = r#"<row><c t="s"><v>0</v></c></row>"#.repeat(5_000);
@@ -124,6 +125,7 @@ fn json_outside_the_lists_is_limited_as_a_whole() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run full cluster"]
 fn wide_header_does_not_slow_down_short_rows() {
     let rows = "a@example.com\n".repeat(10_000);
     let list = format!("email{}\n{rows}", ",x".repeat(16_000));
@@ -147,6 +149,7 @@ fn too_many_columns_or_rules_are_rejected() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run full cluster"]
 fn crowded_cells_are_bounded() {
     let addresses = joined(3_000, |n| format!("p{n}@example.com"));
     let purposes = joined(5_000, |n| format!("p{n}")).replace(',', " ");

@@ -430,7 +430,14 @@ fn unusable_file_fails_without_echoing_contents() {
     assert!(open(long.as_bytes(), &options(&[])).is_err());
 }
 
+/// Returns the number of property test cases: `full` if `TEST_ALL_CASES` is set, or else an eighth.
+fn cases(full: u32) -> u32 {
+    std::env::var_os("TEST_ALL_CASES").map_or(full.div_ceil(8), |_| full)
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(256)))]
+
     #[test]
     fn every_non_empty_row_yields_one_line(
         rows in vec(

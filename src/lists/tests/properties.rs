@@ -131,6 +131,8 @@ fn outcome(text: &str, mapping: &Mapping) -> Option<BTreeSet<(String, String)>> 
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases(256)))]
+
     #[test]
     fn order_of_rows_and_columns_does_not_matter(
         (columns, shuffled) in list().prop_flat_map(|columns| (Just(columns.clone()), Just(columns).prop_shuffle())),
