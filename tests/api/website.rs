@@ -220,7 +220,7 @@ async fn guard_uses_cookie_only_to_deny_nonessential_purposes() {
         ("profiling-i-5-0", "profiling", 403),
     ] {
         let check = move |_: &Request<()>| Some(check_request(ADA, purpose));
-        let inner = tower::service_fn(async |_| Ok::<_, Infallible>(Response::new(())));
+        let inner = tower::service_fn(|_| async { Ok::<_, Infallible>(Response::new(())) });
         let service = GuardLayer::http(client.clone(), check).layer(inner);
         let request = Request::builder().header("cookie", format!("refrain_choices=1~{entries}"));
         let response = service.oneshot(request.body(()).unwrap()).await.unwrap();
