@@ -15,10 +15,11 @@ mod expected;
 mod generator;
 mod migration;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use expected::Expected;
+use futures::{StreamExt as _, stream};
 use refrain::node::{auth::Permission, domain::FEATURE_LEVEL};
 use tempfile::TempDir;
 
@@ -73,12 +74,11 @@ async fn until_ready(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_golden_data_directories_are_readable() {
-    let mut versions = 0;
-    for fixture in std::fs::read_dir(archive::root()).unwrap() {
-        assert_compatible(&fixture.unwrap().path()).await;
-        versions += 1;
-    }
-    assert!(versions > 0, "no fixtures found in tests/golden/data");
+    let fixtures: Vec<_> = std::fs::read_dir(archive::root()).unwrap().collect();
+    assert!(!fixtures.is_empty(), "tests/golden/data is empty");
+    let check = |fixture: PathBuf| async move { assert_compatible(&fixture).await };
+    let paths = stream::iter(fixtures).map(|fixture| fixture.unwrap().path());
+    paths.for_each_concurrent(2, check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
