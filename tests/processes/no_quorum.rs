@@ -196,3 +196,19 @@ async fn bring_in_replays_spool_of_failed_node() {
     );
     assert!(!std::path::Path::new(&mistyped).exists());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn partly_invalid_signal_is_spooled_and_fails() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    cluster.nodes[0].kill();
+    cluster.nodes[1].kill();
+    until_quorum_lost(&cluster.nodes[2]).await;
+    let devices = ["", "d-1"].map(|value| json!({ "type": "device", "value": value }));
+    let body = json!({ "identifiers": devices }).to_string();
+    let headers = "Content-Type: application/json\r\nSec-GPC: 1\r\n";
+    let path = "/v1/default/signals";
+    let (_, output) = http_request(&cluster.nodes[2], "POST", path, headers, &body);
+    assert_contains(&output, &[r#""outcome":"unknown""#]);
+    cluster.nodes[0].restart().await;
+    until_denied(&cluster.nodes[2], "device:d-1").await;
+}

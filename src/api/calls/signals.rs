@@ -5,7 +5,6 @@ use std::mem;
 use refrain_auth::Permission;
 use refrain_domain::{
     Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
-    SubjectToken,
 };
 use refrain_proto::v1::{ReportSignalRequest, ReportSignalResponse};
 use tokio::time::Instant;
@@ -17,30 +16,22 @@ use crate::{
 };
 
 /// The rejections that may concern only some of a signal's identifiers.
-const IDENTIFIER_ERRORS: [&str; 4] = [
+const IDENTIFIER_ERRORS: [&str; 3] = [
     "IDENTIFIER_INVALID",
     "DUPLICATE_IDENTIFIER",
     "TOO_MANY_IDENTIFIERS",
-    "TOKEN_INCOMPLETE",
 ];
 
 /// A signal whose identifiers have not been converted yet.
 struct PendingSignal {
     request: ReportSignalRequest,
     request_id: RequestId,
+    /// The ID of a write that skips invalid identifiers. It leaves `request_id` free for the
+    /// corrected request.
+    partial_id: RequestId,
     namespace: Namespace,
     service: ServiceName,
     identifiers: RawIdentifiers,
-}
-
-impl PendingSignal {
-    fn subject(&self) -> RawSubject<'_> {
-        RawSubject {
-            namespace: &self.namespace,
-            identifiers: &self.identifiers,
-            permissions: &[Permission::OptOut],
-        }
-    }
 }
 
 impl Api {
@@ -50,13 +41,8 @@ impl Api {
         request: ReportSignalRequest,
     ) -> Result<ReportSignalResponse, Failure> {
         let signal = self.parse_signal(&call, request)?;
-        match self
-            .write_signal(&call, &signal, call.deadline.step())
+        self.record_signal(&call, &signal, call.deadline.step())
             .await
-        {
-            Err(failure) => Err(self.salvage_signal(&call, &signal, failure).await),
-            response => response,
-        }
     }
 
     /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
@@ -76,19 +62,21 @@ impl Api {
         } else {
             deadline
         };
-        let maybe_applied = match self.write_signal(&call, &signal, until).await {
-            Ok(response) => return Ok(Some(response)),
-            Err(Failure::Unavailable(_)) if may_spool => false,
-            Err(Failure::Unknown(_)) if may_spool => true,
-            Err(failure) => return Err(self.salvage_signal(&call, &signal, failure).await),
+        let (cause, maybe_applied) = match self.record_signal(&call, &signal, until).await {
+            Err(Failure::Unavailable(cause)) if may_spool => (cause, false),
+            Err(Failure::Unknown(cause)) if may_spool => (cause, true),
+            response => return response.map(Some),
         };
         let converter = self.local_converter(&signal.namespace);
-        let tokens = converter.write_tokens(&signal.identifiers)?;
-        let command = self.signal_command(&call, &signal, &converter, tokens);
-        let body = Body::ReportSignal(command.await?);
+        let is_partial = converter.write_tokens(&signal.identifiers).is_err();
+        let body = self.signal_command(&call, &signal, &converter, is_partial);
         (self.authority())
-            .spool(&call.caller, body, maybe_applied)
+            .spool(&call.caller, body.await?, maybe_applied)
             .await?;
+        // Success would hide the invalid identifiers from the caller.
+        if is_partial {
+            return Err(Failure::Unknown(cause));
+        }
         Ok(None)
     }
 
@@ -103,68 +91,79 @@ impl Api {
             namespace: convert::namespace(&request.namespace)?,
             service: ServiceName::parse(&request.service)?,
             request_id: self.request_id(id)?,
+            partial_id: self.request_id("")?,
             identifiers,
             request,
         })
     }
 
+    /// Builds the command. If `is_partial` is set, skips invalid identifiers.
     async fn signal_command(
         &self,
         call: &Call,
         signal: &PendingSignal,
         converter: &Converter<'_>,
-        tokens: Vec<SubjectToken>,
-    ) -> Result<ReportSignal, Failure> {
-        Ok(ReportSignal {
-            request_id: signal.request_id,
+        is_partial: bool,
+    ) -> Result<Body, Failure> {
+        let identifiers = &signal.identifiers;
+        let (request_id, opaque_key, tokens) = if is_partial {
+            (signal.partial_id, None, converter.valid_tokens(identifiers))
+        } else {
+            let (_, key) = self.idempotency_key(call, &signal.request.request_id, false)?;
+            (signal.request_id, key, converter.write_tokens(identifiers))
+        };
+        Ok(Body::ReportSignal(ReportSignal {
+            request_id,
             namespace: signal.namespace.clone(),
-            tokens,
+            tokens: tokens?,
             signal: convert::signal(signal.request.signal)?,
             // A signal is accepted even from a service that was built for a newer schema version.
             schema_version: 0,
             service: signal.service.clone(),
-            opaque_key: self
-                .idempotency_key(call, &signal.request.request_id, false)?
-                .1,
-            children: converter.child_tokens(&signal.identifiers).await,
-        })
+            opaque_key,
+            children: converter.child_tokens(identifiers).await,
+        }))
     }
 
-    /// If a signal failed because of some of its identifiers, records it for the others. Returns
-    /// `failure`, with details of what was recorded.
-    async fn salvage_signal(
+    /// Writes a signal. If only some of its identifiers are valid, records it for those and fails.
+    async fn record_signal(
         &self,
         call: &Call,
         signal: &PendingSignal,
-        failure: Failure,
-    ) -> Failure {
-        let Failure::Rejected(rejection) = &failure else {
-            return failure;
+        deadline: Instant,
+    ) -> Result<ReportSignalResponse, Failure> {
+        let rejection = match self.write_signal(call, signal, deadline).await {
+            Err(Failure::Rejected(why)) if IDENTIFIER_ERRORS.contains(&why.reason()) => why,
+            response => return response,
         };
-        if !IDENTIFIER_ERRORS.contains(&rejection.reason()) {
-            return failure;
-        }
-        let (subject, deadline) = (signal.subject(), call.deadline.step());
+        let written = self.commit_signal(call, signal, true, deadline).await;
+        Err(match written {
+            Ok(CommandOutcome::Signal { recorded, purposes }) => {
+                OptOutsTaken::wrap(rejection.into(), &recorded, &purposes)
+            }
+            Err(outage @ (Failure::Unavailable(_) | Failure::Unknown(_))) => outage,
+            _ => rejection.into(),
+        })
+    }
+
+    async fn commit_signal(
+        &self,
+        call: &Call,
+        signal: &PendingSignal,
+        is_partial: bool,
+        deadline: Instant,
+    ) -> Result<CommandOutcome, Failure> {
+        let subject = RawSubject {
+            namespace: &signal.namespace,
+            identifiers: &signal.identifiers,
+            permissions: &[Permission::OptOut],
+        };
         let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let tokens = converter.valid_tokens(&signal.identifiers)?;
-            let command = self
-                .signal_command(call, signal, &converter, tokens)
-                .await?;
-            // The caller can reuse its request ID for the corrected request.
-            let body = Body::ReportSignal(ReportSignal {
-                request_id: self.request_id("")?,
-                opaque_key: None,
-                ..command
-            });
+            let command = self.signal_command(call, signal, &converter, is_partial);
+            let body = command.await?;
             self.write_converted(call, &converter, body, deadline).await
         });
-        match written.await {
-            Ok(CommandOutcome::Signal { recorded, purposes }) => {
-                OptOutsTaken::wrap(failure, &recorded, &purposes)
-            }
-            Err(unknown @ Failure::Unknown(_)) => unknown,
-            _ => failure,
-        }
+        written.await
     }
 
     async fn write_signal(
@@ -173,13 +172,7 @@ impl Api {
         signal: &PendingSignal,
         deadline: Instant,
     ) -> Result<ReportSignalResponse, Failure> {
-        let subject = signal.subject();
-        let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let tokens = converter.write_tokens(&signal.identifiers)?;
-            let command = self.signal_command(call, signal, &converter, tokens);
-            let body = Body::ReportSignal(command.await?);
-            self.write_converted(call, &converter, body, deadline).await
-        });
+        let written = self.commit_signal(call, signal, false, deadline);
         let (written, request) = (written.await, &signal.request);
         let signaled: &[PurposeName] = match &written {
             Ok(CommandOutcome::Signal { purposes, .. }) => purposes,
