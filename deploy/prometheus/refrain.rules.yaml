@@ -157,7 +157,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} failed to reload its configuration'
           description: >-
-            The node is still using its previous configuration and would fail to restart. See
+            The node is still using its previous configuration and may fail to restart. See
             `refrain cluster status` or the node's log for the error.
 
       - alert: RefrainCertificateExpires

@@ -59,7 +59,7 @@ pub use reports::store::Retention;
 pub use spool::resend::ReplacedOptOut;
 pub use spool::salvage::{Salvaged, salvage_replaced};
 pub use start::StartError;
-pub use status::{CONFIG_REJECTED, ClusterStatus, Member, NodeStats, Role};
+pub use status::{CONFIG_REJECTED, ClusterStatus, FORMS_INCOMPLETE, Member, NodeStats, Role};
 pub use writes::AckLevel;
 
 use refrain_proto::peer::peer_server::PeerServer;

@@ -12,7 +12,7 @@ use refrain_config::{
     Config, ConfigError, PROXIED, ServeArgs,
     pages::{ActivePages, KnownNames, Pages},
 };
-use refrain_consensus::{CONFIG_REJECTED, Setting, SettingsFn};
+use refrain_consensus::{CONFIG_REJECTED, FORMS_INCOMPLETE, Setting, SettingsFn};
 use refrain_telemetry::metrics::Meters;
 use tokio::{signal::unix::Signal, time::MissedTickBehavior};
 use tokio_util::task::AbortOnDropHandle;
@@ -97,18 +97,23 @@ impl ActiveConfig {
         let this = self.clone();
         Arc::new(move || {
             let state = this.state();
-            let rejection = state.rejections().map(|reason| Setting {
-                name: CONFIG_REJECTED.to_owned(),
-                value: reason,
-                own: true,
+            let forms = state.known_names.as_ref().and_then(|known| {
+                describe_unknown_names(&this.0.pages.current().unknown_names_in_forms(known))
             });
-            let proxied = this.0.roster.has_rejected_proxied().then(|| Setting {
-                name: PROXIED.to_owned(),
-                value: "refused".to_owned(),
-                own: true,
+            let proxied = this.0.roster.has_rejected_proxied();
+            let problems = [
+                (CONFIG_REJECTED, state.rejections()),
+                (FORMS_INCOMPLETE, forms),
+                (PROXIED, proxied.then(|| "refused".to_owned())),
+            ];
+            let problems = problems.into_iter().filter_map(|(name, value)| {
+                Some(Setting {
+                    name: name.to_owned(),
+                    value: value?,
+                    own: true,
+                })
             });
-            let settings = state.settings.iter().cloned();
-            settings.chain(rejection).chain(proxied).collect()
+            state.settings.iter().cloned().chain(problems).collect()
         })
     }
 
@@ -142,21 +147,21 @@ impl ActiveConfig {
         self.state().known_names = Some(known);
     }
 
-    /// Rejects a file with an unknown name in a form, which would drop opt-outs. If the node
-    /// started with that file, the rejection only raises the alarm.
+    /// Rejects a file that adds an unknown name to a form, which would then drop opt-outs.
     fn check_forms(&self, read: Result<Arc<Pages>, ConfigError>) -> Result<Arc<Pages>, String> {
         let pages = read.map_err(|error| error.to_string())?;
-        let problems = match &self.state().known_names {
-            Some(known) => pages.unknown_names_in_forms(known).join("; "),
-            None if pages.forms == self.0.pages.current().forms => return Ok(pages),
-            None => return Err("pages file: cannot check the forms until the node is ready".into()),
-        };
-        if problems.is_empty() {
+        let current = self.0.pages.current();
+        if pages.forms == current.forms {
             return Ok(pages);
         }
-        Err(format!(
-            "pages file: {problems}; correct the name or register it"
-        ))
+        let state = self.state();
+        let Some(known) = &state.known_names else {
+            return Err("pages file: cannot check the forms until the node is ready".to_owned());
+        };
+        let old = current.unknown_names_in_forms(known);
+        let mut added = pages.unknown_names_in_forms(known);
+        added.retain(|problem| !old.contains(problem));
+        describe_unknown_names(&added).map_or(Ok(pages), Err)
     }
 
     fn reload_pages(&self, read: Result<Arc<Pages>, String>) {
@@ -283,6 +288,11 @@ fn changed_settings(one: &Config, other: &Config) -> Vec<String> {
         others.any(|other| other.value != setting.value)
     });
     differ.map(|setting| setting.name.clone()).collect()
+}
+
+fn describe_unknown_names(problems: &[String]) -> Option<String> {
+    let list = to_single_line(&problems.join("; "));
+    (!problems.is_empty()).then(|| format!("pages file: {list}; correct the name or register it"))
 }
 
 fn to_single_line(text: &str) -> String {

@@ -89,12 +89,12 @@ async fn form_with_unknown_name_is_rejected_until_the_name_exists() {
         node.run(&["cluster", "status"])
     };
     // The node started with the first name, and reloads the second.
-    for purpose in ["fax", "telex"] {
+    for (purpose, alarm) in [("fax", "serves a form"), ("telex", "rejected its new")] {
         write_form(purpose);
         eventually("the unknown purpose is reported", || async {
             let printed = String::from_utf8(reload().stdout).unwrap();
             let problem = format!("unknown purpose `{purpose}`");
-            printed.contains(&problem).then_some(())
+            (printed.contains(alarm) && printed.contains(&problem)).then_some(())
         })
         .await;
         expect(&node.run(&["purpose", "put", purpose, "--default-deny"]), 0);

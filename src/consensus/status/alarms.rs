@@ -17,6 +17,9 @@ use crate::{
 /// This setting never appears in a configuration file.
 pub const CONFIG_REJECTED: &str = "refused configuration";
 
+/// Name of the pseudo-setting that lists the unknown names in the public forms that a node serves.
+pub const FORMS_INCOMPLETE: &str = "incomplete forms";
+
 /// Returns all alarms, most severe first. `quorum` is the quorum alarm, if any.
 pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     let mut alarms: Vec<String> = quorum.into_iter().collect();
@@ -29,7 +32,7 @@ pub fn alarms(quorum: Option<String>, nodes: &[&DescribeReply]) -> Vec<String> {
     alarms.extend(clock_skew(nodes));
     alarms.extend(low_disk_space(nodes));
     alarms.extend(expiring_certificates(nodes));
-    alarms.extend(config_rejected(nodes));
+    alarms.extend(config_problems(nodes));
     let node_settings = nodes.iter().map(|node| NodeSettings {
         node: node.node_id,
         settings: &node.settings,
@@ -134,17 +137,20 @@ fn damaged_journals<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = Str
     })
 }
 
-/// Returns an alarm for each node that rejected its new configuration and still runs with the
-/// previous one.
-fn config_rejected<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = String> + 'a {
-    nodes.iter().filter_map(|node| {
-        let mut settings = node.settings.iter();
-        let rejection = settings.find(|setting| setting.name == CONFIG_REJECTED)?;
-        Some(format!(
-            "node {} rejected its new configuration and is still using the previous one: {}",
-            NodeId(node.node_id),
-            rejection.value
-        ))
+/// Returns an alarm for each problem that a node reports about its own configuration.
+fn config_problems<'a>(nodes: &'a [&DescribeReply]) -> impl Iterator<Item = String> + 'a {
+    nodes.iter().flat_map(|node| {
+        let id = NodeId(node.node_id);
+        node.settings.iter().filter_map(move |setting| {
+            let problem = match setting.name.as_str() {
+                CONFIG_REJECTED => {
+                    "rejected its new configuration and is still using the previous one"
+                }
+                FORMS_INCOMPLETE => "serves a form that cannot record all of its opt-outs",
+                _ => return None,
+            };
+            Some(format!("node {id} {problem}: {}", setting.value))
+        })
     })
 }
 

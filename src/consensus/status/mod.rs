@@ -11,7 +11,11 @@ use openraft::async_runtime::WatchReceiver as _;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-pub use self::{alarms::CONFIG_REJECTED, evidence::has_key, stats::NodeStats};
+pub use self::{
+    alarms::{CONFIG_REJECTED, FORMS_INCOMPLETE},
+    evidence::has_key,
+    stats::NodeStats,
+};
 use refrain_domain::{FEATURE_LEVEL, NodeId, RemovalProgress, State, pending_features};
 use refrain_proto::peer::{DescribeReply, PendingErasure, StateHash};
 
