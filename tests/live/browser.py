@@ -16,7 +16,9 @@ import shutil
 import socket
 import sys
 import threading
+import time
 import urllib.request
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from http.server import ThreadingHTTPServer
 from pathlib import Path
@@ -203,3 +205,10 @@ def chromium():
         executable = os.environ.get("TEST_CHROMIUM") or shutil.which("chromium")
         with playwright.chromium.launch(executable_path=executable, args=["--no-sandbox"]) as browser:
             yield browser
+
+
+def reload_until(window: Window, condition: Callable[[str], bool]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition(window.page.reload().text()):
+        assert time.monotonic() < deadline, "the page did not change as expected"
+        window.page.wait_for_timeout(250)

@@ -6,7 +6,7 @@ demo's shop, whose URL is in the variable SHOP.
 
 import os
 
-from browser import ADA, PAGES, URL, Window, check_page, chromium, expect
+from browser import ADA, PAGES, URL, Window, check_page, chromium, expect, reload_until
 
 PICTURES = {"": "overview", "/reports": "reports", "/approvals": "approvals", "/cluster": "cluster"}
 
@@ -42,6 +42,8 @@ def undo_import_on_phone(window: Window) -> None:
 
 with chromium() as browser:
     window = Window(browser)
+    window.open("")
+    reload_until(window, lambda page: "still counting" not in page)
     for path in PAGES:
         if path == "/person":
             window.look_up(ADA)

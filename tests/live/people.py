@@ -10,7 +10,7 @@ import signal
 import time
 from http.server import BaseHTTPRequestHandler
 
-from browser import ADA, FOLDER, PID, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect, serve
+from browser import ADA, FOLDER, PID, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect, reload_until, serve
 
 BOB = "bob@example.com"
 webhooks = queue.Queue()
@@ -133,13 +133,6 @@ def double_opt_in(window):
     window.press("Yes, I agree")
     window.expect_text("You have agreed")
     assert reason("eve@example.com", "surveys") == "opted_in"
-
-
-def reload_until(window, condition):
-    deadline = time.monotonic() + 60
-    while not condition(window.page.reload().text()):
-        assert time.monotonic() < deadline, "the node did not reload the file"
-        window.page.wait_for_timeout(250)
 
 
 def preview(browser, anonymous, ida):
