@@ -8,7 +8,7 @@ import type { Answer, CheckOptions, Result, SignalResult } from "./types.js";
  * A `Checker` for unit tests that returns configured answers and errors. Any other call fails with
  * the reason `STUB_UNCONFIGURED`. Like a node, the stub rejects a missing or blank identifier.
  *
- * The stub applies none of Refrain's rules: purposes and identifiers must match exactly, and a
+ * The stub applies no decision rules: purposes and identifiers must match exactly, and a
  * signal changes no answer. The latest matching configuration applies.
  */
 export class StubClient implements Checker {

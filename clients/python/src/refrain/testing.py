@@ -1,4 +1,4 @@
-"""Stubs for unit tests. They return configured answers and apply none of the server's rules.
+"""Stubs for unit tests. They return configured answers and apply no decision rules.
 
 Purposes and identifiers must match exactly. The latest matching configuration applies, and a check without one
 fails with the reason STUB_UNCONFIGURED. Like a node, the stubs reject a missing or blank
