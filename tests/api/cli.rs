@@ -248,7 +248,7 @@ async fn opt_out_applies_to_linked_identifiers() {
     let ada = "--email ada@example.com";
     let both = format!("identifiers link {ada} --id account:4711");
     for expected in [
-        "an opt-out for any of these identifiers now applies to all of them",
+        "except over newer consent or from an erasure",
         "nothing changed",
     ] {
         let (status, text, stderr) = run(&mut command_for(&node, &both)).await;

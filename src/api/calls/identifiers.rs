@@ -1,7 +1,7 @@
 //! Linking of identifiers that belong to the same person.
 
-use refrain_auth::Permission;
-use refrain_domain::{Body, CommandOutcome, LinkIdentifiers};
+use refrain_auth::{Permission, Requirement};
+use refrain_domain::{Body, CommandOutcome, LinkIdentifiers, Rejection};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
 use crate::{
@@ -28,15 +28,19 @@ impl Api {
         };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let link = Body::LinkIdentifiers(LinkIdentifiers {
+            let link = LinkIdentifiers {
                 request_id,
                 namespace: namespace.clone(),
                 tokens: converter.write_tokens(identifiers)?,
                 children: converter.child_tokens_for_linking(identifiers).await,
-            });
-            self.write_converted(call, &converter, link, deadline).await
+            };
+            let body = Body::LinkIdentifiers(link.clone());
+            let written = self.write_converted(call, &converter, body, deadline);
+            Ok((written.await?, link))
         });
-        let (event_id, revision, joined_accounts) = match written.await? {
+        let (outcome, link) = written.await?;
+        self.verify_link(call, &link).await?;
+        let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry {
                 event_id, revision, ..
             } => (event_id, revision, false),
@@ -52,5 +56,22 @@ impl Api {
             request_id: request_id.to_string(),
             joined_accounts,
         })
+    }
+
+    /// Fails if a committed link is incomplete. The state machine links the identifiers that fit
+    /// within the limit, and skips the others.
+    async fn verify_link(&self, call: &Call, link: &LinkIdentifiers) -> Result<(), Failure> {
+        let need = Requirement::over(Permission::OptOut, Some(&link.namespace));
+        let verified = self.read(call, need, |state, _| {
+            if state.limit_blocks(link)? {
+                return Err(Rejection::LinkInvalid {
+                    why: "the person would have more than the maximum of 16 identifiers in this \
+                          namespace, its parent or a child",
+                });
+            }
+            Ok(())
+        });
+        let effect = "some identifiers may be linked, and opt-outs may not cover the others";
+        (verified.await).map_err(|cause| Failure::Partial(Box::new(cause), effect))
     }
 }

@@ -58,8 +58,9 @@ impl IdentifiersCommand {
                     let linked = session.output.paint.text(Good, "linked");
                     let revision = group_digits(response.revision);
                     format!(
-                        "{linked}, revision {revision}: an opt-out for any of these identifiers \
-                         now applies to all of them"
+                        "{linked}, revision {revision}: a future opt-out for any of these \
+                         identifiers applies to all of them\nexisting opt-outs were copied, \
+                         except over newer consent or from an erasure or a hashed phone list"
                     )
                 } else {
                     "nothing changed: the identifiers are already linked".to_owned()

@@ -441,3 +441,26 @@ async fn rejected_signal_still_opts_out_its_valid_identifiers() {
         assert_eq!(response["decision"], "deny");
     }
 }
+
+#[tokio::test]
+async fn link_that_crosses_the_identifier_limit_fails() {
+    let node = Node::start().await;
+    crate::parent_namespace::add_company_and_brand(&node).await;
+    let link = async |namespace: &str, numbers: std::ops::Range<u8>| {
+        let emails = numbers.map(|number| email(&format!("p{number}@example.com")));
+        let body = json!({ "identifiers": emails.collect::<Vec<_>>() });
+        let path = format!("/v1/{namespace}/identifiers:link");
+        json(&node, "POST", &path, &body).await
+    };
+    link("default", 0..15).await.ok();
+    let crossing = link("default", 14..17).await;
+    // The new child has room, but its parent does not.
+    link("brand", 0..16).await.ok();
+    let settings = json!({ "parent": "company" });
+    (json(&node, "PUT", "/admin/v1/namespaces/outlet", &settings).await).ok();
+    for response in [crossing, link("outlet", 15..17).await] {
+        let problem = response.json();
+        assert_eq!(problem["reason"], "LINK_INVALID", "{problem}");
+        assert_eq!(problem["outcome"], "unknown");
+    }
+}

@@ -104,6 +104,23 @@ impl State {
         (new, shared)
     }
 
+    /// Returns whether the limit on a person's identifiers blocks any part of a link, in its own
+    /// namespace, the parent or a child.
+    pub fn limit_blocks(&self, link: &LinkIdentifiers) -> Result<bool, Rejection> {
+        let id = self.namespaces.id(&link.namespace)?;
+        let blocks = |id, tokens: &[SubjectToken]| self.would_link(id, tokens).1.is_some();
+        let in_parent = self
+            .namespaces
+            .parent_with_name(id)
+            .is_some_and(|(parent, _)| {
+                let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
+                blocks(parent, &tokens.collect::<Vec<_>>())
+            });
+        let in_child = (link.children.iter())
+            .any(|(name, tokens)| self.child(id, name).is_some_and(|id| blocks(id, tokens)));
+        Ok(blocks(id, &link.tokens) || in_parent || in_child)
+    }
+
     pub fn fold_linked(
         &mut self,
         event: &Event,
