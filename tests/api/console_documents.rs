@@ -406,3 +406,22 @@ async fn verifiers_distinguish_genuine_modified_and_unsupported_files() {
         );
     }
 }
+
+#[tokio::test]
+async fn address_change_reports_opt_outs_left_behind_in_a_child() {
+    let node = Node::start().await;
+    add_company_and_brand(&node).await;
+    let out = json!({ "identifiers": [email(ADA)], "preferences": { "sale": "out" } });
+    let newer = json!({
+        "identifiers": [email("b@example.com")],
+        "preferences": { "sale": "in" },
+        "evidence": { "statement": "ticked the box" },
+    });
+    for body in [out, newer] {
+        (call(&node, "PATCH", "/v1/brand/preferences", &body).await).ok();
+    }
+    let form = "namespace=company&new=b%40example.com&confirmed=yes&same_person=yes";
+    let (browser, form) = (Browser::new(&node), format!("{ADA_FORM}&{form}"));
+    let page = browser.post("/console/person/address", &form).await;
+    page.assert_contains("Some opt-outs did not carry over in <code>brand</code>");
+}

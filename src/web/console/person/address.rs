@@ -281,12 +281,10 @@ impl AddressChange<'_> {
         let (new, new_choices) = self.new.preferences(self.visitor).await?;
         let (unlinked, skipped) =
             other_namespaces::search(self.visitor, self.old, Some(self.new)).await?;
-        let is_opt_out = |choice: &&Choice| choice.reason == Reason::OptedOut;
-        let has_opt_outs = choices.iter().any(|choice| is_opt_out(&choice));
-        let covered = new_choices.iter().filter(is_opt_out);
-        let covered: HashSet<_> = covered.map(|choice| &choice.purpose).collect();
-        choices.retain(|choice| !covered.contains(&choice.purpose));
+        let has_opt_outs = choices.iter().any(is_opt_out);
+        choices = uncovered(choices, &new_choices);
         let missing = topmost(&choices, Reason::OptedOut);
+        let children = self.uncovered_children().await?;
         Ok(html! {
             @if !missing.is_empty() {
                 div.notice.warning {
@@ -298,6 +296,12 @@ impl AddressChange<'_> {
             } @else if has_opt_outs {
                 p { "In " (names([&self.old.namespace]))
                     ", all of the person's opt-outs apply to the new address." }
+            }
+            @if !children.is_empty() {
+                p.notice.warning {
+                    "Some opt-outs did not carry over in " (names(&children))
+                    ". Compare both addresses there, and record the opt-outs that still apply."
+                }
             }
             (self.lost_restrictions(&old, &new))
             @if !unlinked.is_empty() {
@@ -311,4 +315,35 @@ impl AddressChange<'_> {
             }
         })
     }
+
+    /// Returns the visible children in which the new address lacks an opt-out of the old one.
+    async fn uncovered_children(&self) -> Result<Vec<String>, Failure> {
+        let (records, _) = other_namespaces::search(self.visitor, self.old, None).await?;
+        let mut children = Vec::new();
+        for child in records.into_iter().filter(|found| found.is_child) {
+            let [old, new] = [self.old, self.new].map(|person| PersonQuery {
+                namespace: child.name.clone(),
+                kind: person.kind.clone(),
+                value: person.value.clone(),
+            });
+            let (_, old) = old.preferences(self.visitor).await?;
+            let (_, new) = new.preferences(self.visitor).await?;
+            if uncovered(old, &new).iter().any(is_opt_out) {
+                children.push(child.name);
+            }
+        }
+        Ok(children)
+    }
+}
+
+fn is_opt_out(choice: &Choice) -> bool {
+    choice.reason == Reason::OptedOut
+}
+
+/// Returns the choices in `old` whose purpose has no opt-out in `new`.
+fn uncovered(mut old: Vec<Choice>, new: &[Choice]) -> Vec<Choice> {
+    let covered = new.iter().filter(|choice| is_opt_out(choice));
+    let covered: HashSet<_> = covered.map(|choice| &choice.purpose).collect();
+    old.retain(|choice| !covered.contains(&choice.purpose));
+    old
 }
