@@ -212,3 +212,25 @@ async fn partly_invalid_signal_is_spooled_and_fails() {
     cluster.nodes[0].restart().await;
     until_denied(&cluster.nodes[2], "device:d-1").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn form_with_unknown_name_is_not_acknowledged() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let forms = r#"[forms]
+        valid = { purposes = ["sale"] }
+        purpose = { purposes = ["sael"] }
+        namespace = { namespace = "defualt", purposes = ["sale"] }"#;
+    std::fs::write(&file, forms).unwrap();
+    let mut cluster = Cluster::start(3, &["--pages", file.path().to_str().unwrap()]).await;
+    for node in &mut cluster.nodes {
+        node.kill();
+    }
+    cluster.nodes[0].restart().await;
+    let node = &cluster.nodes[0];
+    until_quorum_lost(node).await;
+    for (form, expected) in [("valid", 202), ("purpose", 503), ("namespace", 503)] {
+        let (path, body) = (format!("/u/form/{form}"), "email=ada%40example.com");
+        let (code, output) = http_request(node, "POST", &path, ONE_CLICK.0, body);
+        assert_eq!(code, expected, "{form}: {output}");
+    }
+}

@@ -19,9 +19,9 @@ use refrain_api::{
     signed::link::UnsubscribeLink,
     status::{Failure, Input},
 };
-use refrain_authority::Unavailable;
+use refrain_authority::{SubmitOutcome, Unavailable};
 use refrain_base::limits;
-use refrain_domain::Signal;
+use refrain_domain::{PurposeName, Signal, default_purposes};
 use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
 
@@ -93,6 +93,13 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
                 .web
                 .unsubscribe(link, children, Signal::User, deadline)
                 .await?;
+            // Replay discards a misspelled name, so do not acknowledge one that this node lacks.
+            let has_namespace = converter.settings.index.is_some() || ctx.namespace == "default";
+            if matches!(outcome, SubmitOutcome::Spooled)
+                && !(has_namespace && purposes.iter().all(|(name, _)| is_known(ctx, name)))
+            {
+                return Err(Failure::Unknown(Unavailable::NoQuorum));
+            }
             // Omit the receipt. Anyone can submit this form, and a receipt would reveal whether the
             // address is already on record.
             return Ok(one_click::accepted(ctx, &purposes, &outcome, &html! {}));
@@ -135,6 +142,14 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
         .any(|tag| (purposes.iter()).any(|(name, _)| name.is_within(tag) || tag.is_within(name)));
     let script = stops_tags.then_some(include_str!("form.js"));
     Ok(ctx.page_with_script(code, "form", &content, script))
+}
+
+/// Returns whether a purpose is in the local registry or built in. The registry can be empty after
+/// a restart, until there is a quorum.
+fn is_known(ctx: &PageContext, name: &PurposeName) -> bool {
+    name.is_root()
+        || ctx.web.authority().registry().get(name).is_some()
+        || default_purposes().iter().any(|known| known.name == *name)
 }
 
 #[cfg(test)]
