@@ -117,6 +117,14 @@ async fn new_custom_linked_type_is_flagged() {
 }
 
 #[tokio::test]
+async fn reverted_file_warns_about_its_proposal() {
+    let node = ada_and_grace().await;
+    apply(&node, "purpose.profiling.default_deny = false", "", 2).await;
+    let output = apply(&node, "purpose.profiling.default_deny = true", "", 0).await;
+    assert_contains(&output, &["refrain changes withdraw"]);
+}
+
+#[tokio::test]
 async fn empty_values_are_applied_or_rejected() {
     let node = ada_and_grace().await;
     apply(&node, BRANDS, "", 0).await;

@@ -7,7 +7,7 @@ mod plan;
 use std::path::PathBuf;
 
 use clap::Args;
-use refrain::proto::v1::PutPurposeRequest;
+use refrain::proto::v1::{PutPurposeRequest, pending_change::Change};
 use serde_json::{Value, json};
 
 use self::{
@@ -86,6 +86,7 @@ impl ApplyArgs {
             }
         }
         warnings.extend(steps.iter().filter_map(custom_types));
+        warnings.extend(other_proposals(&file, &steps, session).await?);
         let mut unlisted = Vec::new();
         if !self.prune {
             let removals = registry.removals(&file).into_iter();
@@ -187,6 +188,31 @@ async fn warning(step: &Step, session: &Session) -> Option<String> {
                 .then(|| format!("changing the consent text invalidates all consents to {name}"))
         }
     }
+}
+
+/// Warns about pending proposals for entries that already match the file.
+async fn other_proposals(
+    file: &RegistryFile,
+    steps: &[Step],
+    session: &Session,
+) -> Result<Vec<String>, Failure> {
+    let pending = match session.client.pending_changes().await {
+        // Drift detection needs only the `check` permission.
+        Err(error) if error.code() == tonic::Code::PermissionDenied => return Ok(Vec::new()),
+        response => response?.changes,
+    };
+    let warnings = pending.into_iter().filter_map(|pending| {
+        let name = match pending.change?.change? {
+            Change::Purpose(new) if file.purpose.contains_key(&new.name) => new.name,
+            Change::Settings(new) if file.namespace.contains_key(&new.namespace) => new.namespace,
+            _ => return None,
+        };
+        let id = pending.change_id;
+        steps.iter().all(|step| step.name != name).then(|| {
+            format!("{name} has a proposal that is not in the file: refrain changes withdraw {id}")
+        })
+    });
+    Ok(warnings.collect())
 }
 
 /// Flags custom types in a change to `linked_types`. Any name is valid, including a misspelled one.
