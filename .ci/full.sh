@@ -1,13 +1,16 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(cluster connectors site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+sections=(cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
 
 # The modules of the `processes` suite that run in the `cluster` section.
 cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
+
+# The tests of the `processes` suite that only the full tier runs.
+full_tier_tests=("${cluster_tests[@]}" sync:: console:: site_audit:: rest_api_conforms_to_openapi_document)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
 baselines=(50119b6 d311e2d 8638c31e)
@@ -56,6 +59,12 @@ full_connectors() {
     step "providers" env REFRAIN_BIN="$target/debug/refrain" "$venv/bin/pytest" -q -rs -p no:cacheprovider tests/providers
 }
 
+full_browser() {
+    require python
+    require browser
+    step "browser tests" cargo test --locked --test processes -- console:: --test-threads 2
+}
+
 full_site-audit() {
     require browser
     step "site audits" cargo test --locked --test processes -- site_audit:: --include-ignored --test-threads 2
@@ -88,10 +97,11 @@ full_image() {
 
 full_clients() {
     local tool
-    for tool in node go openapi; do require "$tool"; done
+    for tool in python node go openapi; do require "$tool"; done
     step "build" cargo build --locked --bin refrain --example conformance
     step "Python client" env REFRAIN_BIN="$target/debug/refrain" clients/python/check "$target/python-client"
     test_clients
+    step "OpenAPI document" cargo test --locked --test processes rest_api_conforms_to_openapi_document
     step "generated client" conformance tests/conformance/test_generated.py
 }
 

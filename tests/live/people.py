@@ -10,7 +10,21 @@ import signal
 import time
 from http.server import BaseHTTPRequestHandler
 
-from browser import ADA, FOLDER, PID, URL, XSS_PAYLOAD, Window, call, check_page, chromium, email, expect, reload_until, serve
+from browser import (
+    ADA,
+    FOLDER,
+    PID,
+    URL,
+    XSS_PAYLOAD,
+    Window,
+    call,
+    check_page,
+    chromium,
+    email,
+    expect,
+    reload_until,
+    serve,
+)
 
 BOB = "bob@example.com"
 webhooks = queue.Queue()
