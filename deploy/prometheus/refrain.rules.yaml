@@ -155,10 +155,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} failed to reload its configuration'
+          summary: '{{ $labels.instance }} has a configuration error'
           description: >-
-            The node is still using its previous configuration and may fail to restart. See
-            `refrain cluster status` or the node's log for the error.
+            The node rejected its new configuration and may fail to restart, or it serves a form
+            with an unknown name. See `refrain cluster status` or the node's log for the error.
 
       - alert: RefrainCertificateExpires
         expr: refrain_certificate_expiry_timestamp_seconds{job="refrain"} - time() < 14 * 86400

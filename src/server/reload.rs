@@ -97,13 +97,10 @@ impl ActiveConfig {
         let this = self.clone();
         Arc::new(move || {
             let state = this.state();
-            let forms = state.known_names.as_ref().and_then(|known| {
-                describe_unknown_names(&this.0.pages.current().unknown_names_in_forms(known))
-            });
             let proxied = this.0.roster.has_rejected_proxied();
             let problems = [
                 (CONFIG_REJECTED, state.rejections()),
-                (FORMS_INCOMPLETE, forms),
+                (FORMS_INCOMPLETE, this.incomplete_forms(&state)),
                 (PROXIED, proxied.then(|| "refused".to_owned())),
             ];
             let problems = problems.into_iter().filter_map(|(name, value)| {
@@ -140,11 +137,24 @@ impl ActiveConfig {
             tracing::info!("the configuration is valid again");
         }
         state.rejection = rejection;
-        self.0.meters.config_refused(state.rejections().is_some());
+        self.update_gauge(&state);
     }
 
     pub(super) fn set_known_names(&self, known: KnownNames) {
-        self.state().known_names = Some(known);
+        let mut state = self.state();
+        state.known_names = Some(known);
+        self.update_gauge(&state);
+    }
+
+    /// Describes the unknown names in the forms that this node serves, if there are any.
+    fn incomplete_forms(&self, state: &State) -> Option<String> {
+        let known = state.known_names.as_ref()?;
+        describe_unknown_names(&self.0.pages.current().unknown_names_in_forms(known))
+    }
+
+    fn update_gauge(&self, state: &State) {
+        let problem = state.rejections().or_else(|| self.incomplete_forms(state));
+        self.0.meters.config_refused(problem.is_some());
     }
 
     /// Rejects a file that adds an unknown name to a form, which would then drop opt-outs.
@@ -181,7 +191,7 @@ impl ActiveConfig {
                 state.pages_rejection = Some(reason);
             }
         }
-        self.0.meters.config_refused(state.rejections().is_some());
+        self.update_gauge(&state);
     }
 
     fn replace(&self, state: &mut State, config: &Config) -> Result<(), ReloadError> {

@@ -9,7 +9,7 @@ use std::{
 use refrain::node::auth::Permission;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use test_support::{Node, binary, eventually, expect, skip, token_key};
+use test_support::{Node, binary, eventually, expect, http, skip, token_key};
 
 fn principal(name: &str) -> String {
     test_support::principal(name, &[Permission::Check, Permission::Cluster])
@@ -97,6 +97,8 @@ async fn form_with_unknown_name_is_rejected_until_the_name_exists() {
             (printed.contains(alarm) && printed.contains(&problem)).then_some(())
         })
         .await;
+        let metrics = http::get(&node, "/metrics").await;
+        metrics.assert_contains("refrain_config_refused 1");
         expect(&node.run(&["purpose", "put", purpose, "--default-deny"]), 0);
         eventually("the file is accepted without a signal", || async {
             let output = node.run(&["cluster", "status"]);

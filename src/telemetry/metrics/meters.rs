@@ -202,8 +202,8 @@ impl Meters {
         );
         registry.register(
             "config_refused",
-            "Whether the node rejected its latest configuration and is still using the previous \
-             one",
+            "Whether the node rejected its latest configuration, or serves a form with an \
+             unknown name",
             self.config_refused.clone(),
         );
         registry.register(
