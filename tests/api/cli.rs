@@ -248,7 +248,7 @@ async fn opt_out_applies_to_linked_identifiers() {
     let ada = "--email ada@example.com";
     let both = format!("identifiers link {ada} --id account:4711");
     for expected in [
-        "except over newer consent or from an erasure",
+        "those from erasures and hashed phone lists are not copied",
         "nothing changed",
     ] {
         let (status, text, stderr) = run(&mut command_for(&node, &both)).await;

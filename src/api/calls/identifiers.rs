@@ -71,7 +71,7 @@ impl Api {
             }
             Ok(())
         });
-        let effect = "some identifiers may be linked, and opt-outs may not cover the others";
+        let effect = "some identifiers may be unlinked, so record opt-outs for each of them";
         (verified.await).map_err(|cause| Failure::Partial(Box::new(cause), effect))
     }
 }

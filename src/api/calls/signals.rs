@@ -46,7 +46,8 @@ impl Api {
     }
 
     /// Like `report_signal`, but for callers that do not retry. If the signal cannot be committed
-    /// immediately, queues it on this node's disk and returns `None`.
+    /// immediately, queues it on this node's disk and returns `None`, or an error if some of its
+    /// identifiers are invalid.
     ///
     /// A phone number without a country code is never queued. This node cannot confirm the
     /// namespace's phone country, so it might record the signal for the wrong number.

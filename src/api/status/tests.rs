@@ -213,6 +213,8 @@ fn failures() -> Vec<Failure> {
         next_row: 1,
     };
     all.push(Failure::Partial(Box::new(gap.into()), "this goes on"));
+    let link = Rejection::LinkInvalid { why: "too many" };
+    all.push(Failure::Partial(Box::new(link.into()), "some are linked"));
     all.push(Failure::TooManySnapshots);
     all.push(Failure::JournalKeyMissing);
     all.push(Failure::Panicked);

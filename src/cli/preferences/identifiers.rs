@@ -60,7 +60,8 @@ impl IdentifiersCommand {
                     format!(
                         "{linked}, revision {revision}: a future opt-out for any of these \
                          identifiers applies to all of them\nexisting opt-outs were copied, \
-                         except over newer consent or from an erasure or a hashed phone list"
+                         unless the identifier has newer consent; those from erasures and hashed \
+                         phone lists are not copied"
                     )
                 } else {
                     "nothing changed: the identifiers are already linked".to_owned()

@@ -37,6 +37,7 @@ impl Session {
     pub async fn advise(&self, mut failure: Failure) -> Failure {
         if let Some(flags) = self.retry_flags.take()
             && failure.is_outcome_unknown()
+            && failure.reason() != "LINK_INVALID"
         {
             failure = failure.advise(format!(
                 "the outcome is unknown; run the command again with {flags} to retry it safely"

@@ -147,7 +147,12 @@ pub fn error_notice(failure: &Failure) -> Markup {
 
 /// Renders an error message with a suggested next step.
 pub fn error_message(failure: &Failure) -> Markup {
-    if let Some(message) = console_message(failure.info().reason) {
+    // The replacement for a lost quorum says that nothing was changed.
+    let reason = match (failure, failure.info().reason) {
+        (Failure::Partial(..), "NO_QUORUM") => "OUTCOME_UNKNOWN",
+        (_, reason) => reason,
+    };
+    if let Some(message) = console_message(reason) {
         return html! { p { (message) } };
     }
     let advice = failure.info().what_to_do;
