@@ -36,5 +36,4 @@ test_clients() {
     step "browser script" lint_browser_script
     step "TypeScript client" test_typescript
     step "Go client" test_go
-    step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py
 }

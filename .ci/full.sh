@@ -40,11 +40,10 @@ ignored() {
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
 }
 
-# Consensus and storage in real time.
+# Consensus and storage, simulated and in real time.
 full_cluster() {
     need python cc disk strace "power cuts"
-    step "slow tests" cargo test --locked --tests --workspace --exclude refrain-domain --exclude refrain-simulation -- \
-        "${slow[@]}" --test-threads 2
+    step "slow tests" cargo test --locked --tests --workspace --exclude refrain-domain -- "${slow[@]}" --test-threads 2
     step "faults" cargo test --locked --test faults -- --test-threads 2
     step "process tests" cargo test --locked --test processes -- "${cluster_tests[@]}" --test-threads 2
 }
@@ -101,6 +100,7 @@ full_clients() {
     step "build" cargo build --locked --bin refrain --example conformance
     step "Python client" env REFRAIN_BIN="$target/debug/refrain" clients/python/check "$target/python-client"
     test_clients
+    step "conformance" conformance tests/conformance/test_cases.py tests/conformance/test_readmes.py
     step "OpenAPI document" cargo test --locked --test processes rest_api_conforms_to_openapi_document
     step "generated client" conformance tests/conformance/test_generated.py
 }

@@ -178,7 +178,7 @@ fn run_all(
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn seed_is_reproducible_across_processes() {
     subprocess::assert_deterministic();
     for seed in [1, 2] {

@@ -75,13 +75,13 @@ fn partition_leader_with_minority(seed: u64, nodes: usize, followers: usize) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn two_of_five_nodes_cannot_commit() {
     partition_leader_with_minority(131, 5, 1);
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn two_of_four_nodes_cannot_commit() {
     partition_leader_with_minority(132, 4, 1);
 }

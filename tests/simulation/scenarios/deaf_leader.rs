@@ -18,7 +18,7 @@ const LONG: Duration = Duration::from_secs(20);
 const SEEDS: std::ops::Range<u64> = 800..812;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn followers_replace_deaf_leader() {
     for seed in SEEDS {
         run_scenario(seed, 3, None, |_| async {
@@ -67,7 +67,7 @@ fn cluster_without_quorum_recovers_when_link_heals() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn leader_with_quorum_keeps_leadership() {
     run_scenario(85, 3, None, |control| async move {
         form(3).await;

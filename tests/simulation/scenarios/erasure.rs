@@ -170,7 +170,7 @@ fn removal_survives_power_failures() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow: .ci/run full cluster"]
 fn removal_survives_power_failures_with_more_seeds() {
     (2..10).for_each(run);
 }

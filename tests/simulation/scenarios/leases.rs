@@ -239,7 +239,7 @@ fn deposed_leader_grants_no_lease() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn first_lease_covers_writes_acknowledged_during_quorum_check() {
     with_gate(1_000, |control, gate| async move {
         let acknowledged = std::cell::RefCell::new(Vec::new());
@@ -394,7 +394,7 @@ fn rolled_back_gate_receives_missed_changes_with_lease() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn import_pauses_while_responsive_gate_catches_up() {
     run_scenario(2_100, 2, None, |_| async {
         form(2).await;

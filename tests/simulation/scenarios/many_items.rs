@@ -15,7 +15,7 @@ use crate::world::channel;
 const ITEMS: usize = 66_000;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn log_snapshot_and_watch_handle_66_000_items() {
     let logs = run_scenario(151, 2, Some((1 << 20, 0)), |_| async move {
         form(1).await;

@@ -24,7 +24,7 @@ fn numbered_check(number: usize) -> CheckStreamRequest {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn open_stream_stops_allowing_after_leadership_loss() {
     run_scenario(71, 3, None, |_| async move {
         form(3).await;

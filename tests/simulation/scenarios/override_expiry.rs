@@ -215,7 +215,7 @@ async fn scenario(control: SimControl) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn override_expires_on_time_and_reports_usage() {
     run_scenario_with_config(4_711, 3, None, configure, scenario);
 }

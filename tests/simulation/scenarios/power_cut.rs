@@ -12,7 +12,7 @@ use super::harness::{check, opt_out, run_scenario, wait_for_decision};
 use crate::operator::form;
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn acknowledged_write_is_visible_right_after_power_cut() {
     run_scenario(11, 3, None, |control| async move {
         form(3).await;

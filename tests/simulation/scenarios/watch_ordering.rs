@@ -61,7 +61,7 @@ async fn follow_to(node: usize, next: &mut Revision, last: Revision) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run"]
+#[ignore = "slow: .ci/run full cluster"]
 fn stalled_watch_delivers_all_events_in_order() {
     run_scenario(161, 3, Some((4_096, 0)), |control| async move {
         form(3).await;
