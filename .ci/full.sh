@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features)
+sections=(cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -230,4 +230,9 @@ full_features() {
     printf '[source.checkout]\ngit = "file://%s"\nreplace-with = "vendor"\n[source.crates-io]\nreplace-with = "vendor"\n[source.vendor]\ndirectory = "vendor"\n' \
         "$source" >.cargo/config.toml
     step "vendored git dependency" cargo check --offline
+}
+
+full_rustdoc() {
+    apt_install pkg-config libssl-dev zlib1g-dev
+    RUSTDOCFLAGS='-D warnings' cargo doc "${lint_flags[@]}" --no-deps
 }
