@@ -11,6 +11,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  full:
+    uses: ./.github/workflows/nightly.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -33,7 +36,7 @@ jobs:
 
   # Only this job can write to the repository, and it runs none of the project's code.
   publish:
-    needs: [test, build]
+    needs: [test, full, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
