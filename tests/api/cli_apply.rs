@@ -99,9 +99,10 @@ async fn widening_changes_are_proposed_once_and_delay_no_others() {
         purpose."billing.tax".default_deny = true
         namespace.shop = { parent = "default", linked_types = [] }
     "#;
-    for _ in 0..2 {
-        let output = apply(&node, file, "", 2).await;
+    for (flags, warns) in [("--reason a", false), ("", false), ("--reason b", true)] {
+        let output = apply(&node, file, flags, 2).await;
         assert_contains(&output, &["changes approve", "depends on a proposal"]);
+        assert_eq!(output.contains("earlier reason"), warns, "{output}");
     }
     assert_contains(&export(&node).await, &["parent = \"default\""]);
     assert_eq!(approve_all(&node).await, 2);

@@ -20,8 +20,11 @@ const UNMET_DEPENDENCY: [&str; 3] = ["PARENT_UNKNOWN", "PURPOSE_UNKNOWN", "ESSEN
 pub enum Outcome {
     Planned,
     Applied,
-    /// The step awaits approval under this change ID.
-    Proposed(String),
+    /// The step awaits approval. An earlier run may have proposed it, with another reason.
+    Proposed {
+        id: String,
+        reason: String,
+    },
     /// The step can be applied only after another one is approved.
     Waiting,
     Failed(Failure),
@@ -131,7 +134,10 @@ impl Executor<'_> {
         });
         let mut pending = self.client.pending_changes().await?.changes.into_iter();
         if let Some(same) = pending.rfind(|pending| pending.change == change) {
-            return Ok(Outcome::Proposed(same.change_id));
+            return Ok(Outcome::Proposed {
+                id: same.change_id,
+                reason: same.reason,
+            });
         }
         let request = ProposeChangeRequest {
             change,
@@ -139,14 +145,17 @@ impl Executor<'_> {
             ..Default::default()
         };
         let response = self.client.propose_change(request).await?;
-        Ok(Outcome::Proposed(response.change_id))
+        Ok(Outcome::Proposed {
+            id: response.change_id,
+            reason: self.reason.to_owned(),
+        })
     }
 }
 
 /// Marks the steps that failed only because a purpose that they refer to awaits approval.
 fn mark_waiting(results: &mut [(Step, Outcome)]) {
     let proposed = results.iter().filter(|(step, outcome)| {
-        matches!(outcome, Outcome::Proposed(_)) && !matches!(step.action, Action::Configure(_))
+        matches!(outcome, Outcome::Proposed { .. }) && !matches!(step.action, Action::Configure(_))
     });
     let mut delayed: Vec<String> = proposed.map(|(step, _)| step.name.clone()).collect();
     while let Some(name) = delayed.pop() {

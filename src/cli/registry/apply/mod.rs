@@ -107,6 +107,11 @@ impl ApplyArgs {
                 reason: &self.reason,
             };
             interruption = executor.run(&mut results).await.err();
+            warnings.extend(
+                results
+                    .iter()
+                    .filter_map(|row| unused_reason(row, &self.reason)),
+            );
         }
 
         let (status, summary) = match interruption {
@@ -215,6 +220,18 @@ async fn other_proposals(
     Ok(warnings.collect())
 }
 
+/// Warns if a reused proposal does not have the reason that this run was given.
+fn unused_reason((step, outcome): &(Step, Outcome), given: &str) -> Option<String> {
+    match outcome {
+        Outcome::Proposed { id, reason } if !given.is_empty() && reason != given => Some(format!(
+            "the proposal for {} keeps its earlier reason; to replace it, first run: refrain \
+             changes withdraw {id}",
+            step.name
+        )),
+        _ => None,
+    }
+}
+
 /// Flags custom types in a change to `linked_types`. Any name is valid, including a misspelled one.
 fn custom_types(step: &Step) -> Option<String> {
     const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "ctv"];
@@ -235,7 +252,7 @@ fn summarize(results: &[(Step, Outcome)]) -> (u8, String) {
         match outcome {
             Outcome::Applied => {}
             Outcome::Planned => planned += 1,
-            Outcome::Proposed(_) | Outcome::Waiting => pending += 1,
+            Outcome::Proposed { .. } | Outcome::Waiting => pending += 1,
             Outcome::Failed(failure) => failures.push(failure),
         }
     }
@@ -266,7 +283,7 @@ fn as_text((step, outcome): &(Step, Outcome), paint: Paint) -> String {
     lines.extend(match outcome {
         Outcome::Planned => step.obstacle.map(|why| format!("  would fail: {why}")),
         Outcome::Applied => Some("  applied".to_owned()),
-        Outcome::Proposed(id) => Some(format!(
+        Outcome::Proposed { id, .. } => Some(format!(
             "  proposed; another principal must run: refrain changes approve {id}"
         )),
         Outcome::Waiting => Some("  not applied, because it depends on a proposal".to_owned()),
@@ -288,7 +305,7 @@ fn as_json((step, outcome): &(Step, Outcome)) -> Value {
         Outcome::Planned => "planned",
         Outcome::Applied => "applied",
         Outcome::Waiting => "waiting",
-        Outcome::Proposed(id) => {
+        Outcome::Proposed { id, .. } => {
             json["change_id"] = id.as_str().into();
             "proposed"
         }
