@@ -393,6 +393,13 @@ def limits() -> Iterator[str]:
             yield f"{'###' if index else '##'} {title}\n\n" + table("Name | Value | Description", rows)
 
 
+def page_texts() -> Iterator[str]:
+    yield "# Page texts"
+    yield "To override a text, copy it into the [pages file](../guides/preference-center.md#customize-the-pages)."
+    texts = read("src/config/pages/en.toml")
+    yield f"```toml\n{texts[texts.index('[texts.en]') :]}```"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path, help="path of the refrain binary")
@@ -400,8 +407,8 @@ def main() -> None:
     args = parser.parse_args()
     binary = args.binary.absolute()
     require(binary.is_file() and os.access(binary, os.X_OK), f"{binary} is not an executable file")
-    generators = [cli(binary), api(), errors(), settings(binary), permissions(), metrics(), limits()]
-    names = ["cli", "api", "errors", "settings", "permissions", "metrics", "limits"]
+    generators = [cli(binary), api(), errors(), settings(binary), permissions(), metrics(), limits(), page_texts()]
+    names = ["cli", "api", "errors", "settings", "permissions", "metrics", "limits", "page-texts"]
     # Generate every page first, so that a failure leaves all files unchanged.
     pages = ["\n\n".join([NOTICE, *filter(None, sections)]) + "\n" for sections in generators]
     outdated = False

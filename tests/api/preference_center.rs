@@ -146,16 +146,16 @@ async fn parent_switch_reflects_and_controls_child_purposes() {
     }
 }
 
-async fn node_showing(purposes: &[&str]) -> Node {
+async fn node_with_pages(text: &str) -> Node {
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("pages.toml");
-    std::fs::write(&pages, format!("shown.default = {purposes:?}")).expect("a file");
+    std::fs::write(&pages, text).expect("a file");
     Node::start_with(|config| config.pages = Some(pages)).await
 }
 
 #[tokio::test]
 async fn hidden_purposes_change_only_with_everything_off() {
-    let node = node_showing(&["marketing", "marketing.email"]).await;
+    let node = node_with_pages("shown.default = ['marketing', 'marketing.email']").await;
     let mut page = Page::open(&node, json!({})).await;
     assert_eq!(page.switches(), ["marketing.email"]);
     for (button, expected) in [
@@ -172,6 +172,34 @@ async fn hidden_purposes_change_only_with_everything_off() {
 }
 
 #[tokio::test]
+async fn hidden_setting_removes_only_the_named_purposes() {
+    let hidden = [
+        "sale",
+        "marketing.sms",
+        "advertising.contextual",
+        "advertising.targeted",
+        "service",
+    ];
+    let node = node_with_pages(&format!("hidden.default = {hidden:?}")).await;
+    let mut page = Page::open(&node, json!({})).await;
+    for text in ["Advertising", "Legal notices"] {
+        assert!(!page.response.body.contains(text), "{text}");
+    }
+    assert_eq!(page.press("off=*").await, 200);
+    assert!(page.response.body.contains("All non-essential purposes"));
+    for (name, status, reason) in [
+        ("sharing", 200, Reason::OptedIn),
+        ("marketing.email", 200, Reason::OptedIn),
+        ("marketing", 409, Reason::OptedOut),
+        ("marketing.sms", 409, Reason::OptedOut),
+        ("sale", 409, Reason::OptedOut),
+    ] {
+        assert_eq!(page.press(&format!("on={name}")).await, status, "{name}");
+        assert_eq!(page.reason(name).await, reason, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn shown_purposes_keep_their_order_after_rename() {
     let listed = [
         "marketing.sms",
@@ -180,7 +208,7 @@ async fn shown_purposes_keep_their_order_after_rename() {
         "marketing.email",
         "service.legal",
     ];
-    let node = node_showing(&listed).await;
+    let node = node_with_pages(&format!("shown.default = {listed:?}")).await;
     let rename = json!({ "new_name": "news" });
     call(
         &node,

@@ -119,13 +119,18 @@ async fn demo_has_something_to_show_on_every_page() {
     super::site_audit::audit_demo_shop(shop).await;
 }
 
-/// Writes the example `pages.toml` with the shop and mailer URLs pointing at `company`, and returns
-/// its path.
+/// Writes the example `pages.toml` with its optional brand, logo and mailer, and returns its path.
+/// The shop and mailer URLs point at `company`.
 fn pages(dir: &Path, company: &TcpListener) -> String {
     let company = format!("http://{}", company.local_addr().unwrap());
-    let pages = include_str!("../../deploy/pages.toml")
+    let mut pages = include_str!("../../deploy/pages.toml")
         .replace("https://mailer.example.com", &company)
         .replacen("https://shop.example.com", &company, 1);
+    for start in "[published] outlet logo [brands.outlet] name [mailer] url secret_file".split(' ')
+    {
+        let end = if start.starts_with('[') { "" } else { " =" };
+        pages = pages.replace(&format!("\n# {start}{end}"), &format!("\n{start}{end}"));
+    }
     let logo = "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 2 2'><circle cx='1' cy='1' \
          r='1' fill='teal'/></svg>";
     for (name, text) in [

@@ -41,6 +41,8 @@ pub struct Pages {
     published: BTreeMap<String, Vec<String>>,
     /// The purposes that appear in the preference center, in order, by namespace.
     shown: BTreeMap<String, Vec<String>>,
+    /// The purposes that do not appear in the preference center, by namespace.
+    hidden: BTreeMap<String, Vec<String>>,
     company: Brand,
     /// Branding by namespace. An entry overrides the default branding in `company`.
     brands: BTreeMap<String, Brand>,

@@ -4,6 +4,8 @@ use refrain_domain::default_purposes;
 
 use super::{texts::BUILT_IN, *};
 
+const EXAMPLE: &str = include_str!("../../../deploy/pages.toml");
+
 fn read(text: &str) -> Result<Pages, ConfigError> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("pages.toml");
@@ -34,8 +36,28 @@ fn built_in_languages_have_all_texts_and_purposes() {
 }
 
 #[test]
+fn example_needs_no_other_file_or_namespace() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("pages.toml");
+    fs::write(&path, EXAMPLE).unwrap();
+    let pages = Pages::read(&path).unwrap();
+    assert!(pages.brands.is_empty() && pages.published.is_empty());
+}
+
+#[test]
 fn example_loads_with_bom_and_crlf() {
-    let example = include_str!("../../../deploy/pages.toml");
+    let mut example = EXAMPLE.to_owned();
+    for start in [
+        "[",
+        "outlet =",
+        "default =",
+        "logo =",
+        "name =",
+        "url =",
+        "secret_file =",
+    ] {
+        example = example.replace(&format!("\n# {start}"), &format!("\n{start}"));
+    }
     let pages = read(&format!("\u{feff}{}", example.replace('\n', "\r\n"))).unwrap();
     assert!(
         pages
@@ -102,6 +124,7 @@ fn invalid_file_error_names_the_setting() {
         ("published.default = ['*']", "list each purpose by name"),
         ("shown.default = ['*']", "list each purpose by name"),
         ("shown.default = ['sale', 'sale']", "`sale` is listed twice"),
+        ("hidden.default = ['*']", "hidden.default: invalid purpose"),
         ("shown.'A B' = ['sale']", "shown.A B"),
         ("published.'A B' = ['sale']", "published.A B"),
         (

@@ -16,8 +16,13 @@ pub struct Entry<'a> {
 /// Returns the shown purposes in display order, each followed by its shown descendants.
 ///
 /// A purpose in `listed` includes all its descendants, unless some of them are listed too. All
-/// essential purposes are shown, unless some of them are listed.
-pub fn entries<'a>(registry: &'a Registry, listed: Option<&[PurposeName]>) -> Vec<Entry<'a>> {
+/// essential purposes are shown, unless some of them are listed. A purpose in `hidden` is left out
+/// with all its descendants.
+pub fn entries<'a>(
+    registry: &'a Registry,
+    listed: Option<&[PurposeName]>,
+    hidden: &[PurposeName],
+) -> Vec<Entry<'a>> {
     // Look up each name, because it may be a former one.
     let known = listed.into_iter().flatten();
     let known: Vec<_> = known.filter_map(|name| registry.get(name)).collect();
@@ -25,18 +30,26 @@ pub fn entries<'a>(registry: &'a Registry, listed: Option<&[PurposeName]>) -> Ve
     let names = known.iter().map(|purpose| purpose.name.as_str());
     let ranks: BTreeMap<&str, usize> = names.zip(0..).collect();
     let narrowed: BTreeSet<_> = ranks.keys().flat_map(|name| path(name).skip(1)).collect();
+    let hidden = hidden.iter().filter_map(|name| registry.get(name));
+    let hidden: BTreeSet<_> = hidden.map(|purpose| purpose.name.as_str()).collect();
 
     let (mut shown, mut covering) = (BTreeMap::new(), BTreeSet::new());
     for purpose in registry.purposes() {
         let name = purpose.name.as_str();
         let nearest = path(name).find(|step| ranks.contains_key(step));
         let is_selected = nearest.is_some_and(|step| step == name || !narrowed.contains(step));
-        if is_selected || listed.is_none() || (purpose.essential && !lists_essential) {
+        let is_implied = listed.is_none() || (purpose.essential && !lists_essential);
+        if (is_selected || is_implied) && !path(name).any(|step| hidden.contains(step)) {
             shown.insert(name, purpose);
         } else if !purpose.essential {
             covering.extend(path(name));
         }
     }
+
+    // A purpose that covers a hidden one is only a heading, so it needs a switch below it.
+    let switches = shown.keys().filter(|name| !covering.contains(*name));
+    let needed: BTreeSet<_> = switches.flat_map(|name| path(name)).collect();
+    shown.retain(|name, _| needed.contains(name));
 
     let mut ordered = BTreeMap::new();
     for (&name, &purpose) in &shown {

@@ -90,8 +90,9 @@ impl Switches {
     fn build(ctx: &PageContext, decide: impl Fn(&Purpose) -> Option<(bool, bool)>) -> Self {
         let registry = ctx.web.authority().registry();
         let listed = ctx.pages().shown(&ctx.namespace);
+        let hidden = ctx.pages().hidden(&ctx.namespace);
         let (mut items, mut essential) = (Vec::new(), Vec::new());
-        for entry in outline::entries(&registry, listed.as_deref()) {
+        for entry in outline::entries(&registry, listed.as_deref(), &hidden) {
             let (purpose, name) = (entry.purpose, entry.purpose.name.as_str());
             let Some((allowed, denied_by_default)) = decide(purpose) else {
                 continue;
@@ -116,7 +117,7 @@ impl Switches {
         Self {
             items,
             essential,
-            is_all_off: listed.is_some()
+            is_all_off: (listed.is_some() || !hidden.is_empty())
                 && registry
                     .purposes()
                     .all(|purpose| purpose.essential || decide(purpose) == Some((false, false))),
