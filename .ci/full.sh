@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features rustdoc)
+sections=(rules cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -38,6 +38,12 @@ ignored() {
     shift
     cargo test --locked --test "$binary" -- --ignored --test-threads 1 --exact "$@" | tee "$scratch/tests.txt"
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
+}
+
+# The decision rules and the list parsers.
+full_rules() {
+    step "all property cases" env TEST_ALL_CASES=1 cargo test --locked --tests -p refrain-domain -p refrain-lists
+    step "slow tests" cargo test --locked --tests -p refrain-domain -- "${slow[@]}" --skip golden::levels:: --skip single_principal::
 }
 
 # Consensus and storage, simulated and in real time.

@@ -20,7 +20,7 @@ mod single_principal;
 mod values;
 mod widening;
 
-/// Returns a configuration that runs `full` cases if `TEST_ALL_CASES` is set, as it is in CI.
+/// Returns a configuration that runs `full` cases if `TEST_ALL_CASES` is set.
 /// Otherwise, only the first 1/32 of the cases are run.
 ///
 /// `PROPTEST_CASES` overrides the number of cases in both modes.
