@@ -182,14 +182,14 @@ async fn hidden_setting_removes_only_the_named_purposes() {
     ];
     let node = node_with_pages(&format!("hidden.default = {hidden:?}")).await;
     let mut page = Page::open(&node, json!({})).await;
-    for text in ["Advertising", "Legal notices"] {
-        assert!(!page.response.body.contains(text), "{text}");
-    }
+    assert!(!page.response.body.contains("Legal notices"));
+    assert!(page.switches().contains(&"advertising"));
     assert_eq!(page.press("off=*").await, 200);
     assert!(page.response.body.contains("All non-essential purposes"));
     for (name, status, reason) in [
         ("sharing", 200, Reason::OptedIn),
         ("marketing.email", 200, Reason::OptedIn),
+        ("advertising", 409, Reason::OptedOut),
         ("marketing", 409, Reason::OptedOut),
         ("marketing.sms", 409, Reason::OptedOut),
         ("sale", 409, Reason::OptedOut),

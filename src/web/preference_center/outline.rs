@@ -46,11 +46,6 @@ pub fn entries<'a>(
         }
     }
 
-    // A purpose that covers a hidden one is only a heading, so it needs a switch below it.
-    let switches = shown.keys().filter(|name| !covering.contains(*name));
-    let needed: BTreeSet<_> = switches.flat_map(|name| path(name)).collect();
-    shown.retain(|name, _| needed.contains(name));
-
     let mut ordered = BTreeMap::new();
     for (&name, &purpose) in &shown {
         let steps = path(name).filter(|step| shown.contains_key(step));

@@ -29,8 +29,9 @@ struct Switch {
     description: String,
     consent_text: String,
     depth: usize,
-    /// Whether to render only the title, because a switch would also change a hidden descendant.
-    is_heading: bool,
+    /// Whether an opt-in would also apply to a hidden descendant. If so, the purpose is only a
+    /// heading for its shown descendants. Without any, it has a switch that only turns off.
+    covers_hidden: bool,
     allowed: bool,
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
@@ -108,7 +109,7 @@ impl Switches {
                     description,
                     consent_text: purpose.consent_text.clone(),
                     depth: entry.depth,
-                    is_heading: entry.covers_hidden,
+                    covers_hidden: entry.covers_hidden,
                     allowed,
                     by_region: denied_by_default && !purpose.regions.is_empty(),
                 });
@@ -144,7 +145,7 @@ impl Switches {
     /// evidence must quote exactly the text that the person saw, so a form with an outdated hash is
     /// rejected.
     fn digest(&self, ctx: &PageContext) -> String {
-        let switches = self.items.iter().filter(|switch| !switch.is_heading);
+        let switches = self.items.iter().filter(|switch| !switch.covers_hidden);
         let texts = switches.map(|switch| {
             (
                 &switch.name,
@@ -157,13 +158,13 @@ impl Switches {
         hex::encode(&Sha256::digest(displayed)[..16])
     }
 
-    /// Builds the opt-in for a purpose, or returns `None` if the purpose has no switch.
+    /// Builds the opt-in for a purpose, or returns `None` if the page cannot turn it on.
     ///
     /// Opting in to a parent purpose does not revoke opt-outs of its descendants, so the opt-in
     /// lists each descendant explicitly. Descendants that have a different consent text or would
     /// exceed the request limits are left out.
     pub fn consent(&self, ctx: &PageContext, name: &str) -> Option<Consent> {
-        if self.group(name).next()?.is_heading {
+        if self.group(name).next()?.covers_hidden {
             return None;
         }
         let mut consent = Consent {
@@ -244,7 +245,7 @@ fn list_items(ctx: &PageContext, mut items: &[Switch], pressed: &str, notice: &M
     html! {
         @for (switch, descendants) in groups {
             li {
-                @if switch.is_heading {
+                @if switch.covers_hidden && !descendants.is_empty() {
                     h2 { (switch.title) }
                 } @else {
                     // Show a switch as off only if the purpose and all its descendants are denied.
@@ -264,7 +265,8 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
     html! {
         button type="submit" role="switch" aria-checked=(on)
             name=(if on { "off" } else { "on" }) value=(switch.name)
-            disabled[ctx.for_site && !on] autofocus[switch.name == pressed && !ctx.for_site] {
+            disabled[(ctx.for_site || switch.covers_hidden) && !on]
+            autofocus[switch.name == pressed && !ctx.for_site] {
             span {
                 strong { (switch.title) }
                 @if switch.description != switch.name { " " span { (switch.description) } }
