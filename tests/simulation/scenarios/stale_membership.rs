@@ -10,6 +10,8 @@ use super::harness::{
 };
 use crate::operator::{add, form, host, member_on, remove, wait_until};
 
+const SNAPSHOT_MADE: &str = "made a snapshot";
+
 /// Returns the host indexes of the members that `node` reports.
 async fn members(node: usize) -> Vec<usize> {
     let status = wait_until("a node reports its members", TIMEOUT, || quick_status(node)).await;
@@ -55,8 +57,10 @@ fn snapshot_membership_replaces_stale_log_membership() {
         let mut now = vec![initial_leader, behind, 3];
         now.sort_unstable();
         assert_eq!(members(behind).await, now);
-        // Write enough for the follower to take its own snapshots.
-        for subject in 120..140 {
+        // Write until all three members, including the follower, have taken their own snapshots.
+        let (before, mut subjects) = (control.log_count(SNAPSHOT_MADE), 120..1000);
+        while control.log_count(SNAPSHOT_MADE) < before + 3 {
+            let subject = subjects.next().expect("a member took no snapshot");
             opt_out(behind, &format!("s{subject}")).await;
         }
 
