@@ -43,7 +43,6 @@ ignored() {
 # The decision rules and the list parsers.
 full_rules() {
     step "all property cases" env TEST_ALL_CASES=1 cargo test --locked --tests -p refrain-domain -p refrain-lists
-    step "slow tests" cargo test --locked --tests -p refrain-domain -- "${slow[@]}" --skip golden::levels:: --skip single_principal::
 }
 
 # Consensus and storage, simulated and in real time.

@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow: .ci/run full rules"]
+    #[ignore = "slow: .ci/run"]
     fn example_numbers_are_never_misparsed() {
         let plans = &*PHONE_NUMBER_UTIL;
         let kinds = [PhoneNumberType::FixedLine, PhoneNumberType::Mobile];

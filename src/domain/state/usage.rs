@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow: .ci/run full rules"]
+    #[ignore = "slow: .ci/run"]
     fn throwaway_names_evict_idle_services_and_each_other() {
         let mut usage = Usage::default();
         let busy = |number, name| {

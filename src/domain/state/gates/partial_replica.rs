@@ -308,7 +308,7 @@ mod tests {
 
     /// The `OPT_OUTS` environment variable sets the number of opt-outs.
     #[test]
-    #[ignore = "slow: .ci/run full rules"]
+    #[ignore = "slow: .ci/run"]
     fn filter_meets_size_and_false_positive_targets() {
         let count: u32 =
             std::env::var("OPT_OUTS").map_or(1_000_000, |value| value.parse().unwrap());

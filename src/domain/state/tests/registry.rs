@@ -143,7 +143,7 @@ fn namespaces_are_isolated() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run full rules"]
+#[ignore = "slow: .ci/run"]
 fn registry_size_is_limited() {
     let mut harness = StateHarness::new();
     for n in 0..limits::MAX_PURPOSES - default_purposes().len() {

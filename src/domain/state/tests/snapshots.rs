@@ -68,7 +68,7 @@ fn snapshot_is_isolated_from_later_writes() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run full rules"]
+#[ignore = "slow: .ci/run"]
 fn chunks_respect_size_limit() {
     let mut harness = StateHarness::new();
     for n in 0..30_000_u32 {
