@@ -47,7 +47,7 @@ full_rules() {
 
 # Consensus and storage, simulated and in real time.
 full_cluster() {
-    need python cc disk strace "power cuts"
+    need python cc disk strace balancers "power cuts"
     step "slow tests" cargo test --locked --tests --workspace --exclude refrain-domain -- "${slow[@]}" --test-threads 2
     step "faults" cargo test --locked --test faults -- --test-threads 2
     step "process tests" cargo test --locked --test processes -- "${cluster_tests[@]}" --test-threads 2
