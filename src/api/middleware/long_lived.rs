@@ -3,7 +3,8 @@
 //! tasks.
 
 use std::{
-    pin::{Pin, pin},
+    pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -15,11 +16,27 @@ use axum::{
 use futures::{FutureExt as _, future::BoxFuture};
 use http_body::Frame;
 use refrain_storage::TIME_SLICE;
-use tokio::time::Instant;
+use tokio::{sync::Mutex, task::JoinHandle, time::Instant};
 use tonic::{Status, body::Body};
 
 use super::error_response;
 use crate::status::Transport;
+
+/// A FIFO queue of streams that have used up their time slice. It resumes one stream each time the
+/// runtime polls for I/O, so that many busy streams do not delay Raft's heartbeats.
+#[derive(Clone, Default)]
+pub struct StreamQueue(Arc<Mutex<()>>);
+
+impl StreamQueue {
+    /// Waits in a separate task, so that a body that hyper stops polling cannot block the queue.
+    fn next_turn(&self) -> JoinHandle<()> {
+        let queue = Arc::clone(&self.0);
+        tokio::spawn(async move {
+            let _front = queue.lock().await;
+            tokio::task::yield_now().await;
+        })
+    }
+}
 
 pub struct LongLivedBody<P> {
     body: Body,
@@ -29,18 +46,28 @@ pub struct LongLivedBody<P> {
     grpc: bool,
     /// Time spent producing frames since the body last yielded.
     busy: Duration,
+    queue: StreamQueue,
+    turn: Option<JoinHandle<()>>,
     _permit: P,
 }
 
 impl<P> LongLivedBody<P> {
     /// Wraps `body` so that it ends when `invalidated` resolves. `permit` is released when the body
     /// is dropped.
-    pub fn new(body: Body, invalidated: BoxFuture<'static, ()>, grpc: bool, permit: P) -> Self {
+    pub fn new(
+        body: Body,
+        invalidated: BoxFuture<'static, ()>,
+        grpc: bool,
+        queue: StreamQueue,
+        permit: P,
+    ) -> Self {
         Self {
             body,
             invalidated: Some(invalidated),
             grpc,
             busy: Duration::ZERO,
+            queue,
+            turn: None,
             _permit: permit,
         }
     }
@@ -64,7 +91,12 @@ impl<P: Unpin> HttpBody for LongLivedBody<P> {
             // into a frame, and hyper polls again immediately.
             if self.busy >= TIME_SLICE {
                 self.busy = Duration::ZERO;
-                ready!(pin!(tokio::task::yield_now()).poll(cx));
+                self.turn = Some(self.queue.next_turn());
+            }
+            if let Some(turn) = &mut self.turn {
+                // The task fails only if the runtime is shutting down.
+                let _ = ready!(turn.poll_unpin(cx));
+                self.turn = None;
             }
             let started_at = Instant::now();
             let frame = Pin::new(&mut self.body).poll_frame(cx);
@@ -93,26 +125,58 @@ fn principal_changed_trailers() -> HeaderMap {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
+    use std::{
+        convert::Infallible,
+        sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    };
 
     use futures::{future, stream};
     use http_body_util::BodyExt as _;
 
     use super::*;
 
-    #[tokio::test]
-    async fn stream_that_is_always_ready_lets_other_tasks_run() {
-        let frames = stream::repeat_with(|| {
+    /// Returns a body of ten frames, each of which takes a time slice and increments `produced`.
+    fn busy_body(queue: &StreamQueue, produced: Arc<AtomicUsize>) -> LongLivedBody<()> {
+        let frames = stream::iter((0..10).map(move |_| {
             // Simulates the CPU time of a frame.
             std::thread::sleep(TIME_SLICE);
+            produced.fetch_add(1, Relaxed);
             Ok::<_, Infallible>("frame")
-        });
+        }));
         let body = Body::new(axum::body::Body::from_stream(frames));
-        let mut body = LongLivedBody::new(body, future::pending().boxed(), true, ());
-        let other = tokio::spawn(async {});
-        for _ in 0..3 {
+        LongLivedBody::new(body, future::pending().boxed(), true, queue.clone(), ())
+    }
+
+    #[tokio::test]
+    async fn busy_streams_share_one_time_slice() {
+        let (queue, produced) = (StreamQueue::default(), Arc::new(AtomicUsize::new(0)));
+        let mut bodies = Vec::new();
+        for _ in 0..16 {
+            let mut body = busy_body(&queue, Arc::clone(&produced));
             body.frame().await.unwrap().unwrap();
+            bodies.push(body.collect());
         }
-        assert!(other.is_finished());
+        let readers: Vec<_> = bodies.into_iter().map(tokio::spawn).collect();
+        while !readers.iter().all(JoinHandle::is_finished) {
+            let before = produced.load(Relaxed);
+            tokio::task::yield_now().await;
+            let slices = produced.load(Relaxed) - before;
+            assert!(slices <= 2, "another task waited for {slices} time slices");
+        }
+        assert_eq!(produced.load(Relaxed), 160);
+    }
+
+    #[tokio::test]
+    async fn stalled_stream_does_not_block_the_queue() {
+        let queue = StreamQueue::default();
+        let mut stalled = busy_body(&queue, Arc::default());
+        stalled.frame().await.unwrap().unwrap();
+        assert!(stalled.frame().now_or_never().is_none());
+
+        let other = busy_body(&queue, Arc::default()).collect();
+        let other = tokio::time::timeout(Duration::from_secs(60), other).await;
+        assert_eq!(other.unwrap().unwrap().to_bytes(), "frame".repeat(10));
+        let rest = stalled.collect().await.unwrap();
+        assert_eq!(rest.to_bytes(), "frame".repeat(9));
     }
 }

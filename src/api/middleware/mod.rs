@@ -37,7 +37,7 @@ use self::{
     access::{AccessControl, CallerLimits},
     body_deadline::DeadlineBody,
     deadline::Deadline,
-    long_lived::LongLivedBody,
+    long_lived::{LongLivedBody, StreamQueue},
     read_ahead::ReadAhead,
 };
 use super::{
@@ -100,6 +100,9 @@ struct Shared {
     long_lived: Pool,
     transfers: Pool,
     renewals: Pool,
+    /// The queue of watches and exports.
+    feed_queue: StreamQueue,
+    transfer_queue: StreamQueue,
     offloads: Offloads,
     read_ahead: ReadAhead,
 }
@@ -120,6 +123,8 @@ impl Middleware {
             long_lived: Pool::new(limits::MAX_LONG_LIVED_CALLS),
             transfers: Pool::new(limits::MAX_TRANSFER_STREAMS),
             renewals: Pool::new(2 * limits::MAX_GATES),
+            feed_queue: StreamQueue::default(),
+            transfer_queue: StreamQueue::default(),
             offloads: Offloads::default(),
             read_ahead: ReadAhead::new(),
         }))
@@ -330,20 +335,27 @@ where
             if !long_lived {
                 return Ok(response);
             }
-            Ok(response.map(|body| {
-                Body::new(LongLivedBody::new(
-                    body,
-                    invalidated,
-                    grpc,
-                    (permit, stream_permit),
-                ))
-            }))
+            let queue = shared.stream_queue(streamed, is_transfer);
+            let permits = (permit, stream_permit);
+            let wrap = |body| LongLivedBody::new(body, invalidated, grpc, queue, permits);
+            Ok(response.map(wrap).map(Body::new))
         }
         .boxed()
     }
 }
 
 impl Shared {
+    fn stream_queue(&self, is_client_streaming: bool, is_transfer: bool) -> StreamQueue {
+        if is_client_streaming {
+            // The caller waits for each response, so the stream must not queue behind others.
+            StreamQueue::default()
+        } else if is_transfer {
+            self.transfer_queue.clone()
+        } else {
+            self.feed_queue.clone()
+        }
+    }
+
     fn reject<T>(
         &self,
         request: &Request<T>,
