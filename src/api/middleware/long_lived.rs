@@ -22,8 +22,8 @@ use tonic::{Status, body::Body};
 use super::error_response;
 use crate::status::Transport;
 
-/// A FIFO queue of streams that have used up their time slice. It resumes one stream each time the
-/// runtime polls for I/O, so that many busy streams do not delay Raft's heartbeats.
+/// A FIFO queue of streams that have used up their time slice. Other tasks run before each stream
+/// resumes, so that many busy streams do not delay Raft's heartbeats.
 #[derive(Clone, Default)]
 pub struct StreamQueue(Arc<Mutex<()>>);
 

@@ -347,7 +347,7 @@ where
 impl Shared {
     fn stream_queue(&self, is_client_streaming: bool, is_transfer: bool) -> StreamQueue {
         if is_client_streaming {
-            // The caller waits for each response, so the stream must not queue behind others.
+            // These responses are latency-sensitive, so each stream has its own queue.
             StreamQueue::default()
         } else if is_transfer {
             self.transfer_queue.clone()
