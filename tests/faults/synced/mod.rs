@@ -46,6 +46,9 @@ impl Trace {
                 "-e",
                 "trace=fsync,fdatasync,close,/recv,/send,read,readv,write,writev",
             ])
+            // Delay each sync by 20 ms. On a fast disk, it would otherwise complete before the
+            // response even if the node did not wait for it.
+            .args(["-e", "inject=fsync,fdatasync:delay_enter=20000"])
             .args(["-p", &pid.as_raw_nonzero().to_string()])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
