@@ -136,7 +136,10 @@ impl Caller {
     ) -> Result<(), PermissionDenied> {
         let need = |permission| Requirement::within(permission, namespace, AccessScope::Any);
         let mut candidates = permissions.iter().copied();
-        if (candidates.clone()).any(|permission| self.is_granted(&need(permission), None)) {
+        if candidates
+            .clone()
+            .any(|permission| self.is_granted(&need(permission), None))
+        {
             return Ok(());
         }
         let missing = candidates.find(|permission| self.has_permission(*permission));

@@ -495,7 +495,7 @@ impl Authority {
         self.authorize(caller, &admission::key_export())?;
         let revisions = request.from_revision..=request.to_revision;
         let principal = caller.principal();
-        let page = (self.consensus).export_evidence_keys(
+        let page = self.consensus.export_evidence_keys(
             principal,
             revisions,
             request.recorded_at,

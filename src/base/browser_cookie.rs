@@ -97,7 +97,10 @@ impl Choices {
     /// caller must exempt essential purposes.
     pub fn deny(&self, purpose: &str) -> bool {
         let parts = |is_opt_in| {
-            let entries = (self.0.iter()).filter(move |entry| entry.is_opt_in == is_opt_in);
+            let entries = self
+                .0
+                .iter()
+                .filter(move |entry| entry.is_opt_in == is_opt_in);
             let names = entries.map(|entry| entry.purpose.as_str());
             names.filter(|name| is_within(name, purpose))
         };

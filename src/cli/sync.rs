@@ -179,7 +179,9 @@ impl SyncArgs {
                 if !session.client.remove_connector(name).await? {
                     return Err(Failure::data(format!("no connector is named `{name}`")));
                 }
-                (session.output).show(format_args!("Removed {name}."), json!({ "removed": name }))
+                session
+                    .output
+                    .show(format_args!("Removed {name}."), json!({ "removed": name }))
             }
             _ => status(&session).await,
         }
@@ -334,7 +336,9 @@ async fn drift(config: Config, session: &Session) -> CommandResult {
         .iter()
         .map(|address| escaped(address).to_string())
         .collect();
-    (session.output).show(lines.join("\n"), json!({ "addresses": addresses }))
+    session
+        .output
+        .show(lines.join("\n"), json!({ "addresses": addresses }))
 }
 
 async fn round_trip(config: Config, test: (&str, Duration), session: &Session) -> CommandResult {
@@ -425,7 +429,9 @@ fn healthy(status: &ConnectorStatus) -> String {
 
 async fn status(session: &Session) -> CommandResult {
     let response = session.client.connectors().await?;
-    let rows: Vec<(&Connector, &ConnectorStatus)> = (response.connectors.iter())
+    let rows: Vec<(&Connector, &ConnectorStatus)> = response
+        .connectors
+        .iter()
         .filter_map(|connector| Some((connector, connector.status.as_ref()?)))
         .collect();
     let mut text = if rows.is_empty() {

@@ -144,8 +144,12 @@ async fn batch_check(
 ) -> Result<Response<BatchCheckResponse>, Status> {
     let response = raw_batch_check(grpc, request).await?;
     let (message, mut decoded) = (&response.get_ref()[..], BatchCheckResponse::default());
-    (decoded.results).reserve((message.len() / RESULT_BYTES).min(MAX_BATCH_ITEMS));
-    (decoded.merge(message)).map_err(|error| Status::internal(error.to_string()))?;
+    decoded
+        .results
+        .reserve((message.len() / RESULT_BYTES).min(MAX_BATCH_ITEMS));
+    decoded
+        .merge(message)
+        .map_err(|error| Status::internal(error.to_string()))?;
     Ok(response.map(|_| decoded))
 }
 

@@ -185,8 +185,9 @@ where
         let mut ready = mem::replace(&mut self.inner, clone);
         let layer = self.layer.clone();
         let check = (layer.make_check)(&request);
-        let has_opt_out =
-            (check.as_ref()).is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
+        let has_opt_out = check
+            .as_ref()
+            .is_some_and(|check| (layer.cookie_denies)(&request, &check.purpose));
         Box::pin(async move {
             match check {
                 Some(check) => match layer.client.check(check).await {

@@ -245,10 +245,15 @@ impl Peer for PeerService {
         let core = self.0.clone();
         let handle = move |request| Self(core.clone()).handle_piped(request);
         // Handle requests concurrently, so that pipelined appends share a disk sync.
-        let replies = (request.into_inner().map(handle)).buffered(MAX_PIPELINED_REQUESTS);
+        let replies = request
+            .into_inner()
+            .map(handle)
+            .buffered(MAX_PIPELINED_REQUESTS);
         let stopped = self.0.stopped.clone().cancelled_owned();
         let mut response = Response::new(replies.take_until(stopped).boxed());
-        (response.metadata_mut()).insert(pipe::CONCURRENT, MetadataValue::from_static("true"));
+        response
+            .metadata_mut()
+            .insert(pipe::CONCURRENT, MetadataValue::from_static("true"));
         Ok(response)
     }
 

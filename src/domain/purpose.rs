@@ -69,7 +69,11 @@ impl Purpose {
             "`also_denied_by` must have at most 16 entries"
         } else if self.essential && !self.also_denied_by.is_empty() {
             "opt-outs do not apply to an essential purpose; leave `also_denied_by` empty"
-        } else if (self.also_denied_by.iter()).any(|other| other.is_root() || *other == self.name) {
+        } else if self
+            .also_denied_by
+            .iter()
+            .any(|other| other.is_root() || *other == self.name)
+        {
             "`also_denied_by` must not contain `*` or the purpose itself, because an opt-out from \
              either one already applies to this purpose"
         } else if has_duplicates(&self.also_denied_by, PurposeName::as_str) {

@@ -191,7 +191,9 @@ impl Registry {
     /// Like `also_denied_by`, but by name.
     pub fn related(&self, name: &PurposeName) -> impl Iterator<Item = &PurposeName> {
         let others = self.id(name).map_or(&[][..], |id| self.also_denied_by(id));
-        (others.iter()).filter_map(|id| Some(&self.purpose(*id)?.name))
+        others
+            .iter()
+            .filter_map(|id| Some(&self.purpose(*id)?.name))
     }
 
     /// Returns each purpose that is also denied by opt-outs of other purposes, paired with those
@@ -263,7 +265,9 @@ impl Registry {
         for (id, others) in self.relations() {
             let gains = |step: &PurposeId| {
                 let (before, after) = (self.also_denied_by(*step), next.also_denied_by(*step));
-                (others.iter()).any(|other| after.contains(other) && !before.contains(other))
+                others
+                    .iter()
+                    .any(|other| after.contains(other) && !before.contains(other))
             };
             revoking.extend(self.path(id).filter(gains));
         }

@@ -28,7 +28,9 @@ impl Verdict {
         set_id(&mut response.event_id, self.event_id);
         set_id(&mut response.override_id, self.override_id);
         response.refused_part.clear();
-        (response.refused_part).extend(self.refused_part.as_ref().map(PurposeName::as_str));
+        response
+            .refused_part
+            .extend(self.refused_part.as_ref().map(PurposeName::as_str));
     }
 }
 

@@ -129,7 +129,9 @@ impl Tokenizer<'_> {
             tokens.push(SubjectToken {
                 identifier_type: identifier_type.clone(),
                 token: token_in(self.namespace),
-                above: (self.parent).map(|(index, parent)| parent_part(*index, token_in(parent))),
+                above: self
+                    .parent
+                    .map(|(index, parent)| parent_part(*index, token_in(parent))),
                 role,
             });
         })?;

@@ -206,18 +206,29 @@ pub fn describe_event(event: &Event) -> String {
     let details = [
         (!event.opted_in_purposes.is_empty())
             .then(|| format!("opted in to {}", names(&event.opted_in_purposes))),
-        (event.violations.as_ref()).map(|found| {
+        event.violations.as_ref().map(|found| {
             let times = pluralize(found.count, "time");
             format!("{} {} ({times})", found.service, violation(found.kind()))
         }),
-        (event.anomaly.as_ref()).map(|found| anomaly(found.kind()).to_owned()),
-        (event.membership.as_ref())
+        event
+            .anomaly
+            .as_ref()
+            .map(|found| anomaly(found.kind()).to_owned()),
+        event
+            .membership
+            .as_ref()
             .map(|node| format!("{} {}", membership_action(node.act()), node.node_id)),
-        (event.schema_floor.as_ref()).map(|floor| format!("version {}", floor.version)),
-        (event.purpose_rule.as_ref()).map(|rule| purpose_rule(rule).to_owned()),
+        event
+            .schema_floor
+            .as_ref()
+            .map(|floor| format!("version {}", floor.version)),
+        event
+            .purpose_rule
+            .as_ref()
+            .map(|rule| purpose_rule(rule).to_owned()),
         new_parent(event),
         event.removed_events.map(|count| pluralize(count, "event")),
-        (event.override_terms.as_ref()).map(|terms| {
+        event.override_terms.as_ref().map(|terms| {
             let scope = if terms.subject.is_some() {
                 "one person"
             } else {

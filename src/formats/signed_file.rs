@@ -117,7 +117,9 @@ fn unpack(file: &[u8], mut remaining: u64) -> Result<BTreeMap<String, Vec<u8>>, 
         let (member, mut bytes) = (zip.by_index(index).map_err(damaged)?, Vec::new());
         let read = member.take(remaining + 1).read_to_end(&mut bytes);
         let size = read.map_err(|error| damaged(error.into()))?;
-        remaining = (remaining.checked_sub(size as u64)).ok_or(FileInvalid::TooLarge)?;
+        remaining = remaining
+            .checked_sub(size as u64)
+            .ok_or(FileInvalid::TooLarge)?;
         files.insert(relative.to_owned(), bytes);
     }
     Ok(files)

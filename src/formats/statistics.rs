@@ -114,7 +114,11 @@ pub fn rows(
         ("purpose", &statistics.purposes),
         ("namespace", &statistics.namespaces),
     ] {
-        rows.extend((groups.iter()).map(|group| counts_row(section, &group.name, group.counts)));
+        rows.extend(
+            groups
+                .iter()
+                .map(|group| counts_row(section, &group.name, group.counts)),
+        );
     }
     for source in &statistics.sources {
         let name = labels::source(source.signal(), source.channel());

@@ -77,7 +77,9 @@ impl RowReader {
         Self {
             header: layout.names.clone(),
             columns: resolved.columns.clone(),
-            has_typed_column: (resolved.columns.iter())
+            has_typed_column: resolved
+                .columns
+                .iter()
                 .any(|column| column.1.identifier_type().is_some()),
             default_purposes: mapping.purposes.clone(),
             selection: Selection::new(mapping, &layout.names),
@@ -103,7 +105,9 @@ impl RowReader {
     /// marks. One of its lines then has an identifier at the position of an identifier column.
     pub fn has_enclosed_rows(&self, record: &Record, separator: u8) -> bool {
         let is_read = |index: usize| {
-            (self.columns.iter()).any(|column| column.0 == index && column.1.is_identifier())
+            self.columns
+                .iter()
+                .any(|column| column.0 == index && column.1.is_identifier())
         };
         let separator = char::from(separator);
         let is_row = |first_column: usize, line: &str| {

@@ -237,13 +237,13 @@ impl Layout {
     /// Fails if `mapping` refers to a column that the table does not have.
     pub fn check_names(&self, mapping: &Mapping) -> Result<(), TableError> {
         let rules = mapping.rules.iter().map(|rule| &rule.column);
-        let mut requested = (mapping
+        let mut requested = mapping
             .columns
             .keys()
             .chain(mapping.only_if.keys())
-            .chain(rules))
-        .chain(&mapping.time_column)
-        .chain(&mapping.country_column);
+            .chain(rules)
+            .chain(&mapping.time_column)
+            .chain(&mapping.country_column);
         match requested.find(|name| position(&self.names, name).is_none()) {
             Some(name) => Err(TableError::Invalid(format!(
                 "there is no column named `{name}`; found {}",

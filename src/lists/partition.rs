@@ -138,7 +138,11 @@ impl PartitionedRows {
         row_format: RowFormat,
     ) {
         let at = response.evaluated_at.unwrap_or_default();
-        if (self.counts.oldest).is_none_or(|(revision, _)| response.revision < revision) {
+        if self
+            .counts
+            .oldest
+            .is_none_or(|(revision, _)| response.revision < revision)
+        {
             self.counts.oldest = Some((response.revision, at));
         }
         match (allowed, person.identifier_error) {

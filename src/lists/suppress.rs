@@ -252,7 +252,9 @@ impl SuppressionList {
             let parents = host.match_indices('.').map(|(at, _)| &host[at..]);
             parents.chain([host])
         });
-        (spellings.iter()).any(|text| has(&self.md5, md5, text) || has(&self.sha256, sha256, text))
+        spellings
+            .iter()
+            .any(|text| has(&self.md5, md5, text) || has(&self.sha256, sha256, text))
             || hosts.any(|host| has(&self.domains, sha256, host))
     }
 }

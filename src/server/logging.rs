@@ -112,7 +112,8 @@ fn with_crate_targets(filter: &str) -> String {
         }
     }
     // The last directive for a target wins, so put the aliases first, from least to most specific.
-    let mut paths: Vec<_> = (directives.iter())
+    let mut paths: Vec<_> = directives
+        .iter()
         .filter_map(|directive| directive.trim().strip_prefix("refrain_consensus::"))
         .map(split_target)
         .collect();

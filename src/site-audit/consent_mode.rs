@@ -54,7 +54,9 @@ impl ConsentMode {
     }
 
     fn advertising(self) -> Consent {
-        (self.ad_storage.min(self.ad_user_data)).min(self.ad_personalization)
+        self.ad_storage
+            .min(self.ad_user_data)
+            .min(self.ad_personalization)
     }
 
     /// Returns the purposes for which the request claims consent.

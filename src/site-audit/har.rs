@@ -245,7 +245,8 @@ fn read_visit(
             visit.place = Place::Listed(page_index(plan, url));
         }
         let failure = document.failure();
-        (visit.problems)
+        visit
+            .problems
             .extend(failure.map(|failure| format!("The page did not load ({failure}).")));
         let has_signal = document
             .request

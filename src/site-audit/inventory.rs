@@ -60,7 +60,9 @@ impl Inventory {
                 }));
         }
         if let Some(path) = path {
-            (inventory.add(read_toml(path)?, plan)).with_context(|| path.display().to_string())?;
+            inventory
+                .add(read_toml(path)?, plan)
+                .with_context(|| path.display().to_string())?;
         }
         // A misspelled purpose would exempt trackers from the audit, so a custom purpose must
         // appear in both files.

@@ -18,7 +18,7 @@ impl Redactor {
         // A site may show the local part of an email address as the user name.
         let local_part = secret.split('@').next().unwrap_or_default();
         let values = [secret, local_part].into_iter();
-        (self.secrets).extend(
+        self.secrets.extend(
             values
                 .filter(|value| value.len() >= 3)
                 .map(str::to_lowercase),

@@ -126,7 +126,9 @@ impl Config {
             &mut cluster.cert_file,
         ];
         for (name, postgres) in &mut config.postgres {
-            (postgres.validate()).with_context(|| format!("[postgres.{name}]"))?;
+            postgres
+                .validate()
+                .with_context(|| format!("[postgres.{name}]"))?;
             paths.extend(postgres.paths());
         }
         if let Some(webhooks) = &mut config.webhooks {
@@ -137,7 +139,9 @@ impl Config {
             *path = directory.join(&*path);
         }
         for (name, postfix) in &config.postfix {
-            (postfix.validate()).with_context(|| format!("[postfix.{name}]"))?;
+            postfix
+                .validate()
+                .with_context(|| format!("[postfix.{name}]"))?;
         }
         Ok(config)
     }
@@ -163,7 +167,10 @@ impl Config {
     }
 
     fn check_providers(&self) -> Result<()> {
-        let lacks_url = (self.webhooks.as_ref()).is_some_and(|hooks| hooks.public_url.is_none());
+        let lacks_url = self
+            .webhooks
+            .as_ref()
+            .is_some_and(|hooks| hooks.public_url.is_none());
         for (name, provider) in &self.providers {
             let check = || {
                 ensure!(
@@ -177,7 +184,9 @@ impl Config {
                     "add a [webhooks] section with the address to listen on"
                 );
                 provider.validate()?;
-                (self.providers.iter()).try_for_each(|(_, other)| provider.check_sibling(other))
+                self.providers
+                    .iter()
+                    .try_for_each(|(_, other)| provider.check_sibling(other))
             };
             check().with_context(|| format!("[{}.{name}]", provider.kind))?;
         }

@@ -106,9 +106,13 @@ pub async fn run(
         connectors.push(connector.boxed_local());
     }
     let listeners = [
-        (config.webhooks.as_ref())
+        config
+            .webhooks
+            .as_ref()
             .map(|hooks| webhooks::serve(hooks, &providers, &statuses, log).boxed_local()),
-        (config.health.as_ref())
+        config
+            .health
+            .as_ref()
             .map(|health| webhooks::serve_health(health, &statuses, log).boxed_local()),
     ];
     let listeners = try_join_all(listeners.into_iter().flatten());
@@ -344,9 +348,9 @@ impl<T: Target> Target for Counting<'_, T> {
                 .map_or(2, |outcome| usize::from(!outcome.allowed))] += 1;
         }
         match self.dry_run {
-            Some(show) => {
-                (changes.iter()).try_for_each(|one| show(self.name, &Difference::Table(one)))
-            }
+            Some(show) => changes
+                .iter()
+                .try_for_each(|one| show(self.name, &Difference::Table(one))),
             None => self.target.write(changes).await,
         }
     }

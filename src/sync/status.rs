@@ -102,7 +102,10 @@ impl Status {
             .skipped
             .insert(reason, skipped(reason, total, message));
         state.report.errors += 1;
-        if (state.warned_at).is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL) {
+        if state
+            .warned_at
+            .is_none_or(|at| at.elapsed() >= limits::PROGRESS_INTERVAL)
+        {
             state.warned_at = Some(Instant::now());
             drop(state);
             self.log(&format!("warning: {total} {message}"));

@@ -137,7 +137,9 @@ async fn listen(
             Ok::<_, http::Error>(response)
         });
         let mut builder = http1::Builder::new();
-        let served = (builder.keep_alive(false).max_buf_size(64 << 10))
+        let served = builder
+            .keep_alive(false)
+            .max_buf_size(64 << 10)
             .serve_connection(TokioIo::new(connection), service);
         let _ = timeout(limits::WEBHOOK_CONNECTION_TIMEOUT, served).await;
     });

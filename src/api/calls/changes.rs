@@ -152,8 +152,9 @@ impl Api {
             reason,
         });
         let (until, caller, deadline) = (AckLevel::Effective, &call.caller, call.deadline.step());
-        let write =
-            (self.authority()).write_until(until, caller, propose, settings_digest, deadline);
+        let write = self
+            .authority()
+            .write_until(until, caller, propose, settings_digest, deadline);
         RegistryOutcome::of(request_id, write.await?)
     }
 
@@ -271,6 +272,9 @@ fn pending(pending: &Pending) -> Option<v1::Pending> {
         proposed_by: pending.proposed_by.to_string(),
         proposed_at: Some(responses::timestamp(pending.proposed_at)),
         lapses_at: Some(responses::timestamp(pending.expires_at())),
-        reason: (pending.basis.as_ref()).map_or_else(String::new, |basis| basis.reason.clone()),
+        reason: pending
+            .basis
+            .as_ref()
+            .map_or_else(String::new, |basis| basis.reason.clone()),
     })
 }

@@ -96,7 +96,9 @@ async fn receive(
         call.throttle_items(1).await?;
         let queued = QueuedCheck {
             correlation_id: request.correlation_id,
-            check: (request.check.ok_or_else(|| Input::CheckRequired.into()))
+            check: request
+                .check
+                .ok_or_else(|| Input::CheckRequired.into())
                 .and_then(|check| Ok(RawChecks::bounded(&call, check)?)),
             arrived_at: arrival.as_ref().map_or_else(Instant::now, ArrivalTime::get),
             permit,

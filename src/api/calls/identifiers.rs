@@ -72,6 +72,8 @@ impl Api {
             Ok(())
         });
         let effect = "some identifiers may be unlinked, so record opt-outs for each of them";
-        (verified.await).map_err(|cause| Failure::Partial(Box::new(cause), effect))
+        verified
+            .await
+            .map_err(|cause| Failure::Partial(Box::new(cause), effect))
     }
 }

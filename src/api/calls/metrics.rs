@@ -17,7 +17,7 @@ impl Api {
         add_labeled(&mut page, &readings);
         add_backups(&mut page, &readings.backups);
         let (audits, connectors): (Vec<_>, Vec<_>) =
-            (readings.connectors.into_iter()).partition(|report| {
+            readings.connectors.into_iter().partition(|report| {
                 report
                     .status
                     .as_ref()
@@ -173,14 +173,17 @@ fn add_backups(page: &mut MetricsPage, backups: &[(String, u64)]) {
         "backup_age_seconds",
         "Time since `refrain backup` last reported a complete, verified backup at the destination",
         "destination",
-        (backups.iter()).map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
+        backups
+            .iter()
+            .map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
     );
 }
 
 fn add_site_audits(page: &mut MetricsPage, reports: &[v1::Connector]) {
     let values = |read: fn(SiteAudit<'_>) -> f64| {
         let statuses = reports.iter().filter_map(|report| report.status.as_ref());
-        (statuses.filter_map(SiteAudit::from_status))
+        statuses
+            .filter_map(SiteAudit::from_status)
             .map(move |audit| (audit.name.to_owned(), read(audit)))
     };
     page.gauges(

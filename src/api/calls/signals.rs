@@ -71,7 +71,7 @@ impl Api {
         let converter = self.local_converter(&signal.namespace);
         let is_partial = converter.write_tokens(&signal.identifiers).is_err();
         let body = self.signal_command(&call, &signal, &converter, is_partial);
-        (self.authority())
+        self.authority()
             .spool(&call.caller, body.await?, maybe_applied)
             .await?;
         // Success would hide the invalid identifiers from the caller.

@@ -44,7 +44,8 @@ impl Api {
         let service = ServiceName::parse(&request.service)?;
         let purpose = PurposeName::parse(&request.purpose)?;
         let namespace = convert::namespace(&request.namespace)?;
-        (call.caller).authorize_namespace(&[Permission::Check], &namespace)?;
+        call.caller
+            .authorize_namespace(&[Permission::Check], &namespace)?;
         let identifiers = convert::RawIdentifiers(request.identifiers);
         let claimed = Claims::unverified(&request.stamp)?;
         let tokens = &tokens(&claimed)?;
@@ -123,13 +124,13 @@ impl Api {
             subject: tokens.first().cloned().unwrap_or_default(),
             tokens,
             namespace: check.params.namespace.to_string(),
-            purposes: (self
+            purposes: self
                 .authority()
                 .registry()
                 .aliases(&check.params.purpose)
-                .iter())
-            .map(PurposeName::to_string)
-            .collect(),
+                .iter()
+                .map(PurposeName::to_string)
+                .collect(),
             decision: match verdict.decision {
                 Decision::Allow => Stamped::Allow,
                 Decision::Deny => Stamped::Deny,

@@ -123,7 +123,8 @@ impl Api {
                     rows: vec![row?],
                     keep_times: append.keep_times,
                 });
-                (self.authority()).authorize(&call.caller, &refrain_auth::requirements(&body))?;
+                self.authority()
+                    .authorize(&call.caller, &refrain_auth::requirements(&body))?;
                 let applied = state.apply(&Command {
                     received_at: at,
                     event_id: EventId::new(at, [0; 10]).derive(state.revision()),
@@ -246,7 +247,8 @@ impl Api {
         call: Call,
         request: v1::RemoveConnectorRequest,
     ) -> Result<v1::RemoveConnectorResponse, Failure> {
-        let removed = (self.authority())
+        let removed = self
+            .authority()
             .remove_connector(&call.caller, &request.name)
             .await?;
         Ok(v1::RemoveConnectorResponse { removed })

@@ -92,16 +92,22 @@ pub fn purpose(message: v1::Purpose) -> Result<Purpose, Failure> {
         default_deny,
         essential: message.essential,
         schema_version: message.schema_version,
-        also_denied_by: (message.also_denied_by.iter())
+        also_denied_by: message
+            .also_denied_by
+            .iter()
             .map(|name| PurposeName::parse(name))
             .collect::<Result<_, _>>()?,
         since: message.since,
         since_at: Millis(0),
-        former_names: (message.former_names.iter())
+        former_names: message
+            .former_names
+            .iter()
             .map(|name| PurposeName::parse(name))
             .collect::<Result<_, _>>()?,
         removed: false,
-        regions: (message.regions.iter())
+        regions: message
+            .regions
+            .iter()
             .map(|default| Ok((Region::parse(&default.region)?, default.deny)))
             .collect::<Result<_, Rejection>>()?,
         consent_text: message.consent_text,

@@ -34,8 +34,13 @@ pub fn audit_event((event, terms): (Event, Option<OverrideTerms>)) -> v1::Event 
         override_terms: terms,
         schema_floor: floor,
         purpose_rule: rule,
-        parent_namespace: (event.new_parent()).map_or_else(String::new, Parent::to_string),
-        reason: (event.basis.as_ref()).map_or_else(String::new, |basis| basis.reason.clone()),
+        parent_namespace: event
+            .new_parent()
+            .map_or_else(String::new, Parent::to_string),
+        reason: event
+            .basis
+            .as_ref()
+            .map_or_else(String::new, |basis| basis.reason.clone()),
         ..self::event(event)
     }
 }
@@ -72,7 +77,11 @@ fn purpose_rule(purpose: &Purpose) -> v1::PurposeRule {
         essential: purpose.essential,
         removed: purpose.removed,
         description: purpose.description.clone(),
-        also_denied_by: (purpose.also_denied_by.iter().map(ToString::to_string)).collect(),
+        also_denied_by: purpose
+            .also_denied_by
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         denied_in: regions(true),
         allowed_in: regions(false),
         consent_text: purpose.consent_text.clone(),
@@ -163,14 +172,20 @@ pub fn purpose(purpose: &Purpose, schema_floor: u32) -> v1::Purpose {
         essential: purpose.essential,
         schema_version: purpose.schema_version,
         schema_floor,
-        also_denied_by: (purpose.also_denied_by.iter())
+        also_denied_by: purpose
+            .also_denied_by
+            .iter()
             .map(PurposeName::to_string)
             .collect(),
         since: purpose.since,
-        former_names: (purpose.former_names.iter())
+        former_names: purpose
+            .former_names
+            .iter()
             .map(PurposeName::to_string)
             .collect(),
-        regions: (purpose.regions.iter())
+        regions: purpose
+            .regions
+            .iter()
             .map(|(region, deny)| v1::RegionalDefault {
                 region: region.to_string(),
                 deny: *deny,

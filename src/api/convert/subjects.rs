@@ -104,9 +104,13 @@ impl Converter<'_> {
         identifiers: &[Identifier],
     ) -> Vec<Result<Vec<SubjectToken>, Rejection>> {
         let mut tokens = Vec::with_capacity(identifiers.len());
-        let ranges = (self.tokenizer()).tokens_of_each(identifiers.chunks(1), &mut tokens);
+        let ranges = self
+            .tokenizer()
+            .tokens_of_each(identifiers.chunks(1), &mut tokens);
         let ranges = ranges.into_iter();
-        (ranges.map(|range| self.own_parts(tokens[range?].to_vec()))).collect()
+        ranges
+            .map(|range| self.own_parts(tokens[range?].to_vec()))
+            .collect()
     }
 
     fn tokenizer(&self) -> Tokenizer<'_> {
@@ -314,7 +318,8 @@ impl Api {
         F: Future<Output = Result<T, Failure>>,
     {
         let namespace = subject.namespace;
-        (call.caller).authorize_namespace(subject.permissions, namespace)?;
+        call.caller
+            .authorize_namespace(subject.permissions, namespace)?;
         let mut converter = self.write_converter(namespace, deadline).await?;
         loop {
             let country = converter.settings.country;
@@ -347,7 +352,9 @@ impl Api {
         deadline: Instant,
     ) -> Result<CommandOutcome, Failure> {
         let (until, digest) = (AckLevel::Effective, converter.digest());
-        let write = (self.authority()).write_until(until, &call.caller, body, digest, deadline);
+        let write = self
+            .authority()
+            .write_until(until, &call.caller, body, digest, deadline);
         Ok(write.await?)
     }
 }

@@ -213,7 +213,11 @@ fn purpose(rule: &Rule, original: &ProxiedRequest<'_>) -> Result<String, ProxyDe
     // do not treat that value as a conflict.
     let stem = purpose.rsplit_once('.').map(|(stem, _)| stem);
     let stem = stem.filter(|_| matches!(rule.purpose, Source::Path(_)));
-    if (readings.values.iter()).any(|value| *value != purpose && Some(&**value) != stem) {
+    if readings
+        .values
+        .iter()
+        .any(|value| *value != purpose && Some(&**value) != stem)
+    {
         return Err(UNCLEAR);
     }
     Ok(purpose)

@@ -336,7 +336,8 @@ impl<'a> BackupWriter<'a> {
         // segments still contain keys for erased evidence.
         let mut exported = Ok(());
         if self.keys.outdated {
-            exported = (self.keys)
+            exported = self
+                .keys
                 .sync(self.client, &mut self.archive, revision, self.needs_repair)
                 .await;
         }

@@ -24,7 +24,10 @@ impl Reporter {
     /// Reports a successful pass if a report is due. Returns a warning for the first of consecutive
     /// failures.
     pub(super) async fn report(&mut self, backup: &BackupWriter<'_>) -> Option<Progress> {
-        if (self.last_attempt).is_some_and(|at| at.elapsed() < REPORT_INTERVAL) {
+        if self
+            .last_attempt
+            .is_some_and(|at| at.elapsed() < REPORT_INTERVAL)
+        {
             return None;
         }
         let failure = send(backup).await.err();

@@ -60,7 +60,10 @@ impl ImportTotals {
         let imported = report
             .rows()
             .saturating_sub(rejected + report.skipped() + unverified);
-        let tally = (self.tally.clone()).completed(self.changed, self.unchanged, imported);
+        let tally = self
+            .tally
+            .clone()
+            .completed(self.changed, self.unchanged, imported);
         let mut json = json!({
             "import_id": import.import_id,
             "rows": report.rows(),

@@ -143,7 +143,12 @@ fn tables(
         ("total".to_owned(), response.total),
         ("sale or sharing".to_owned(), response.sale_or_sharing),
     ];
-    purposes.extend((response.purposes.iter()).map(|row| (row.name.clone(), row.counts)));
+    purposes.extend(
+        response
+            .purposes
+            .iter()
+            .map(|row| (row.name.clone(), row.counts)),
+    );
     let sources = response.sources.iter();
     let sources = sources.map(|row| (labels::source(row.signal(), row.channel()), row.counts));
     let namespaces = response

@@ -76,7 +76,8 @@ pub async fn discover(session: &Session) -> Result<Vec<ProbeNode>, Failure> {
         };
         Ok(ProbeNode {
             address,
-            client: (node_args.builder()?)
+            client: node_args
+                .builder()?
                 .service("refrain-probe")
                 .schema_version(schema_version)
                 .build()?,

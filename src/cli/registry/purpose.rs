@@ -263,7 +263,9 @@ fn parse_regional_default(text: &str) -> Result<RegionalDefault, String> {
 
 /// Returns the siblings that have opt-outs which would not apply to a new purpose.
 pub fn uncovered_siblings(purpose: &Purpose, parent_and_siblings: &[Sibling]) -> Vec<String> {
-    (parent_and_siblings.iter().skip(1))
+    parent_and_siblings
+        .iter()
+        .skip(1)
         .filter(|sibling| sibling.opted_out + sibling.signalled > 0)
         .map(|sibling| sibling.purpose.clone())
         .filter(|name| !purpose.also_denied_by.contains(name))

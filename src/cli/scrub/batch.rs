@@ -106,7 +106,9 @@ impl Reader {
             let read = self.read(first, |row| {
                 batch.push(row);
                 batch.rows.len() < ROWS_PER_BATCH
-                    || (sender.blocking_send(mem::replace(&mut batch, new_batch()))).is_ok()
+                    || sender
+                        .blocking_send(mem::replace(&mut batch, new_batch()))
+                        .is_ok()
             });
             // The receiver is gone if the scrub has already failed.
             drop(sender.blocking_send(batch));

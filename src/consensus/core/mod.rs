@@ -181,7 +181,10 @@ impl Core {
         let response = Box::pin(response);
         let replaced = async move {
             let mut metrics = self.raft.server_metrics();
-            while (metrics.borrow_watched().current_leader).is_none_or(|current| current == leader)
+            while metrics
+                .borrow_watched()
+                .current_leader
+                .is_none_or(|current| current == leader)
             {
                 metrics.changed().await.ok()?;
             }

@@ -24,7 +24,10 @@ impl Core {
             let mut reports = self.connectors.export(self.now());
             // Tombstones are kept too, so that a member that was down does not undo a removal.
             reports.retain(|report| {
-                (report.status.as_ref()).is_none_or(|status| status.kind == SITE_AUDIT_KIND)
+                report
+                    .status
+                    .as_ref()
+                    .is_none_or(|status| status.kind == SITE_AUDIT_KIND)
             });
             reports
         };

@@ -149,7 +149,9 @@ impl Keyring {
 
     pub fn is_confirmed(&self, key: WrappingId, node_id: u64) -> bool {
         let confirmed = lock(&self.confirmed);
-        (confirmed.as_ref()).is_some_and(|(id, nodes)| *id == key && nodes.contains(&node_id))
+        confirmed
+            .as_ref()
+            .is_some_and(|(id, nodes)| *id == key && nodes.contains(&node_id))
     }
 }
 

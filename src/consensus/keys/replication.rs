@@ -96,7 +96,9 @@ impl Core {
         // During joint consensus, a majority of both voter sets is required.
         let sets = metrics.membership_config.membership().get_joint_config();
         !sets.is_empty()
-            && (sets.iter()).all(|voters| voters.iter().filter(has_key).count() * 2 > voters.len())
+            && sets
+                .iter()
+                .all(|voters| voters.iter().filter(has_key).count() * 2 > voters.len())
     }
 
     /// Sends this node's wrapping key to the members that have not yet confirmed that they stored

@@ -229,7 +229,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
 
     fn send(&mut self, request: &Request) -> Result<(), RPCError<Types>> {
         let acknowledged = self.link.acknowledged(request);
-        let message = (self.link).message(RaftKind::Append, request, acknowledged)?;
+        let message = self.link.message(RaftKind::Append, request, acknowledged)?;
         if let Some(pipeline) = &self.pipeline {
             let sent = pipeline.send_raft(message);
             sent.map_err(|status| to_rpc_error(&status))?;

@@ -97,7 +97,9 @@ impl Peers {
     /// Enables pipelined appends. Reads must not rely on openraft's heartbeat times afterward,
     /// because openraft can credit the send time of a later request to an earlier response.
     pub fn allow_pipelined_appends(&self) {
-        (self.0.allows_pipelined_appends).store(true, Ordering::Release);
+        self.0
+            .allows_pipelined_appends
+            .store(true, Ordering::Release);
     }
 
     fn allows_pipelined_appends(&self) -> bool {

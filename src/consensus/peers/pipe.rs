@@ -142,7 +142,9 @@ impl OpenStream {
     /// Sends a Raft request without waiting for its reply.
     pub fn send_raft(&self, message: RaftMessage) -> Result<(), Status> {
         let request = Some(pipe_request::Request::Raft(message));
-        (self.requests.try_send(PipeRequest { request })).map_err(|_| closed())
+        self.requests
+            .try_send(PipeRequest { request })
+            .map_err(|_| closed())
     }
 
     /// Returns the payload of the next reply. This method is cancel safe.

@@ -80,7 +80,9 @@ impl RaftStateMachine<Types> for StateMachine {
                 EntryPayload::Normal(command) => {
                     let reply = self.replica.apply(index, command.0).await?;
                     // Only the leader has a caller to reply to.
-                    (responder.as_ref()).map_or_else(Bytes::new, |_| encode_reply(&reply))
+                    responder
+                        .as_ref()
+                        .map_or_else(Bytes::new, |_| encode_reply(&reply))
                 }
                 EntryPayload::Blank => {
                     if let Some((node_id, _)) = self.unverified.take_if(|(_, last)| index > *last)

@@ -30,7 +30,7 @@ impl Core {
         deadline: Instant,
     ) -> Result<(), Unavailable> {
         let names_all = self.supports(Feature::DetailedEvents);
-        let Some(committed) = (self.violations).add(service, evaluated, found, names_all)? else {
+        let Some(committed) = self.violations.add(service, evaluated, found, names_all)? else {
             return Ok(());
         };
         match timeout_at(deadline, committed).await {

@@ -126,7 +126,9 @@ pub fn describe(core: &Core) -> DescribeReply {
         replaced: core.replaced.count(),
         kept_opt_outs: *core.spool.count().borrow() as u64,
         spool_damaged: core.spool.is_damaged(),
-        damaged_journal_files: (journal.damaged_files().iter())
+        damaged_journal_files: journal
+            .damaged_files()
+            .iter()
             .map(|file| file.display().to_string())
             .collect(),
         certificate_expires_ms: core.certificate_expires_at().map_or(0, |expiry| expiry.0),
@@ -135,7 +137,9 @@ pub fn describe(core: &Core) -> DescribeReply {
         durable_index: applied_index.min(core.parts.log.durable()),
         connectors: core.connectors.export(core.now()),
         backups: core.backups.export(core.now()),
-        wrapping_keys: (core.held_keys().iter())
+        wrapping_keys: core
+            .held_keys()
+            .iter()
             .map(|key| key.id().0.to_vec().into())
             .collect(),
     }

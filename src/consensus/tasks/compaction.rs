@@ -49,7 +49,11 @@ pub async fn compact(core: Arc<Core>) {
             continue;
         }
         let applied = core.replica.applied_bytes();
-        let max_bytes = (core.parts.timing.snapshot_log_bytes).max(core.snapshots.bytes() / 4);
+        let max_bytes = core
+            .parts
+            .timing
+            .snapshot_log_bytes
+            .max(core.snapshots.bytes() / 4);
         let threshold = if cooldown.poll(applied, Instant::now()) {
             max_bytes.min(SNAPSHOT_MIN_LOG_BYTES)
         } else {
@@ -114,7 +118,12 @@ impl Cooldown {
 /// Returns the index up to which the log should be purged, if a purge is due.
 fn purge_target(core: &Core) -> Option<u64> {
     let kept = core.parts.timing.log_entries_kept;
-    let first = (core.parts.log.ends().purged).map_or(0, |(_, index)| index + 1);
+    let first = core
+        .parts
+        .log
+        .ends()
+        .purged
+        .map_or(0, |(_, index)| index + 1);
     // Purge in batches, because each purge syncs the log.
     let is_due = |index: &u64| *index > 0 && index + 1 >= first.saturating_add(kept.max(1));
     let covered = core.snapshots.position().checked_sub(kept).filter(is_due)?;

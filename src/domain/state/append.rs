@@ -21,7 +21,9 @@ impl Apply<'_> {
             import_id: None,
             number: 0,
         };
-        let capacity = (self.state).check_list_capacity(namespace, &append.list, &append.rows);
+        let capacity = self
+            .state
+            .check_list_capacity(namespace, &append.list, &append.rows);
         let (mut changed, mut unchanged, mut refusals, mut plan) = (0, 0, Vec::new(), None);
         for (number, row) in (0..).zip(&append.rows) {
             let Some(row) = self.resolve_row(number, row) else {

@@ -66,7 +66,7 @@ impl Apply<'_> {
         let key = command.body.opaque_key();
         let original_id = key.and_then(|key| self.state.opaque_keys.request(key));
         let id = original_id.unwrap_or(id);
-        let cached = (self.state.requests).lookup(id, &digest, self.state.log_time);
+        let cached = self.state.requests.lookup(id, &digest, self.state.log_time);
         let opts_out = self.state.has_opt_outs(&command.body);
         let retried = cached.is_some();
         let reply = match cached {

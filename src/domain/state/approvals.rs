@@ -305,7 +305,9 @@ impl State {
                     ask_again_after_days: settings
                         .ask_again_after_days
                         .and(current.ask_again_after_days),
-                    parent: (settings.parent.as_ref())
+                    parent: settings
+                        .parent
+                        .as_ref()
                         .map(|_| current.parent.unwrap_or(Parent(None))),
                     phone_country: settings.phone_country.and(current.phone_country),
                     namespace: current.namespace,

@@ -268,7 +268,9 @@ impl Apply<'_> {
     ) -> u64 {
         let before = import.next_row;
         let next_row = before.max(chunk.first_row + chunk.rows.len() as u64);
-        (self.state.imports).insert(chunk.import_id, Import { next_row, ..import });
+        self.state
+            .imports
+            .insert(chunk.import_id, Import { next_row, ..import });
         if next_row > before && !chunk.namespace.is_probe() {
             self.measure_import(chunk.import_id, namespace, next_row);
         }

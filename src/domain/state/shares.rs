@@ -161,7 +161,9 @@ mod tests {
     use crate::{AddNamespace, AppendRows, ChangeGates, ImportChunk, ImportRow, fixtures::*};
 
     fn check(harness: &StateHarness, body: &Body, name: &Principal) -> Result<(), Rejection> {
-        (harness.state).check_share(body, name, |_| false, Millis(harness.now))
+        harness
+            .state
+            .check_share(body, name, |_| false, Millis(harness.now))
     }
 
     /// Sends commands until the share is used up. Returns how many were accepted.

@@ -67,7 +67,8 @@ impl<E> From<DecodeError> for RestoreError<E> {
 impl State {
     /// Encodes the state as chunks of at most 1 MiB, to be decoded by [`State::from_chunks`].
     pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
-        let rules = (self.floor_sections())
+        let rules = self
+            .floor_sections()
             .chain(self.settings_sections())
             .chain(self.change_sections())
             .chain(self.node_key_sections())
@@ -75,7 +76,9 @@ impl State {
             .chain(self.member_sections())
             .chain(self.list_sections())
             .chain(self.namespaces.history_sections());
-        let usage = (self.usage.sections())
+        let usage = self
+            .usage
+            .sections()
             .chain(self.anomalies.sections())
             .chain(self.monitor.sections(&self.registry))
             .chain(self.evidence.sections())
@@ -141,7 +144,8 @@ impl State {
         let idempotency_entries = (self.requests.len() + self.imports.len()) as u64;
         let unhashed_rows = idempotency_entries + self.anomalies.count();
         let evidence = self.evidence.key_count().saturating_mul(EVIDENCE_KEY_BYTES);
-        (self.records.snapshot_bytes())
+        self.records
+            .snapshot_bytes()
             .saturating_add(unhashed_rows * UNHASHED_ROW_BYTES)
             .saturating_add(evidence)
             .saturating_add(FIXED_BYTES)

@@ -103,7 +103,10 @@ impl Usage {
         at: Millis,
         override_exists: impl Fn(EventId) -> bool,
     ) {
-        if !(self.reports).register(report.node_id, report.start, report.number) {
+        if !self
+            .reports
+            .register(report.node_id, report.start, report.number)
+        {
             return;
         }
         for usage in &report.services {

@@ -259,7 +259,8 @@ impl Index {
                     began_at: event.received_at,
                     checks_allowed: None,
                 };
-                (self.overrides).insert(event.change_id.unwrap_or(event.id), approved);
+                self.overrides
+                    .insert(event.change_id.unwrap_or(event.id), approved);
                 self.update(day_of(event.received_at), |_| {});
             }
             _ => {}

@@ -31,7 +31,9 @@ pub fn named_columns(names: &[String], mapping: &Mapping) -> Columns {
 
 /// Removes the columns that are named after a channel, such as `SMS`, but have only yes and no.
 pub fn drop_flags(columns: &mut Columns, names: &[String], survey: &Survey, user: &Mapping) {
-    let chosen: Vec<usize> = (user.columns.keys())
+    let chosen: Vec<usize> = user
+        .columns
+        .keys()
         .filter_map(|name| position(names, name))
         .collect();
     columns.retain(|(index, kind)| {

@@ -21,7 +21,9 @@ impl RuleBuilder<'_> {
         let missing = rules.filter(|rule| !keys.contains(&simplified(&rule.column)));
         let purposes = &self.mapping.purposes;
         let is_related = |rule: &&Rule| {
-            (purposes.iter()).any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
+            purposes
+                .iter()
+                .any(|purpose| scope::applies(rule.purpose.as_deref(), purpose))
         };
         let missing: Vec<&Rule> = missing.filter(is_related).collect();
         for (index, (name, column)) in self.names.iter().zip(&self.survey.columns).enumerate() {

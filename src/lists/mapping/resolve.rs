@@ -121,7 +121,10 @@ pub fn resolve(
     mapping.rules = set.rules;
     mapping.only_if.extend(set.conditions);
 
-    let selecting = (mapping.rules.iter()).filter(|rule| rule.words != Some(Words::Marker));
+    let selecting = mapping
+        .rules
+        .iter()
+        .filter(|rule| rule.words != Some(Words::Marker));
     let selecting = selecting.chain(&set.withheld).map(|rule| &rule.column);
     let selecting = selecting.chain(mapping.only_if.keys());
     let mut taken: HashSet<usize> = selecting.filter_map(|name| position(names, name)).collect();
@@ -272,7 +275,10 @@ impl Resolved {
 
     /// Returns the purposes of every row, or none if the rows have their own.
     fn row_purposes(&self) -> &[String] {
-        let has_own = (self.columns.iter()).any(|column| column.1 == ColumnKind::Purposes);
+        let has_own = self
+            .columns
+            .iter()
+            .any(|column| column.1 == ColumnKind::Purposes);
         if has_own { &[] } else { &self.mapping.purposes }
     }
 

@@ -109,7 +109,10 @@ impl RuleBuilder<'_> {
         }
         let is_uncovered = |purpose: &&String| {
             scope::is_marketing(purpose)
-                && !(set.rules.iter()).any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
+                && !set
+                    .rules
+                    .iter()
+                    .any(|rule| scope::applies(rule.purpose.as_deref(), purpose))
         };
         if let Some(export) = self.export.filter(|export| export.lists_everyone)
             && let Some(purpose) = self.mapping.purposes.iter().find(is_uncovered)
@@ -151,7 +154,10 @@ impl RuleBuilder<'_> {
         let is_named = |rule: &Rule| roles::classify(&rule.column).0 != Role::Unknown;
         let has_channel = skipping.into_iter().any(|(rule, _)| {
             is_named(rule)
-                && (rule.purpose.as_ref()).is_some_and(|scope| scope.starts_with("marketing."))
+                && rule
+                    .purpose
+                    .as_ref()
+                    .is_some_and(|scope| scope.starts_with("marketing."))
         });
         let mut doubtful = Vec::new();
         for (mut rule, confidence) in candidates {
@@ -202,7 +208,9 @@ impl RuleBuilder<'_> {
         export_rules: Vec<Rule>,
         notes: &mut Vec<String>,
     ) -> Result<Vec<(Rule, Confidence)>, TableError> {
-        let taken = (set.rules.iter())
+        let taken = set
+            .rules
+            .iter()
             .chain(&export_rules)
             .map(|rule| &rule.column);
         let taken = taken

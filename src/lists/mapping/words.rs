@@ -143,7 +143,9 @@ fn has_opt_out_stem(key: &str) -> bool {
             .collect()
     });
     let present = letters(key);
-    (STEMS.iter()).any(|(needed, stem)| needed & !present == 0 && key.contains(stem))
+    STEMS
+        .iter()
+        .any(|(needed, stem)| needed & !present == 0 && key.contains(stem))
 }
 
 /// Returns the form in which values are compared: without case, accents and punctuation.

@@ -148,7 +148,10 @@ impl JsonLinesReader {
             && names.len() > 1
             && !names.iter().any(|name| is_phone_name(name))
             && self.mapping.columns.is_empty()
-            && (person.identifiers.iter()).all(|identifier| identifier.r#type == "email")
+            && person
+                .identifiers
+                .iter()
+                .all(|identifier| identifier.r#type == "email")
         {
             person.identifier_error.get_or_insert(NO_PHONE_FIELD);
         }

@@ -261,9 +261,15 @@ impl IdentifierCollector {
             .any(|field| !field.is_empty());
         // Scan `id` columns too, because a value without a `TYPE:` prefix may be an email address.
         let is_other = |index: usize| {
-            (columns.iter()).all(|column| column.0 != index || column.1 == ColumnKind::Id)
+            columns
+                .iter()
+                .all(|column| column.0 != index || column.1 == ColumnKind::Id)
         };
-        let others = (record.fields.iter().enumerate()).filter(|field| is_other(field.0));
+        let others = record
+            .fields
+            .iter()
+            .enumerate()
+            .filter(|field| is_other(field.0));
         // Most cells are too short for a phone number, or have no digits.
         let others = others.filter(|(_, text)| {
             let digits = || text.bytes().filter(u8::is_ascii_digit).count();

@@ -83,7 +83,9 @@ fn has_channel_status(key: &str, value: &Value, depth: usize) -> bool {
     };
     let status = fields.get("status").and_then(Value::as_str).map(Word::of);
     (matches!(status, Some(Word::OptOut | Word::Subscribed)) && has_topic(key))
-        || (fields.iter()).any(|(key, value)| has_channel_status(key, value, depth - 1))
+        || fields
+            .iter()
+            .any(|(key, value)| has_channel_status(key, value, depth - 1))
 }
 
 pub fn join_path(path: &str, name: &str) -> String {

@@ -75,7 +75,7 @@ fn unsupported_format(prefix: &[u8]) -> Option<&'static str> {
     let prefix = prefix.strip_prefix(BYTE_ORDER_MARK).unwrap_or(prefix);
     let page = prefix.trim_ascii_start().to_ascii_lowercase();
     let tags: [&[u8]; 4] = [b"<html", b"<!doc", b"<tabl", b"<?xml"];
-    (tags.iter().any(|tag| page.starts_with(tag))).then_some(
+    tags.iter().any(|tag| page.starts_with(tag)).then_some(
         "the file content is HTML or XML; open the file in a spreadsheet application and save it \
          as .xlsx or CSV",
     )

@@ -238,7 +238,9 @@ impl Tab {
             }
         }
         let is_open = |(_, world): &(u64, World)| {
-            (self.targets.contexts).contains_key(&(world.session.clone(), world.id))
+            self.targets
+                .contexts
+                .contains_key(&(world.session.clone(), world.id))
         };
         Ok(!pending.iter().chain(&failed).any(is_open))
     }

@@ -93,7 +93,8 @@ impl Targets {
                     id: context["id"].as_u64().unwrap_or_default(),
                     frame: text(&context["auxData"]["frameId"]).to_owned(),
                 };
-                (self.contexts).insert((world.session.clone(), world.id), world.frame.clone());
+                self.contexts
+                    .insert((world.session.clone(), world.id), world.frame.clone());
                 if context["name"] == WORLD {
                     let is_top = world.frame == self.main.frame;
                     self.worlds

@@ -96,7 +96,9 @@ impl Traffic {
                 let navigation = match loader {
                     "" => 0,
                     // A page's request precedes its navigation.
-                    _ => *(self.loaders.entry(loader.to_owned()))
+                    _ => *self
+                        .loaders
+                        .entry(loader.to_owned())
                         .or_insert(navigation + u32::from(is_page("type"))),
                 };
                 if let Some(entry) = self.entry(id, &params["request"]["url"]) {
@@ -295,7 +297,8 @@ impl Traffic {
 
     /// Returns whether a script or frame is loading.
     pub fn is_loading(&self) -> bool {
-        (self.entries.iter())
+        self.entries
+            .iter()
             .any(|entry| entry.request.role == Role::Code && entry.pending_since.is_some())
     }
 

@@ -21,7 +21,9 @@ struct Problems(Vec<Problem>);
 impl Problems {
     /// Adds a problem, or another page to an equal one.
     fn add(&mut self, scenario: Option<Scenario>, page: Option<String>, message: String) {
-        let same = (self.0.iter_mut())
+        let same = self
+            .0
+            .iter_mut()
             .find(|other| other.scenario == scenario && other.message == message);
         match same {
             Some(problem) => problem
@@ -167,7 +169,10 @@ fn visit_problems(
             messages.push(format!(
                 "The page led to {url}, but without an opt-out it led to {expected}."
             ));
-        } else if (visit.title.as_ref().zip(expected.title.as_ref()))
+        } else if visit
+            .title
+            .as_ref()
+            .zip(expected.title.as_ref())
             .is_some_and(|(own, other)| own != other)
         {
             let message = "The page is blank or has another title than without an opt-out, so it may be an error page.";

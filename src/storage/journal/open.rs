@@ -241,7 +241,11 @@ fn check_prefix(view: &View, frontier: &JournalFrontier) -> Result<(), JournalEr
         return Err(JournalError::diverged(path::entries(bundle as u64), REASON));
     }
     let common = ..view.tree.bundles();
-    if (view.evidence.range(common)).ne(frontier.evidence.range(common)) {
+    if view
+        .evidence
+        .range(common)
+        .ne(frontier.evidence.range(common))
+    {
         return Err(JournalError::diverged("journal/evidence", REASON));
     }
     // Compare the events in this node's last, partially filled bundle with the snapshot. This is

@@ -62,7 +62,8 @@ impl Index {
             is_queued: false,
         });
         self.by_key.insert_unique(hash, id, |id| {
-            (self.hasher).hash_one(key_text(&self.arena, &self.members, *id))
+            self.hasher
+                .hash_one(key_text(&self.arena, &self.members, *id))
         });
         Ok((id, true))
     }

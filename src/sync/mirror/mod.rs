@@ -90,7 +90,9 @@ impl<'a, T: Target> Mirror<'a, T> {
     /// Mirrors the audience until an error occurs, or until the target is current if `once` is set.
     pub async fn run(settings: &Settings<'_>, target: &mut T) -> Result<()> {
         while let Stop::Invalidated = Mirror::start(settings, target).await? {
-            (settings.status).log("the namespace has changed; checking all identifiers again");
+            settings
+                .status
+                .log("the namespace has changed; checking all identifiers again");
         }
         Ok(())
     }
@@ -111,7 +113,8 @@ impl<'a, T: Target> Mirror<'a, T> {
             next_expiry: u32::MAX,
             barrier: None,
             run: Run::new(),
-            additions: (settings.additions)
+            additions: settings
+                .additions
                 .map_or_else(|| stream::pending().boxed_local(), |open| open()),
         };
         // The parent may have changed between the node's reading of it and the start revision.
@@ -212,7 +215,8 @@ impl<'a, T: Target> Mirror<'a, T> {
         // This also keeps the target's connection alive while no barrier can be raised.
         let target_time = self.target.now().await?;
         if let Some(barrier) = self.barrier {
-            (self.feed).reopen_if_stalled(barrier.revision, barrier.started_at);
+            self.feed
+                .reopen_if_stalled(barrier.revision, barrier.started_at);
             return Ok(());
         }
         let started_at = Instant::now();
@@ -240,7 +244,9 @@ impl<'a, T: Target> Mirror<'a, T> {
 
     /// Renews the target if the barrier has been passed. The queue must be empty.
     async fn renew(&mut self) -> Result<bool> {
-        let passed = (self.barrier).take_if(|barrier| barrier.revision <= self.feed.revision);
+        let passed = self
+            .barrier
+            .take_if(|barrier| barrier.revision <= self.feed.revision);
         let (Some(barrier), Some(_)) = (passed, self.run.full_run_at) else {
             return Ok(false);
         };
@@ -315,7 +321,8 @@ impl<'a, T: Target> Mirror<'a, T> {
     fn record(&mut self, id: MemberId, result: &AudienceDecision, at: Instant) -> Option<Change> {
         let tokens = result.tokens.chunks(TOKEN_BYTES);
         for prefix in tokens.filter_map(<[u8]>::first_chunk) {
-            (self.index).add_token(TokenPrefix::from_be_bytes(*prefix), id);
+            self.index
+                .add_token(TokenPrefix::from_be_bytes(*prefix), id);
         }
         let expiry = at.checked_add(Duration::from_millis(result.valid_for_ms));
         let expiry = expiry.filter(|_| result.valid_for_ms > 0);

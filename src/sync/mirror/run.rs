@@ -197,7 +197,9 @@ impl<T: Target> Mirror<'_, T> {
         self.run.read += count as u64;
         if self.run.logged_at.elapsed() >= limits::PROGRESS_INTERVAL {
             self.run.logged_at = Instant::now();
-            (self.settings.status).log(&format!("read {} {noun}", self.run.read));
+            self.settings
+                .status
+                .log(&format!("read {} {noun}", self.run.read));
         }
     }
 

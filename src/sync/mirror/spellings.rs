@@ -33,7 +33,9 @@ pub async fn check(
         }
     }
     let count = keys.len();
-    let identifiers = (keys.into_iter()).map(|key| identifier::value(key.kind, key.value));
+    let identifiers = keys
+        .into_iter()
+        .map(|key| identifier::value(key.kind, key.value));
     let response = settings.client.check_audience(CheckAudienceRequest {
         identifiers: identifiers.chain(others).collect(),
         ..settings.request.clone()

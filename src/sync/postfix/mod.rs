@@ -79,7 +79,8 @@ impl<'a> PolicyService<'a> {
         // until that has failed once.
         self.probe().await;
         self.status.set_listening();
-        (self.status).log(&format!("listening on {}", listener.local_addr()?));
+        self.status
+            .log(&format!("listening on {}", listener.local_addr()?));
         let accepted = stream::repeat(()).then(async |()| listener.accept().await);
         // At the limit, further connections wait in the listen backlog.
         let serve = accepted.for_each_concurrent(self.config.max_connections, async |accepted| {

@@ -67,17 +67,24 @@ pub(super) struct Candidate<'a> {
 
 impl Rule {
     fn matches_sender(&self, sender: &str) -> bool {
-        (self.sender.as_ref()).is_none_or(|pattern| match pattern.strip_prefix('@') {
-            Some(domain) => (sender.rsplit_once('@'))
-                .is_some_and(|(_, actual)| actual.eq_ignore_ascii_case(domain)),
-            None if pattern == "<>" => sender.is_empty(),
-            None => sender.eq_ignore_ascii_case(pattern),
-        })
+        self.sender
+            .as_ref()
+            .is_none_or(|pattern| match pattern.strip_prefix('@') {
+                Some(domain) => sender
+                    .rsplit_once('@')
+                    .is_some_and(|(_, actual)| actual.eq_ignore_ascii_case(domain)),
+                None if pattern == "<>" => sender.is_empty(),
+                None => sender.eq_ignore_ascii_case(pattern),
+            })
     }
 
     fn matches_client(&self, request: &Request) -> bool {
-        (self.sasl_username.as_ref()).is_none_or(|name| *name == request.sasl_username)
-            && (self.port).is_none_or(|port| Some(port) == request.server_port)
+        self.sasl_username
+            .as_ref()
+            .is_none_or(|name| *name == request.sasl_username)
+            && self
+                .port
+                .is_none_or(|port| Some(port) == request.server_port)
     }
 }
 

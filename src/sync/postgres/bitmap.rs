@@ -204,7 +204,10 @@ impl Bitmap {
         for hash in self.removed.drain() {
             self.denied.remove(&hash);
         }
-        self.rows = (self.offered.take()).and_then(|rows| rows.range().map(|range| (rows, range)));
+        self.rows = self
+            .offered
+            .take()
+            .and_then(|rows| rows.range().map(|range| (rows, range)));
         let chunks = self.compute();
         let (rows, (first, last)) = self.rows.as_ref()?;
         let header = Header {

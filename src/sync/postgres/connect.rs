@@ -152,7 +152,9 @@ pub fn describe(error: Error) -> anyhow::Error {
 pub fn redact(error: Error) -> anyhow::Error {
     let is_safe = |state: &SqlState| {
         *state == SqlState::INSUFFICIENT_PRIVILEGE
-            || (SAFE_ERROR_CLASSES.iter()).any(|class| state.code().starts_with(class))
+            || SAFE_ERROR_CLASSES
+                .iter()
+                .any(|class| state.code().starts_with(class))
     };
     match error.code() {
         Some(state) if !is_safe(state) => anyhow!(

@@ -191,10 +191,10 @@ impl<'a> Table<'a> {
             ));
             for (key, outcome) in added {
                 let reason = outcome.reason_name();
-                (writer
+                writer
                     .as_mut()
-                    .write(&[&key.kind, &key.value, &outcome.allowed, &reason]))
-                .await?;
+                    .write(&[&key.kind, &key.value, &outcome.allowed, &reason])
+                    .await?;
             }
             writer.finish().await?;
         }

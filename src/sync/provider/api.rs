@@ -187,7 +187,8 @@ impl Api {
     /// Waits until the rate limit permits a request, and reserves it.
     pub async fn wait_for_turn(&self) {
         self.limiter.wait(self.is_urgent, self.interval()).await;
-        (self.first_turn).set(self.first_turn.get().or(Some(Instant::now())));
+        self.first_turn
+            .set(self.first_turn.get().or(Some(Instant::now())));
     }
 
     /// Sends a write once. Call [`Self::wait_for_turn`] first.

@@ -45,10 +45,12 @@ pub struct Generic {
 /// Returns the value at a path such as `$.data.to[0]`, or null.
 fn select<'a>(value: &'a Value, path: &str) -> &'a Value {
     let steps = path.trim_start_matches('$').split(['.', '[', ']']);
-    (steps.filter(|step| !step.is_empty())).fold(value, |value, step| match step.parse::<usize>() {
-        Ok(index) if value.is_array() => &value[index],
-        _ => &value[step],
-    })
+    steps
+        .filter(|step| !step.is_empty())
+        .fold(value, |value, step| match step.parse::<usize>() {
+            Ok(index) if value.is_array() => &value[index],
+            _ => &value[step],
+        })
 }
 
 /// Returns a signature according to the Standard Webhooks specification.
@@ -72,7 +74,9 @@ impl Generic {
         let [id, timestamp, signatures] = ["webhook-id", "webhook-timestamp", "webhook-signature"]
             .map(|name| request.header(name));
         let expected = sign(api, file, id, timestamp, &request.body)?;
-        Ok((signatures.split(' ')).any(|signature| is_equal(signature, &expected)))
+        Ok(signatures
+            .split(' ')
+            .any(|signature| is_equal(signature, &expected)))
     }
 
     fn event(&self, api: &Api, item: &Value, request: &Request) -> Option<Event> {
@@ -151,7 +155,9 @@ impl Provider for Generic {
             writes || self.webhook_secret_file.is_some(),
             "set `webhook_secret_file` to receive opt-outs, or `audience` to send them"
         );
-        (self.url.as_ref()).map_or(Ok(()), |url| parse_url("url", url).map(drop))
+        self.url
+            .as_ref()
+            .map_or(Ok(()), |url| parse_url("url", url).map(drop))
     }
 
     fn api_url(&self, _: &str) -> Result<String> {

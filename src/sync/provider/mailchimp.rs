@@ -107,7 +107,11 @@ impl Mailchimp {
 }
 
 pub fn is_signed(secret: &str, header: &str, body: &[u8]) -> bool {
-    let fields = |name| (header.split(',')).filter_map(move |part| part.trim().strip_prefix(name));
+    let fields = |name| {
+        header
+            .split(',')
+            .filter_map(move |part| part.trim().strip_prefix(name))
+    };
     let time = fields("t=").next().unwrap_or_default();
     let parts = [time.as_bytes(), b".", body];
     let expected = mac(HMAC_SHA256, secret.as_bytes(), &parts);
@@ -142,7 +146,8 @@ impl Provider for Mailchimp {
             (3..=6).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric())
         };
         let center = api_key.rsplit_once('-').map(|(_, center)| center);
-        let center = (center.filter(is_name))
+        let center = center
+            .filter(is_name)
             .context("the API key does not end in a data center such as `-us6`; set `api_url`")?;
         Ok(format!("https://{center}.api.mailchimp.com"))
     }
@@ -202,7 +207,8 @@ impl Provider for Mailchimp {
             let events = self.unsubscribed(api, None).chain(self.archived(api));
             events.map_ok(|events| events.into_iter().map(Event::at_most).collect())
         });
-        (stream::iter(recent).flatten())
+        stream::iter(recent)
+            .flatten()
             .chain(stream::iter(all).flatten())
             .boxed_local()
     }
@@ -224,7 +230,7 @@ impl Provider for Mailchimp {
     async fn contacts(&self, api: &Api, offset: Option<String>) -> Result<Page<String>> {
         // Without a status filter, the connector's own writes do not shift the offsets.
         let (members, next) = self.members(api, &[], offset).await?;
-        let members = (members.iter()).filter(|member| {
+        let members = members.iter().filter(|member| {
             member["status"] == "subscribed" || member["status"] == "unsubscribed"
         });
         let addresses = members.map(|member| text(&member["email_address"]));

@@ -242,7 +242,8 @@ impl Provider for Mailgun {
                 Ok((left.map(event).collect(), next))
             })
         });
-        (unsubscribes.chain(complaints))
+        unsubscribes
+            .chain(complaints)
             .chain(stream::iter(members).flatten())
             .boxed_local()
     }

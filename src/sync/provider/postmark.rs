@@ -106,7 +106,8 @@ impl Provider for Postmark {
             let stream = Scope::Named(self.stream.clone());
             suppression(row, &row["EmailAddress"], stream, &row["CreatedAt"])
         };
-        (dump.map_ok(move |rows| rows.iter().flat_map(events).collect())).boxed_local()
+        dump.map_ok(move |rows| rows.iter().flat_map(events).collect())
+            .boxed_local()
     }
 
     async fn prepare(&self, api: &Api, write: Write<'_>) -> Result<Option<reqwest::Request>> {
@@ -120,7 +121,10 @@ impl Provider for Postmark {
                 self.stream
             );
         }
-        let rows = (write.addresses.iter()).map(|address| json!({ "EmailAddress": address }));
+        let rows = write
+            .addresses
+            .iter()
+            .map(|address| json!({ "EmailAddress": address }));
         let body = json!({ "Suppressions": rows.collect::<Vec<_>>() });
         Ok(Some(with_json(
             api.request(Method::POST, &path, &[]),

@@ -191,7 +191,8 @@ impl Provider for SendGrid {
             // A write to a group that does not exist would suppress the addresses globally.
             path = vec!["v3", "asm", "groups", group];
             let found = api.find(self.on_behalf(api.get(&path, &[]))?).await?;
-            (found.filter(|found| text(&found["id"]) == *group))
+            found
+                .filter(|found| text(&found["id"]) == *group)
                 .with_context(|| format!("the unsubscribe group {group} does not exist"))?;
             path.push("suppressions");
         }

@@ -22,7 +22,9 @@ pub fn sign(
     let token = credentials.token.as_deref();
     headers.extend(token.map(|token| ("x-amz-security-token", token)));
     let names: Vec<_> = headers.iter().map(|(name, _)| *name).collect();
-    let lines = (headers.iter()).map(|(name, value)| format!("{name}:{value}"));
+    let lines = headers
+        .iter()
+        .map(|(name, value)| format!("{name}:{value}"));
     let mut query: Vec<_> = url.query().unwrap_or_default().split('&').collect();
     query.sort_unstable();
     let body = request.body().and_then(reqwest::Body::as_bytes);
@@ -40,7 +42,9 @@ pub fn sign(
     let hash = sha256(canonical.join("\n").as_bytes());
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{hash}");
     let key = format!("AWS4{}", credentials.secret_key).into_bytes();
-    let signature = (scope.split('/').chain([&*text]))
+    let signature = scope
+        .split('/')
+        .chain([&*text])
         .fold(key, |key, part| mac(HMAC_SHA256, &key, &[part.as_bytes()]));
     let authorization = format!(
         "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={}, Signature={}",
@@ -50,7 +54,9 @@ pub fn sign(
     );
     headers.push(("authorization", &authorization));
     for (name, value) in headers {
-        (request.headers_mut()).insert(name, HeaderValue::from_str(value)?);
+        request
+            .headers_mut()
+            .insert(name, HeaderValue::from_str(value)?);
     }
     Ok(())
 }

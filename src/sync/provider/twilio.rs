@@ -55,7 +55,11 @@ pub fn twilio_signature(auth_token: &str, url: &str, form: &[u8]) -> String {
 pub fn sign(algorithm: Algorithm, secret: &str, url: &str, form: &[u8]) -> String {
     let fields: BTreeSet<_> = form_urlencoded::parse(form).collect();
     let mut parts = vec![url.as_bytes()];
-    parts.extend((fields.iter()).flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]));
+    parts.extend(
+        fields
+            .iter()
+            .flat_map(|(name, value)| [name.as_bytes(), value.as_bytes()]),
+    );
     STANDARD.encode(mac(algorithm, secret.as_bytes(), &parts))
 }
 
@@ -146,7 +150,9 @@ impl Twilio {
                 ),
             };
             let page = api.read(request).await?;
-            let events = (rows(&page["messages"])?.iter()).filter_map(|row| self.listed_event(row));
+            let events = rows(&page["messages"])?
+                .iter()
+                .filter_map(|row| self.listed_event(row));
             let next = Some(text(&page["next_page_uri"])).filter(|link| !link.is_empty());
             Ok((events.collect(), next))
         })
@@ -229,11 +235,14 @@ impl Provider for Twilio {
     }
 
     fn poll<'a>(&'a self, api: &'a Api, poll: Poll) -> Listing<'a, Event> {
-        let filters = ["To", "From"]
-            .into_iter()
-            .flat_map(|name| (self.numbers.iter()).map(move |number| (name, number.as_str())));
+        let filters = ["To", "From"].into_iter().flat_map(|name| {
+            self.numbers
+                .iter()
+                .map(move |number| (name, number.as_str()))
+        });
         let filters = filters.chain(self.numbers.is_empty().then_some(("To", "")));
-        (stream::iter(filters).flat_map(move |filter| self.messages(api, filter, poll)))
+        stream::iter(filters)
+            .flat_map(move |filter| self.messages(api, filter, poll))
             .boxed_local()
     }
 }

@@ -193,8 +193,14 @@ impl ProviderConfig {
         }
         let mut scopes = self.settings.scopes.iter();
         let mapped = scopes.find(|(other, _)| self.is_same_name(name, other));
-        let is_second = (self.profile.second_scope.iter()).any(|other| self.is_same(scope, other));
-        (mapped.map(|(_, purposes)| &**purposes)).or(is_second.then_some(own))
+        let is_second = self
+            .profile
+            .second_scope
+            .iter()
+            .any(|other| self.is_same(scope, other));
+        mapped
+            .map(|(_, purposes)| &**purposes)
+            .or(is_second.then_some(own))
     }
 
     /// Returns whether a scope is a choice of its own whose purposes are not configured.
@@ -259,8 +265,9 @@ impl ProviderConfig {
             Some(url) => url.clone(),
             None => self.provider.api_url(&key.unwrap_or_default())?,
         };
-        let rate =
-            (settings.requests_per_second).unwrap_or(self.profile.requests_per_second.into());
+        let rate = settings
+            .requests_per_second
+            .unwrap_or(self.profile.requests_per_second.into());
         Ok(api::Settings {
             url: parse_url("api_url", &url)?,
             auth: self.profile.auth.clone(),

@@ -55,7 +55,8 @@ impl Connector<'_> {
             if let Some((positions, call)) = calls.last_mut() {
                 positions.push(position);
                 call.identifiers.push(request.identifiers[position].clone());
-                (call.assumed).extend(rows.iter().take(MAX_IMPORT_CHUNK_ROWS).cloned());
+                call.assumed
+                    .extend(rows.iter().take(MAX_IMPORT_CHUNK_ROWS).cloned());
             }
         }
         for (positions, call) in calls {
@@ -111,7 +112,11 @@ impl Connector<'_> {
                 self.show(&address, Action::Suppress)?;
             }
         }
-        (state.queue.withheld.iter()).try_for_each(|address| self.show(address, Action::Withhold))
+        state
+            .queue
+            .withheld
+            .iter()
+            .try_for_each(|address| self.show(address, Action::Withhold))
     }
 
     /// Returns the addresses, in lowercase, for which a write would find no contact.

@@ -296,7 +296,8 @@ impl Connector<'_> {
             let is_unmapped = |(event, ..): &Row<'_>| self.config.is_unmapped(&event.scope);
             let (unmapped, mapped): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_unmapped);
             self.append(self.name, &mapped, keep_times).await?;
-            (self.append(&unmapped_list(self.name), &unmapped, keep_times)).await?;
+            self.append(&unmapped_list(self.name), &unmapped, keep_times)
+                .await?;
         }
         self.update_entries(events, &slots, source)?;
         // A dry run checks the addresses after all of its imports.
@@ -351,8 +352,10 @@ impl Connector<'_> {
             response.context("cannot record opt-outs")?
         };
         // Any other rejection, such as an unknown purpose, can be fixed, so the event must return.
-        if let Some(other) =
-            (response.refusals.iter()).find(|one| one.reason != "IDENTIFIER_INVALID")
+        if let Some(other) = response
+            .refusals
+            .iter()
+            .find(|one| one.reason != "IDENTIFIER_INVALID")
         {
             bail!("cannot record opt-outs: {}", other.message);
         }
@@ -369,7 +372,8 @@ impl Connector<'_> {
     }
 
     fn skip_invalid(&self, count: usize) {
-        (self.status).skip("invalid_address", count, "events had an invalid address");
+        self.status
+            .skip("invalid_address", count, "events had an invalid address");
     }
 
     /// Notes the provider's state in the ledger, unless the ledger has a newer one.

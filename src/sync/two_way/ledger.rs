@@ -224,7 +224,7 @@ impl Ledger {
         let lock = created.and_then(|()| File::create(directory.join("lock")));
         let failed = || format!("cannot write to {}", directory.display());
         let lock = lock.with_context(failed)?;
-        (lock.try_lock())
+        lock.try_lock()
             .with_context(|| format!("another process is using {}", directory.display()))?;
         let mut ledger = Self::read(directory)?;
         let file = if ledger.damaged > 0 || ledger.lines == 0 {
@@ -246,11 +246,18 @@ impl Ledger {
 
     pub fn entry(&self, slot: Digest) -> Entry {
         let listed = || self.listed.get(&slot).copied().map(Entry::listed);
-        (self.others.get(&slot).copied().or_else(listed)).unwrap_or_default()
+        self.others
+            .get(&slot)
+            .copied()
+            .or_else(listed)
+            .unwrap_or_default()
     }
 
     pub fn entries(&self) -> impl Iterator<Item = (Digest, Entry)> {
-        let listed = (self.listed.iter()).map(|(slot, as_of)| (*slot, Entry::listed(*as_of)));
+        let listed = self
+            .listed
+            .iter()
+            .map(|(slot, as_of)| (*slot, Entry::listed(*as_of)));
         listed.chain(self.others.iter().map(|(slot, entry)| (*slot, *entry)))
     }
 
@@ -319,7 +326,8 @@ impl Ledger {
 
     fn drop_expired(&mut self) {
         let oldest = now().saturating_sub(limits::NONCE_LIFETIME_MS);
-        (self.others).retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
+        self.others
+            .retain(|_, entry| entry.state != State::Absent || entry.as_of > oldest);
         self.nonces.retain(|_, (time, _)| *time > oldest);
         if let Some(excess) = self.messages.len().checked_sub(limits::MAX_MESSAGE_IDS) {
             let mut times: Vec<u64> = self.messages.values().copied().collect();
@@ -330,11 +338,20 @@ impl Ledger {
 
     /// Replaces the log with the current records, and returns the new file.
     fn compact(&mut self, directory: &Path) -> io::Result<File> {
-        let entries = (self.entries()).map(|(slot, entry)| Record::Entry(slot, entry));
-        let messages = (self.messages.iter()).map(|(id, time)| Record::Message(*id, *time));
-        let nonces =
-            (self.nonces.iter()).map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
-        let records = (entries.chain(messages).chain(nonces))
+        let entries = self
+            .entries()
+            .map(|(slot, entry)| Record::Entry(slot, entry));
+        let messages = self
+            .messages
+            .iter()
+            .map(|(id, time)| Record::Message(*id, *time));
+        let nonces = self
+            .nonces
+            .iter()
+            .map(|(id, (time, hash))| Record::Nonce(*id, *time, *hash));
+        let records = entries
+            .chain(messages)
+            .chain(nonces)
             .chain(self.unmapped.iter().cloned().map(Record::Unmapped))
             .chain(self.fingerprint.map(Record::Fingerprint))
             .chain(self.checkpoint.map(Record::Checkpoint))

@@ -148,7 +148,10 @@ impl<'a> Connector<'a> {
         limiter.pause_until(ledger.paused_until);
         let api = Api::new(settings, Rc::clone(&status), Rc::clone(limiter))?;
         let account = (config.kind, config.profile.account.clone());
-        (siblings.unmapped.borrow_mut()).add_list(unmapped_list(name), config, &ledger.unmapped);
+        siblings
+            .unmapped
+            .borrow_mut()
+            .add_list(unmapped_list(name), config, &ledger.unmapped);
         Ok(Self {
             name,
             config,
@@ -212,7 +215,9 @@ impl<'a> Connector<'a> {
             written.and(self.save_pause())?;
         }
         let drift: BTreeSet<_> = self.state.borrow().drift.values().cloned().collect();
-        (drift.iter()).try_for_each(|address| self.show(address, Action::Drift))?;
+        drift
+            .iter()
+            .try_for_each(|address| self.show(address, Action::Drift))?;
         Ok(self.state.borrow().totals)
     }
 
@@ -303,7 +308,9 @@ impl<'a> Connector<'a> {
     /// Checks up to 1,000 addresses.
     async fn check(&self, addresses: &[&str]) -> Result<Vec<AudienceDecision>> {
         let kind = &self.config.profile.identifier_type;
-        let identifiers = (addresses.iter()).map(|address| identifier::value(kind, *address));
+        let identifiers = addresses
+            .iter()
+            .map(|address| identifier::value(kind, *address));
         let request = CheckAudienceRequest {
             identifiers: identifiers.collect(),
             explain: self.writes() || self.preview.is_some(),
@@ -337,7 +344,9 @@ impl<'a> Connector<'a> {
             kind: self.config.profile.identifier_type.clone(),
             value: address.to_owned(),
         };
-        (self.preview.as_ref()).map_or(Ok(()), |preview| preview(&key, action))
+        self.preview
+            .as_ref()
+            .map_or(Ok(()), |preview| preview(&key, action))
     }
 }
 

@@ -165,7 +165,11 @@ impl Queue {
         };
         let is_alike =
             |rank: Rank| (rank.class, rank.is_trusted) == (first.class, first.is_trusted);
-        let batch = (self.pending.iter().rev()).take_while(|(rank, _)| is_alike(*rank));
+        let batch = self
+            .pending
+            .iter()
+            .rev()
+            .take_while(|(rank, _)| is_alike(*rank));
         batch
             .take(size)
             .map(|(_, address)| address.to_string())

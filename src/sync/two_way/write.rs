@@ -229,7 +229,7 @@ impl Connector<'_> {
         for _ in 0..2 {
             let api = self.api.with_priority(is_urgent);
             let request = self.config.provider.prepare(&api, write).await?;
-            (api.with_priority(is_urgent || replaces_records))
+            api.with_priority(is_urgent || replaces_records)
                 .wait_for_turn()
                 .await;
             // The records may have changed during a long wait.

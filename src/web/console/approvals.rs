@@ -137,7 +137,10 @@ fn override_card(visitor: &Visitor, proposal: &v1::Override, titles: &Titles) ->
 }
 
 async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result<Markup, Failure> {
-    let change = (pending.change.as_ref()).and_then(|wrapper| wrapper.change.as_ref());
+    let change = pending
+        .change
+        .as_ref()
+        .and_then(|wrapper| wrapper.change.as_ref());
     let warning = match change {
         Some(Change::Purpose(purpose)) if purpose.essential => Some(html! {
             "If you approve, every existing opt-out of " (titles.list([&purpose.name])) " stops \

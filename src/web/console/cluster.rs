@@ -60,7 +60,9 @@ async fn try_check(visitor: &Visitor) -> Result<TrialCheck, Failure> {
     if !visitor.web.authority().health().borrow().ready {
         return Ok(TrialCheck::Skipped("this node is not ready".to_owned()));
     }
-    let purposes = (visitor.web).list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
+    let purposes = visitor
+        .web
+        .list_purposes(visitor.call(PURPOSES)?, ListPurposesRequest {});
     let request = match TrialCheck::request(&purposes.await?) {
         Ok(request) => request,
         Err(skipped) => return Ok(skipped),

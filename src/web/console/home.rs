@@ -104,11 +104,13 @@ impl Overview {
         let pending = loaded(pending, failure).unwrap_or_default();
         page.pending = pending.0.len() + pending.1.len();
         page.overrides = loaded(overrides, failure).unwrap_or_default();
-        (page.overrides).retain(|entry| entry.state() == OverrideState::Active);
+        page.overrides
+            .retain(|entry| entry.state() == OverrideState::Active);
         page.scores = loaded(scores, failure);
         page.anomalies = loaded(anomalies, failure).unwrap_or_default();
         let week_ago = visitor.now() - 7 * DAY;
-        (page.anomalies).retain(|event| event.received_at.is_some_and(|at| at.seconds >= week_ago));
+        page.anomalies
+            .retain(|event| event.received_at.is_some_and(|at| at.seconds >= week_ago));
         page.statistics = loaded(statistics, &mut page.statistics_failure);
         page
     }

@@ -117,7 +117,10 @@ pub async fn list(visitor: &Visitor) -> Result<Vec<Override>, Failure> {
         visitor.web.audit_overrides(visitor.call(AUDIT)?).await
     } else {
         let call = visitor.call(LIST)?;
-        (visitor.web.list_overrides(call, ListOverridesRequest {})).await
+        visitor
+            .web
+            .list_overrides(call, ListOverridesRequest {})
+            .await
     };
     Ok(response?.overrides)
 }

@@ -136,10 +136,11 @@ async fn handle_form(ctx: &mut PageContext, name: &str, body: Body) -> Result<Re
         ctx.pages().tag_purposes(&ctx.namespace),
     );
     let related = tags.iter().flat_map(|tag| registry.related(tag));
-    let stops_tags = tags
-        .iter()
-        .chain(related)
-        .any(|tag| (purposes.iter()).any(|(name, _)| name.is_within(tag) || tag.is_within(name)));
+    let stops_tags = tags.iter().chain(related).any(|tag| {
+        purposes
+            .iter()
+            .any(|(name, _)| name.is_within(tag) || tag.is_within(name))
+    });
     let script = stops_tags.then_some(include_str!("form.js"));
     Ok(ctx.page_with_script(code, "form", &content, script))
 }

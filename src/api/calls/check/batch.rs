@@ -91,7 +91,8 @@ impl Decided {
             let (params, tokens) = (&params, &self.tokens[range.clone()]);
             let verdict = match &plan {
                 Some(plan) => plan.decide(tokens),
-                None => (state.plan_check(&Check { params, tokens }.query(at)))
+                None => state
+                    .plan_check(&Check { params, tokens }.query(at))
                     .and_then(|new| plan.insert(new).decide(tokens)),
             };
             Ok(Item {
@@ -156,7 +157,8 @@ impl Api {
     ) {
         let authorize = |fields: &CheckFields<'_>| -> Result<_, Failure> {
             let params = CheckParams::parse(call, fields)?;
-            (call.caller).authorize(&params.need().into(), Some(state.registry()))?;
+            call.caller
+                .authorize(&params.need().into(), Some(state.registry()))?;
             Ok(params)
         };
         let mut rest = batch.group(decided.items.len());
@@ -174,14 +176,18 @@ impl Api {
                             country: state.phone_country(&params.namespace),
                         };
                         let identifiers = rest.iter().map(|item| batch.identifiers(item));
-                        (tokenizer.tokens_of_each(identifiers, &mut decided.tokens)).into_iter()
+                        tokenizer
+                            .tokens_of_each(identifiers, &mut decided.tokens)
+                            .into_iter()
                     });
                     decided.add_run((state, at), params, subjects.take(run.len()));
                 }
                 Err(failure) => {
                     // Skip this run's tokens, or the next run would be evaluated with them.
                     subjects.iter_mut().flatten().take(run.len()).for_each(drop);
-                    (decided.items).extend(run.iter().map(|_| Err(failure.clone())));
+                    decided
+                        .items
+                        .extend(run.iter().map(|_| Err(failure.clone())));
                 }
             }
             rest = &rest[run.len()..];

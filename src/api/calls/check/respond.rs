@@ -52,7 +52,10 @@ impl<'a> Tally<'a> {
             self.run = Some(check.params);
         }
         if let Some(id) = verdict.override_id {
-            (self.api.authority().usage()).count_override(id, &check.params.service);
+            self.api
+                .authority()
+                .usage()
+                .count_override(id, &check.params.service);
         }
         let result = DecisionResult {
             node: self.api.authority().node_id(),
@@ -60,7 +63,9 @@ impl<'a> Tally<'a> {
             evaluated_at: verdict.evaluated_at,
             decision: verdict.decision,
         };
-        let known = (self.outcomes.iter())
+        let known = self
+            .outcomes
+            .iter()
             .position(|outcome| outcome.reason == verdict.reason && outcome.result == result);
         let index = known.unwrap_or_else(|| {
             let scope = DecisionScope {
@@ -88,7 +93,10 @@ impl<'a> Tally<'a> {
         let mut calls = 0;
         for outcome in self.outcomes.drain(..) {
             let (decision, reason) = labels(outcome.result.decision, outcome.reason);
-            (self.api.parts().meters).record_decisions(decision, reason, outcome.count);
+            self.api
+                .parts()
+                .meters
+                .record_decisions(decision, reason, outcome.count);
             calls += outcome.count;
         }
         let usage = self.api.authority().usage();
@@ -110,7 +118,9 @@ impl Api {
         deadline: Instant,
         mut emit: impl FnMut(Result<&CheckResponse, Failure>),
     ) {
-        let needs_signer = (decided.iter().flatten())
+        let needs_signer = decided
+            .iter()
+            .flatten()
             .any(|(check, verdict)| check.params.want_stamp && verdict.is_ok());
         let signer = if needs_signer {
             self.authority().signer(deadline).await

@@ -259,7 +259,9 @@ fn evaluate(state: &State, at: Millis, chunk: &[PendingReport]) -> (Vec<Outcome>
 /// tokens in the parent namespace. Each token's history is read backward from that revision.
 fn heads(state: &State, report: &ProcessingReport) -> Vec<Head> {
     let revisions = state.last_revisions(&report.namespace, &report.tokens);
-    let heads = (revisions.into_iter()).map(|(token, revision)| Head { token, revision });
+    let heads = revisions
+        .into_iter()
+        .map(|(token, revision)| Head { token, revision });
     heads.collect()
 }
 

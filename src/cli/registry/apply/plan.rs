@@ -105,10 +105,14 @@ impl Registry {
 
     pub fn export(&self) -> RegistryFile {
         RegistryFile {
-            purpose: (self.purposes.iter())
+            purpose: self
+                .purposes
+                .iter()
                 .map(|(name, purpose)| (name.clone(), purpose.into()))
                 .collect(),
-            namespace: (self.namespaces.iter())
+            namespace: self
+                .namespaces
+                .iter()
                 .map(|(name, settings)| (name.clone(), settings.into()))
                 .collect(),
         }
@@ -117,11 +121,16 @@ impl Registry {
     /// Returns the steps that remove everything that the file does not list. A file without any
     /// purpose does not manage purposes, and likewise for namespaces.
     pub fn removals(&self, file: &RegistryFile) -> Vec<Step> {
-        let namespaces = (self.namespaces.keys())
+        let namespaces = self
+            .namespaces
+            .keys()
             .filter(|name| *name != "default" && is_unlisted(&file.namespace, name))
             .map(|name| Step::new(name, Action::RemoveNamespace));
         // The reverse order puts children before their parents.
-        let purposes = (self.purposes.keys().rev())
+        let purposes = self
+            .purposes
+            .keys()
+            .rev()
             .filter(|name| is_unlisted(&file.purpose, name))
             .map(|name| Step::new(name, Action::RemovePurpose));
         namespaces.chain(purposes).collect()
@@ -138,7 +147,9 @@ impl Registry {
         let (prefix, Some(ancestor)) = (format!("{name}."), desired(name)) else {
             return Vec::new();
         };
-        (self.purposes.keys().map(String::as_str))
+        self.purposes
+            .keys()
+            .map(String::as_str)
             .filter(|other| other.starts_with(&prefix))
             .filter(|other| desired(other).is_some_and(|other| other.allows_more_than(&ancestor)))
             .collect()
@@ -155,7 +166,10 @@ impl Registry {
             let invalid = |error| Failure::data(format!("purpose `{name}`: {error}"));
             steps.extend(planner.purpose(name, entry).map_err(invalid)?);
         }
-        let added = (file.namespace.keys()).filter(|name| !self.namespaces.contains_key(*name));
+        let added = file
+            .namespace
+            .keys()
+            .filter(|name| !self.namespaces.contains_key(*name));
         steps.extend(added.map(|name| Step::new(name, Action::AddNamespace)));
         for (name, entry) in &file.namespace {
             let invalid = |error| Failure::data(format!("namespace `{name}`: {error}"));
@@ -190,7 +204,9 @@ impl Planner<'_> {
         let Some(current) = current else {
             let after = fields(&PurposeEntry::from(&purpose));
             // New purposes that refer to each other are added first and completed by the next plan.
-            (purpose.also_denied_by).retain(|other| !self.is_added_after(other, name));
+            purpose
+                .also_denied_by
+                .retain(|other| !self.is_added_after(other, name));
             let step = Step::new(name, Action::AddPurpose(purpose));
             return Ok(step.with_difference(&Fields::new(), &after));
         };

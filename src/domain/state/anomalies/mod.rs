@@ -150,15 +150,19 @@ impl Apply<'_> {
         for (subject, flipped) in tokens {
             let key = (namespace_id, subject.token);
             if *flipped {
-                let flips = (tables.flips).count(&key, now, window_s, settings.subject_turns);
+                let flips = tables
+                    .flips
+                    .count(&key, now, window_s, settings.subject_turns);
                 flapping = flapping.or(flips.map(|count| (subject, count)));
             }
-            let changes = (tables.changes).count(&key, now, window_s, settings.subject_changes);
+            let changes = tables
+                .changes
+                .count(&key, now, window_s, settings.subject_changes);
             many = many.or(changes.map(|count| (subject, count)));
         }
         let caller = &self.command.principal;
         let (caller_s, caller_changes) = (settings.caller_window_s, settings.caller_changes);
-        let burst = (tables.callers).count(caller, now, caller_s, caller_changes);
+        let burst = tables.callers.count(caller, now, caller_s, caller_changes);
 
         let subject_anomalies = [
             (AnomalyKind::Flapping, flapping, settings.subject_turns),

@@ -125,8 +125,9 @@ impl State {
         let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
         let sources = iter::once((namespace, &report.tokens)).chain(parent.zip(Some(&inherited)));
         let changed = sources.clone().any(|(id, tokens)| {
-            let mut records =
-                (tokens.iter()).flat_map(|one| self.records_by_partition(id, one.token));
+            let mut records = tokens
+                .iter()
+                .flat_map(|one| self.records_by_partition(id, one.token));
             records.any(|(_, of)| of.iter().any(|record| record.received_at() > since))
         });
         let identifiers = SubjectToken::identifiers(&report.tokens);
@@ -316,10 +317,14 @@ impl PastRecords {
         });
         self.owners.insert(partition, owner);
         let is_named = |subject: &&SubjectToken| {
-            (event.tokens.iter()).any(|named| named.subject.token == subject.token)
+            event
+                .tokens
+                .iter()
+                .any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
-        (self.records).fold(registry, (owner, partition), event, tokens)
+        self.records
+            .fold(registry, (owner, partition), event, tokens)
     }
 }
 

@@ -177,7 +177,10 @@ fn total(tallies: &BTreeMap<u64, ReportCounts>, hours: impl RangeBounds<u64>) ->
 impl Monitor {
     /// Adds a report to the hourly counts. Returns `false` if the report is a duplicate.
     fn count_report(&mut self, report: &ReportViolations, at: Millis) -> bool {
-        if !(self.reports).register(report.node_id, report.start, report.number) {
+        if !self
+            .reports
+            .register(report.node_id, report.start, report.number)
+        {
             return false;
         }
         let hour = at.0 / HOUR_MS;

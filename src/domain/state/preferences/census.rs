@@ -90,7 +90,9 @@ impl State {
             }
             group.0 = owner;
             group.1.clear();
-            (group.1).extend(records().map(|record| (record.purpose(), record.kind() as u8)));
+            group
+                .1
+                .extend(records().map(|record| (record.purpose(), record.kind() as u8)));
             group.1.sort_unstable();
             group.1.dedup();
             match groups.get_mut(&group) {

@@ -135,7 +135,8 @@ impl Apply<'_> {
         self.state.fold(&event)?;
         let event = self.state.with_decisions(event, change.tokens);
         if let Some(sealed) = change.evidence {
-            (self.state).insert_evidence_key(&event, change.namespace_id, sealed.key);
+            self.state
+                .insert_evidence_key(&event, change.namespace_id, sealed.key);
         }
         let recorded = Recorded::changed_by(&event);
         self.events.push((event, change.evidence.cloned()));
@@ -178,7 +179,8 @@ impl Apply<'_> {
 
 impl State {
     fn records_of(&self, change: &SubjectChange<'_>, subject: &SubjectToken) -> SubjectRecords<'_> {
-        (self.records).get(&Key::new(change.namespace_id, subject.token))
+        self.records
+            .get(&Key::new(change.namespace_id, subject.token))
     }
 
     /// Removes a date that the feature level does not support, and a region that would let an
@@ -208,7 +210,9 @@ impl State {
         let changes = |subject: &SubjectToken, purpose: &PurposeId| {
             records(subject).accepts(&self.registry, *purpose, kind, import_time)
         };
-        (change.denied).retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
+        change
+            .denied
+            .retain(|purpose| tokens.iter().any(|subject| changes(subject, purpose)));
         let (expressed_at, expires) = (change.expressed_at, change.valid_for_days > 0);
         change.opt_in.retain(|purpose| {
             !tokens
@@ -217,7 +221,10 @@ impl State {
         });
         let affected = tokens.iter().filter(|subject| {
             change.is_direct_statement()
-                || (change.denied.iter()).any(|purpose| changes(subject, purpose))
+                || change
+                    .denied
+                    .iter()
+                    .any(|purpose| changes(subject, purpose))
         });
         affected.collect()
     }

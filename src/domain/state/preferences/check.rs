@@ -94,7 +94,8 @@ impl CheckPlan<'_> {
             tokens,
             ..self.query
         };
-        (self.state).verdict(&query, self.namespace, self.id, self.purpose, true)
+        self.state
+            .verdict(&query, self.namespace, self.id, self.purpose, true)
     }
 }
 
@@ -126,7 +127,8 @@ impl State {
         }
         self.check_parent_tokens(namespace, query.tokens)?;
         let (id, purpose) = self.purpose(query.purpose)?;
-        (self.floors).check(&self.registry, id, query.schema_version)?;
+        self.floors
+            .check(&self.registry, id, query.schema_version)?;
         Ok(CheckPlan {
             state: self,
             query: *query,
@@ -182,7 +184,8 @@ impl State {
         }
         let namespace = self.namespaces.id(namespace)?;
         self.registry.check_schema(schema_version)?;
-        (self.floors).check(&self.registry, PurposeId::ROOT, schema_version)?;
+        self.floors
+            .check(&self.registry, PurposeId::ROOT, schema_version)?;
         self.check_reached(min_revision)?;
         Ok(namespace)
     }

@@ -190,7 +190,9 @@ impl Evaluation<'_> {
         let mut strictest: Option<Finding<'_>> = None;
         let mut holds_until = None;
         for (tokens, merged) in subject.identifiers() {
-            let view = (self.state).identifier_view(self.namespace, tokens, merged, self.at);
+            let view = self
+                .state
+                .identifier_view(self.namespace, tokens, merged, self.at);
             let finding = self.evaluate_identifier(tokens, view);
             strictest = Some(strictest.map_or(finding, |found| found.combine(finding)));
             holds_until = view.expiries().chain(holds_until).min();
@@ -240,9 +242,10 @@ impl Evaluation<'_> {
         let is_enforced =
             |at, record: &Record| was_erased || self.override_for(&tokens[0], at, record).is_none();
         let mut newest = None;
-        (self.state).for_each_denial(view, self.id, &is_enforced, |found| {
-            newest = Some(found.or_newer(newest));
-        });
+        self.state
+            .for_each_denial(view, self.id, &is_enforced, |found| {
+                newest = Some(found.or_newer(newest));
+            });
         newest
     }
 
@@ -250,9 +253,10 @@ impl Evaluation<'_> {
     fn override_in_use(&self, token: &SubjectToken, view: RecordView<'_>) -> Option<EventId> {
         let mut first = None;
         if self.has_overrides {
-            (self.state).for_each_denial(view, self.id, &|_, _| true, |found| {
-                first = first.or(self.override_for(token, found.purpose, found.record));
-            });
+            self.state
+                .for_each_denial(view, self.id, &|_, _| true, |found| {
+                    first = first.or(self.override_for(token, found.purpose, found.record));
+                });
         }
         first
     }

@@ -147,7 +147,10 @@ impl ErasedSubjects {
 
     /// Returns whether a token was erased after an event in the token's namespace.
     pub fn hides(&self, event: &Event, token: Token) -> bool {
-        let erased = (event.namespace.as_ref()).and_then(|namespace| self.get(namespace, token));
+        let erased = event
+            .namespace
+            .as_ref()
+            .and_then(|namespace| self.get(namespace, token));
         erased.is_some_and(|erased| erased.revision > event.revision)
     }
 

@@ -75,7 +75,9 @@ impl State {
             names.filter_map(|name| registry.id(name)).collect()
         };
         let changes = event.iter_changes();
-        let permitted = (changes.clone()).filter(|(_, change)| *change == Change::OptIn);
+        let permitted = changes
+            .clone()
+            .filter(|(_, change)| *change == Change::OptIn);
         let mut permitted = ids(&mut permitted.map(|(name, _)| name));
         let mut named = ids(&mut changes.map(|(name, _)| name));
         if event.kind == EventKind::Released {

@@ -22,7 +22,8 @@ impl State {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
-        (self.records).fold(&self.registry, (owner, partition), event, tokens)?;
+        self.records
+            .fold(&self.registry, (owner, partition), event, tokens)?;
         if let Some(at) = event.opted_in_at() {
             self.track_opt_in(at);
         }
@@ -83,7 +84,10 @@ struct Update<'a> {
 impl<'a> Update<'a> {
     /// Returns an update for each purpose of an event.
     fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
-        let released = (event.purposes.iter()).filter(|_| event.kind == EventKind::Released);
+        let released = event
+            .purposes
+            .iter()
+            .filter(|_| event.kind == EventKind::Released);
         let released = released.map(|purpose| (purpose, Change::OptOut));
         let updates = released.chain(event.iter_changes()).map(|(name, change)| {
             let unknown = || Rejection::PurposeUnknown {
@@ -150,7 +154,8 @@ impl<'a> Update<'a> {
         let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
         let extra_time = match (kind, event.valid_until) {
             (RecordKind::OptInUntil, Some(expiry)) => Some(expiry),
-            _ => (replaced.map(Record::repeated_at))
+            _ => replaced
+                .map(Record::repeated_at)
                 .filter(|repeated_at| record.opts_out() && *repeated_at > stated_at),
         };
         record.set_extra_time(extra_time.unwrap_or_default());

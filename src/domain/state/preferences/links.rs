@@ -431,7 +431,9 @@ mod tests {
         let chain = |n: u8| (identifier(n), identifier(n + 1), [a, b][usize::from(n % 2)]);
         let links = (1..5).chain([10]).chain(20..100).map(chain);
         for (one, other, list) in links.chain([(retyped(11), identifier(12), b)]) {
-            (state.records).join(one.in_partition(list), other.in_partition(list));
+            state
+                .records
+                .join(one.in_partition(list), other.in_partition(list));
         }
         let mut cache = PersonCache::default();
         for one in (1..100).flat_map(|n| [identifier(n), retyped(n)]) {

@@ -167,7 +167,8 @@ impl Apply<'_> {
             let tokens = row.tokens.iter().map(SubjectToken::without_parent);
             self.record_linked(row.namespace, Some(row.list), vec![tokens.collect()])?;
         }
-        (self.state).add_link_import(row.partition, row.tokens, row.list.number);
+        self.state
+            .add_link_import(row.partition, row.tokens, row.list.number);
         self.propagate(
             row.partition,
             row.namespace,
@@ -431,7 +432,9 @@ impl Apply<'_> {
         let Some(follows) = ended_by else {
             return Ok(());
         };
-        let mut partitions = (self.state).record_partitions(partition, persons.iter().flatten());
+        let mut partitions = self
+            .state
+            .record_partitions(partition, persons.iter().flatten());
         partitions.retain(|candidate| must_unlink || *candidate == partition);
         self.release(namespace, &partitions, &persons, follows)
     }

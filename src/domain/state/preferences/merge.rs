@@ -139,7 +139,8 @@ impl State {
             return MergedRecords::default();
         }
         let parent = self.namespaces.parent(namespace);
-        (self.records).merge(namespace, parent, |id| self.namespaces.owner(id), tokens)
+        self.records
+            .merge(namespace, parent, |id| self.namespaces.owner(id), tokens)
     }
 
     /// Returns a view of an identifier's records across all of its tokens, evaluated at time `at`.

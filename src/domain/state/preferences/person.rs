@@ -116,7 +116,9 @@ impl State {
                 let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
                 blocks(parent, &tokens.collect::<Vec<_>>())
             });
-        let in_child = (link.children.iter())
+        let in_child = link
+            .children
+            .iter()
             .any(|(name, tokens)| self.child(id, name).is_some_and(|id| blocks(id, tokens)));
         Ok(blocks(id, &link.tokens) || in_parent || in_child)
     }

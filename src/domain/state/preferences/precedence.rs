@@ -189,7 +189,9 @@ impl<'a> RecordView<'a> {
         let opted_in = self.for_each_denying_record(registry, purpose, |record| {
             denying_record = Some(newer(denying_record, record));
         });
-        (denying_record.or(opted_in)).or_else(|| self.unconfirmed(registry, purpose))
+        denying_record
+            .or(opted_in)
+            .or_else(|| self.unconfirmed(registry, purpose))
     }
 
     /// Returns an unconfirmed opt-in to the purpose or to one of its ancestors.

@@ -215,7 +215,10 @@ impl State {
             from_signal: record.is_signal(),
             valid_until: record.valid_until(),
             unconfirmed: record.kind() == RecordKind::Unconfirmed,
-            list: (self.namespaces.list_info(key.namespace())).map(|list| list.name.clone()),
+            list: self
+                .namespaces
+                .list_info(key.namespace())
+                .map(|list| list.name.clone()),
         })
     }
 

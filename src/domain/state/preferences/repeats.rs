@@ -148,7 +148,10 @@ impl Apply<'_> {
             if since.is_some() || repeats.deferred.len() > limits::DEFERRED_REPEATS {
                 let deferred = Arc::make_mut(&mut repeats.deferred);
                 let is_outranked = |at: Millis| since.is_some_and(|since| at >= since);
-                while (deferred.last_key_value()).is_some_and(|((at, ..), _)| is_outranked(*at)) {
+                while deferred
+                    .last_key_value()
+                    .is_some_and(|((at, ..), _)| is_outranked(*at))
+                {
                     due.extend(deferred.pop_last());
                 }
                 while deferred.len() > limits::DEFERRED_REPEATS {

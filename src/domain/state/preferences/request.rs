@@ -39,7 +39,9 @@ impl Apply<'_> {
         // be built for the purpose's current definition. Opt-outs are accepted from outdated
         // callers too.
         for purpose in &opt_in {
-            (state.floors).check_subtree(&state.registry, *purpose, set.schema_version)?;
+            state
+                .floors
+                .check_subtree(&state.registry, *purpose, set.schema_version)?;
         }
         state.check_reached(set.min_revision)?;
         if let Some(expected) = set.if_last_revision {

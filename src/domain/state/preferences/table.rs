@@ -215,7 +215,10 @@ impl<V> Sorted<V> {
             page
         });
         let pages: Vec<_> = pages.collect();
-        let mut shards = (pages.iter().flatten()).map(|(key, _)| key.leading_bits() & SHARD_BITS);
+        let mut shards = pages
+            .iter()
+            .flatten()
+            .map(|(key, _)| key.leading_bits() & SHARD_BITS);
         let first_shard = shards.next();
         let mut sorted = Self {
             directory: vec![0; len / ENTRIES_PER_BUCKET + 2],

@@ -220,7 +220,7 @@ impl Apply<'_> {
         let renamed = registry.plan_renamed(&rename.purpose, &rename.name)?;
         let event = renamed.map(|renamed| Event {
             // The previous name is the last entry of `former_names`.
-            purposes: (std::iter::once(&renamed.name))
+            purposes: std::iter::once(&renamed.name)
                 .chain(renamed.former_names.last())
                 .cloned()
                 .collect(),

@@ -78,7 +78,11 @@ impl State {
                  one",
             );
         }
-        if (later.phone_country.zip(current.phone_country)).is_some_and(|(new, old)| new != old) {
+        if later
+            .phone_country
+            .zip(current.phone_country)
+            .is_some_and(|(new, old)| new != old)
+        {
             return conflict(
                 "the namespace's default country for phone numbers changed after the restore \
                  point, so a number without a country code could refer to two different people",
@@ -97,7 +101,9 @@ impl State {
             linked_types,
             ask_again_after_days: later.ask_again_after_days.filter(longer),
             parent: parent.filter(|_| current.parent.is_none()),
-            phone_country: (later.phone_country).filter(|_| current.phone_country.is_none()),
+            phone_country: later
+                .phone_country
+                .filter(|_| current.phone_country.is_none()),
         };
         let is_empty = stricter.gpc_purposes.is_empty() && stricter.required_feature().is_none();
         Ok((!is_empty).then_some(stricter))

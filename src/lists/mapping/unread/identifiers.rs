@@ -27,7 +27,10 @@ pub fn missing_phone(
     let has_country = user.region.is_some() || user.country_column.is_some();
     let (mut likely, mut has_blank_column) = (Vec::new(), false);
     let mut is_answered = names.len() == 1
-        || (user.columns.values()).any(|kind| ColumnKind::parse(kind).is_identifier());
+        || user
+            .columns
+            .values()
+            .any(|kind| ColumnKind::parse(kind).is_identifier());
     for (index, (name, column)) in names.iter().zip(&survey.columns).enumerate() {
         let has_numbers = column.numbers > 0 && column.numbers * 2 >= column.filled;
         let is_named = is_phone_name(name) && column.has_long_numbers();

@@ -176,7 +176,9 @@ fn subscription_events(subscription: &Value, address: &Value) -> Vec<Event> {
     let changes = left.map(|scope| (kind, scope));
     let changes = changes.chain(rejoined.map(|scope| (Kind::Resubscribe, scope)));
     let time = &subscription["timestamp"];
-    (changes.map(|(kind, scope)| Event::new(kind, address, scope.clone(), time))).collect()
+    changes
+        .map(|(kind, scope)| Event::new(kind, address, scope.clone(), time))
+        .collect()
 }
 
 fn events(message: &Value) -> Vec<Event> {
@@ -192,9 +194,13 @@ fn events(message: &Value) -> Vec<Event> {
                 let (address, time) = (&recipient["emailAddress"], &complaint["timestamp"]);
                 Event::new(Kind::OptOut, address, Scope::Complaint, time)
             };
-            (items(&complaint["complainedRecipients"]).iter().map(event)).collect()
+            items(&complaint["complainedRecipients"])
+                .iter()
+                .map(event)
+                .collect()
         }
-        Some("Subscription") => (items(&message["mail"]["destination"]).iter())
+        Some("Subscription") => items(&message["mail"]["destination"])
+            .iter()
             .flat_map(|address| subscription_events(&message["subscription"], address))
             .collect(),
         _ => Vec::new(),
@@ -224,7 +230,10 @@ impl Provider for Ses {
             has_contacts: true,
             updates_contacts: true,
             replaces_records: true,
-            account: (self.contact_list.as_ref()).map(|list| format!("{} {list}", self.aws_region)),
+            account: self
+                .contact_list
+                .as_ref()
+                .map(|list| format!("{} {list}", self.aws_region)),
             files: vec![
                 self.access_key_id_file.clone(),
                 self.session_token_file.clone(),
@@ -266,7 +275,7 @@ impl Provider for Ses {
         let message = message.filter(|text| !text.starts_with("Successfully validated SNS topic"));
         let message = message.map(|text| serde_json::from_str(&text)).transpose();
         let count = usize::from(message.is_err());
-        (api.status).skip(
+        api.status.skip(
             "unreadable_event",
             count,
             "SNS messages were not SES events",
@@ -294,7 +303,9 @@ impl Provider for Ses {
 
     async fn contacts(&self, api: &Api, token: Option<String>) -> Result<Page<String>> {
         let (contacts, next) = self.list_contacts(api, None, token).await?;
-        let addresses = (contacts.iter()).map(|contact| text(&contact["EmailAddress"]));
+        let addresses = contacts
+            .iter()
+            .map(|contact| text(&contact["EmailAddress"]));
         Ok((addresses.collect(), next))
     }
 

@@ -96,7 +96,10 @@ impl Topic<'_> {
 
 /// Rejects queries and nested paths, with which SNS could be made to return a sender's own text.
 fn is_certificate_url(url: &Url) -> bool {
-    let name = (url.path().strip_prefix('/')).and_then(|name| name.strip_suffix(".pem"));
+    let name = url
+        .path()
+        .strip_prefix('/')
+        .and_then(|name| name.strip_suffix(".pem"));
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     url.query().is_none() && name.is_some_and(|name| name.bytes().all(is_allowed))
 }
@@ -120,10 +123,12 @@ pub fn is_signed(key: &[u8], message: &Value) -> bool {
     } else {
         CONFIRMATION_FIELDS
     };
-    let lines = (fields.split(' '))
+    let lines = fields
+        .split(' ')
         .filter_map(|name| Some([name, "\n", message[name].as_str()?, "\n"]))
         .flatten();
     let signature = unbase64(&text(&message["Signature"]));
     let key = UnparsedPublicKey::new(algorithm, key);
-    (key.verify(lines.collect::<String>().as_bytes(), &signature)).is_ok()
+    key.verify(lines.collect::<String>().as_bytes(), &signature)
+        .is_ok()
 }

@@ -175,7 +175,8 @@ fn has_phrase(message: &str, phrases: &[String]) -> bool {
         found.any(|(start, _)| {
             let window = text[..=start].rmatch_indices(' ').take(4).last();
             let before = terms(&text[window.map_or(0, |(index, _)| index)..=start]);
-            !(before.iter())
+            !before
+                .iter()
                 .any(|term| matches!(term, Term::Negation | Term::Refusal | Term::Condition))
         })
     };

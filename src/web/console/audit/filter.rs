@@ -65,7 +65,10 @@ impl AuditFilter {
             && self.kind.is_none_or(|kind| event.kind() == kind)
             && self.source.is_none_or(has_source)
             && (self.list.is_empty() || super::folding::list_name(event) == self.list)
-            && (self.purpose.as_ref()).is_none_or(|purpose| self.concerns(event, purpose))
+            && self
+                .purpose
+                .as_ref()
+                .is_none_or(|purpose| self.concerns(event, purpose))
     }
 
     fn concerns(&self, event: &Event, purpose: &PurposeName) -> bool {

@@ -123,8 +123,9 @@ impl AddressChange<'_> {
         }
         let (old_preferences, old_choices) = old.preferences(visitor).await?;
         let events = RequestDates::load(visitor, old, &old_choices).await?;
-        let (erased, old_choices): (Vec<_>, Vec<_>) =
-            (old_choices.into_iter()).partition(|choice| events.is_erasure(choice));
+        let (erased, old_choices): (Vec<_>, Vec<_>) = old_choices
+            .into_iter()
+            .partition(|choice| events.is_erasure(choice));
         let inferred = infer_kind(&new.value);
         let suggestion = typos::suggestion(&new.value).filter(|_| new.kind == "email");
         Ok(Notice::Preview(html! {
@@ -191,11 +192,15 @@ impl AddressChange<'_> {
         old: &GetPreferencesResponse,
         new: &GetPreferencesResponse,
     ) -> Markup {
-        let denied: HashSet<_> = (old.decisions.iter())
+        let denied: HashSet<_> = old
+            .decisions
+            .iter()
             .filter(|old| old.decision() != Decision::Allow && old.reason() != Reason::OptedOut)
             .map(|old| &old.purpose)
             .collect();
-        let lost: Vec<_> = (new.decisions.iter())
+        let lost: Vec<_> = new
+            .decisions
+            .iter()
             .filter(|new| new.reason() == Reason::DefaultAllow && denied.contains(&new.purpose))
             .map(|new| &new.purpose)
             .collect();

@@ -91,7 +91,8 @@ pub struct Choice {
 
 /// Returns whether `name` is a descendant of the purpose `ancestor`.
 pub fn is_below(name: &str, ancestor: &str) -> bool {
-    (name.strip_prefix(ancestor)).is_some_and(|rest| rest.starts_with('.'))
+    name.strip_prefix(ancestor)
+        .is_some_and(|rest| rest.starts_with('.'))
 }
 
 pub fn has_record(preferences: &GetPreferencesResponse) -> bool {

@@ -60,7 +60,9 @@ impl Identifiers {
     }
 
     fn is_entered(&self, subject: &SubjectToken) -> bool {
-        (self.own.first()).is_some_and(|own| own.token == subject.token)
+        self.own
+            .first()
+            .is_some_and(|own| own.token == subject.token)
     }
 
     fn primaries(&self) -> impl Iterator<Item = &SubjectToken> {
@@ -70,7 +72,10 @@ impl Identifiers {
 
     fn linked_label(&self, subject: &SubjectToken) -> String {
         let kind = &subject.identifier_type;
-        let peers = || (self.primaries()).filter(|other| other.identifier_type == *kind);
+        let peers = || {
+            self.primaries()
+                .filter(|other| other.identifier_type == *kind)
+        };
         let noun = kind_noun(kind.as_str());
         match peers().position(|other| other == subject) {
             Some(index) if peers().count() > 1 => format!("linked {noun} {}", index + 1),
@@ -103,7 +108,10 @@ impl Identifiers {
 
     pub fn event_label(&self, event: &Event) -> String {
         let erased = event.erased_evidence.iter();
-        let tokens = (event.tokens.iter()).chain(erased.flat_map(|erased| &erased.tokens));
+        let tokens = event
+            .tokens
+            .iter()
+            .chain(erased.flat_map(|erased| &erased.tokens));
         self.label(tokens.map(|subject| (&*subject.r#type, &*subject.token)))
     }
 
@@ -122,10 +130,15 @@ impl Identifiers {
             return Ok(vec![self.entered.clone(); processing.reports.len()]);
         }
         let namespace = convert::namespace(&person.namespace)?;
-        let tokens = (self.own.iter()).filter(|own| own.role != TokenRole::PhoneSuffix);
+        let tokens = self
+            .own
+            .iter()
+            .filter(|own| own.role != TokenRole::PhoneSuffix);
         let tokens: Vec<_> = tokens.map(|own| own.token).collect();
         let deadline = visitor.call(LOOK_UP)?.deadline().step();
-        let (mut own, nodes_missing) = (visitor.web.authority())
+        let (mut own, nodes_missing) = visitor
+            .web
+            .authority()
             .retained_reports(visitor.caller(), &namespace, &tokens, limit, deadline)
             .await?;
         let otherwise = match &self.linked_labels()[..] {
@@ -150,7 +163,8 @@ impl Identifiers {
 
     /// Labels a report from its violation event, which outlives the stored report.
     fn violation_label(&self, report: &ReportedProcessing, events: &[Event]) -> Option<String> {
-        let tokens = (events.iter())
+        let tokens = events
+            .iter()
             .filter(|event| event.purposes.contains(&report.purpose))
             .filter_map(|event| event.violations.as_ref())
             .filter(|found| found.service == report.service && Some(found.kind) == report.violation)

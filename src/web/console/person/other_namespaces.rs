@@ -90,7 +90,10 @@ pub async fn search(
                 && (is_related || visitor.has_all_purposes(Audit, namespace.as_str()))
                 && let Ok(other) = web.tokens_at(state, namespace, &other.identifiers())
                 && let Some(other) = other.first()
-                && (state.identifiers(namespace, &tokens)?.iter().flatten())
+                && state
+                    .identifiers(namespace, &tokens)?
+                    .iter()
+                    .flatten()
                     .any(|linked| linked.token == other.token)
             {
                 continue;

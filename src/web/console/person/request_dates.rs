@@ -40,7 +40,10 @@ impl RequestDates {
 
     /// Returns whether the choice is the opt-out that an erasure left.
     pub fn is_erasure(&self, choice: &Choice) -> bool {
-        let event = (choice.record.as_ref()).and_then(|record| self.0.get(&record.event_id));
+        let event = choice
+            .record
+            .as_ref()
+            .and_then(|record| self.0.get(&record.event_id));
         event.is_some_and(|event| event.erasure.is_some())
     }
 

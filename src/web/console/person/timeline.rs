@@ -90,7 +90,7 @@ impl Timeline {
     ) -> Result<Self, Failure> {
         let mut history = list_events(visitor, person, before, PAGE_SIZE).await?;
         let request = request(visitor, person, before, PAGE_SIZE).await?;
-        let erasures = (visitor.web).list_evidence_erasures(
+        let erasures = visitor.web.list_evidence_erasures(
             visitor.call(EVENTS)?,
             request,
             history.next_before_revision,
@@ -153,7 +153,10 @@ impl Timeline {
         let can_read_evidence = visitor.has_all_purposes(Permission::Evidence, &person.namespace);
         let events = self.history.events.iter().map(|event| Entry {
             at: event.received_at,
-            identifier: (self.identifiers.as_ref()).map(|known| known.event_label(event)),
+            identifier: self
+                .identifiers
+                .as_ref()
+                .map(|known| known.event_label(event)),
             class: if event.kind() == EventKind::OptIn {
                 "in"
             } else {
@@ -188,7 +191,9 @@ impl Timeline {
         });
         let mut entries: Vec<_> = events.chain(reports).collect();
         entries.sort_by_key(|entry| Reverse(entry.at.map(|at| (at.seconds, at.nanos))));
-        let (visible, older): (Vec<_>, Vec<_>) = (entries.iter().enumerate())
+        let (visible, older): (Vec<_>, Vec<_>) = entries
+            .iter()
+            .enumerate()
             .partition(|(index, entry)| *index < VISIBLE_ENTRIES || entry.class == "violation");
         let list = |entries: &[(usize, &Entry)]| {
             html! {

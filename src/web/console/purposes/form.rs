@@ -191,7 +191,10 @@ fn invalid(why: &'static str) -> Failure {
 fn definition(fields: &Fields, current: &Purpose) -> Result<Purpose, Failure> {
     let mut purpose = edited(fields, current);
     if purpose.essential {
-        let has_new_region = (purpose.regions.iter()).any(|entry| !current.regions.contains(entry));
+        let has_new_region = purpose
+            .regions
+            .iter()
+            .any(|entry| !current.regions.contains(entry));
         if has_new_region || !["", &*current.consent_text].contains(&&*purpose.consent_text) {
             return Err(invalid(
                 "an essential purpose is always allowed; leave the regional defaults and the \
@@ -264,7 +267,9 @@ async fn sibling_warning(visitor: &Visitor, purpose: &Purpose) -> Result<Markup,
     let response = visitor.web.put_purpose(visitor.call(PUT)?, request).await?;
     // The response also lists the parent, whose opt-outs do apply.
     let depth = purpose.name.matches('.').count();
-    let siblings: Vec<&str> = (response.siblings.iter())
+    let siblings: Vec<&str> = response
+        .siblings
+        .iter()
         .filter(|sibling| sibling.opted_out + sibling.signalled > 0)
         .map(|sibling| sibling.purpose.as_str())
         .filter(|name| *name != "*" && name.matches('.').count() == depth)

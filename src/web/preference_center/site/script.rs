@@ -70,7 +70,9 @@ impl Script {
             BUNDLE
         );
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        let gzip = (encoder.write_all(text.as_bytes())).and_then(|()| encoder.finish());
+        let gzip = encoder
+            .write_all(text.as_bytes())
+            .and_then(|()| encoder.finish());
         Self {
             text: text.into(),
             gzip: gzip.ok().map(Bytes::from),
@@ -88,7 +90,10 @@ pub async fn serve(State(web): State<WebState>, request: HeaderMap) -> Response 
     ];
     let encodings = request.get(header::ACCEPT_ENCODING);
     let encodings = encodings.and_then(|value| value.to_str().ok());
-    let accepts_gzip = (encodings.unwrap_or_default().split(',')).any(|name| name.trim() == "gzip");
+    let accepts_gzip = encodings
+        .unwrap_or_default()
+        .split(',')
+        .any(|name| name.trim() == "gzip");
     match script.gzip.filter(|_| accepts_gzip) {
         Some(gzip) => (headers, [(header::CONTENT_ENCODING, "gzip")], gzip).into_response(),
         None => (headers, script.text).into_response(),

@@ -89,7 +89,7 @@ impl Follower {
         data["signal"] = json!(has_signal(&preferences, &holder.tokens, &gpc));
         data["now"] = json!(web.authority().time_for_ids().0);
         let pages = web.parts().pages.current();
-        let is_sent = (self.sent_rules.as_ref()).is_some_and(|sent| {
+        let is_sent = self.sent_rules.as_ref().is_some_and(|sent| {
             Arc::ptr_eq(&sent.0, &registry) && sent.1 == gpc && Arc::ptr_eq(&sent.2, &pages)
         });
         if !is_sent {
@@ -122,7 +122,9 @@ fn account(preferences: &Preferences, registry: &Registry) -> Value {
         let records = preferences.records.iter().map(|(_, record)| record);
         let records: Vec<_> = records.filter(|one| one.event_id == event_id).collect();
         // The records of a parent namespace are not listed.
-        let time = (records.first()).map_or(event_id.timestamp(), |record| record.stated_at);
+        let time = records
+            .first()
+            .map_or(event_id.timestamp(), |record| record.stated_at);
         match verdict.reason {
             Reason::OptedIn => consents.push(json!([purpose.as_str(), time.0])),
             Reason::OptedOut => {

@@ -362,7 +362,9 @@ impl Records {
 
     /// Returns the import ranges of all links, ordered by shard and key.
     pub fn all_link_imports(&self) -> impl Iterator<Item = (Key, ImportRange)> + '_ {
-        (self.shards.iter()).flat_map(|shard| copied(&shard.link_imports))
+        self.shards
+            .iter()
+            .flat_map(|shard| copied(&shard.link_imports))
     }
 
     /// Returns whether the namespace has any linked identifiers.

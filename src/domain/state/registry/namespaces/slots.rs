@@ -255,8 +255,9 @@ impl State {
         {
             return Err(LISTS_FULL);
         }
-        let in_children =
-            (children.into_iter()).map(|child| self.namespaces.list(child, &qualified));
+        let in_children = children
+            .into_iter()
+            .map(|child| self.namespaces.list(child, &qualified));
         // An existing list that is vacant could lose its slot to one of the others.
         let slots = iter::once(own).chain(in_children);
         let needed = slots.filter(|slot| slot.is_none_or(|slot| self.is_vacant(slot)));
