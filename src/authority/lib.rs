@@ -11,8 +11,8 @@ mod shares;
 use std::sync::Arc;
 
 use refrain_auth::{
-    self as admission, AccessScope, AuthorizationError, Caller, Permission, PermissionDenied,
-    Requirement, Requirements,
+    AccessScope, AuthorizationError, Caller, Permission, PermissionDenied, Requirement,
+    Requirements,
 };
 use refrain_base::limits;
 use refrain_consensus::{Consensus, ReportedReply, Usage};
@@ -132,7 +132,8 @@ impl Authority {
         deadline: Instant,
     ) -> Result<CommandOutcome, AccessError> {
         let body = proposal.body();
-        let authorize = |registry: Option<&Registry>| admission::authorize(caller, body, registry);
+        let authorize =
+            |registry: Option<&Registry>| refrain_auth::authorize(caller, body, registry);
         self.authorize_current(caller, deadline, authorize).await?;
         let (schema_version, min_revision) = match body {
             Body::SetPreference(set) => (set.schema_version, set.min_revision),
@@ -198,7 +199,7 @@ impl Authority {
         body: Body,
         maybe_applied: bool,
     ) -> Result<(), AccessError> {
-        self.with_purpose_aliases(|registry| admission::authorize(caller, &body, registry))?;
+        self.with_purpose_aliases(|registry| refrain_auth::authorize(caller, &body, registry))?;
         let principal = caller.principal().clone();
         let proposal = Proposal { principal, body };
         proposal.validate()?;
@@ -492,7 +493,7 @@ impl Authority {
         request: ExportEvidenceKeysRequest,
         deadline: Instant,
     ) -> Result<ExportEvidenceKeysResponse, AccessError> {
-        self.authorize(caller, &admission::key_export())?;
+        self.authorize(caller, &refrain_auth::key_export())?;
         let revisions = request.from_revision..=request.to_revision;
         let principal = caller.principal();
         let page = self.consensus.export_evidence_keys(

@@ -1,6 +1,6 @@
 //! Authorization of settings that name a parent namespace.
 
-use refrain_auth::{self as admission, Caller};
+use refrain_auth::Caller;
 use refrain_domain::{NamespaceSettings, Parent};
 use tokio::time::Instant;
 
@@ -22,14 +22,14 @@ impl Authority {
         let Some(Parent(named)) = &settings.parent else {
             return Ok(settings);
         };
-        let need = admission::configure(&settings.namespace);
+        let need = refrain_auth::configure(&settings.namespace);
         let current = self.read(caller, need, deadline, |state, _| {
             Ok(state.parent(&settings.namespace).map(|(_, name)| name))
         });
         let current = current.await?;
-        self.authorize(caller, &admission::settings(&settings, current.as_ref()))?;
+        self.authorize(caller, &refrain_auth::settings(&settings, current.as_ref()))?;
         if let Some(parent) = named
-            && let Err(denied) = self.authorize(caller, &admission::configure(parent).into())
+            && let Err(denied) = self.authorize(caller, &refrain_auth::configure(parent).into())
         {
             settings.parent = None;
             if settings.is_empty() {

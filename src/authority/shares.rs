@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use refrain_auth::{self as admission, AccessScope, Caller, Permission, Requirement};
+use refrain_auth::{AccessScope, Caller, Permission, Requirement};
 use refrain_domain::{Body, Namespace, Principal, SharedTable};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -65,7 +65,7 @@ impl Authority {
         let permit = timeout_at(deadline, semaphore.acquire_owned()).await;
         let permit = permit.ok().and_then(Result::ok);
         let permit = permit.ok_or(Unavailable::Deadline)?;
-        let may_configure = |namespace: &Namespace| is_granted(admission::configure(namespace));
+        let may_configure = |namespace: &Namespace| is_granted(refrain_auth::configure(namespace));
         self.read_without_authorization(deadline, |state, at| {
             state.check_share(body, caller.principal(), may_configure, at)
         })

@@ -1,6 +1,6 @@
 //! Two-person approval for changes that could turn a DENY into an ALLOW.
 
-use refrain_auth::{self as admission, Permission, Requirement};
+use refrain_auth::{Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
     Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Rejection, RequestId,
@@ -42,7 +42,7 @@ impl Api {
     /// Returns whether a change needs two-person approval, or an error if the change is invalid.
     pub async fn needs_approval(&self, call: Call, change: Change) -> Result<bool, Failure> {
         let (change, _) = self.convert_change(&call, change).await?;
-        let needs = admission::change(&change, None);
+        let needs = refrain_auth::change(&change, None);
         self.read(&call, needs, |state, _| state.widens(&change))
             .await
     }
@@ -238,7 +238,7 @@ fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
         ProposedChange::Settings(settings) => state.parent(&settings.namespace),
         _ => None,
     };
-    let needs = admission::change(change, parent.as_ref().map(|(_, name)| name));
+    let needs = refrain_auth::change(change, parent.as_ref().map(|(_, name)| name));
     call.caller
         .authorize(&needs, Some(state.registry()))
         .is_ok()

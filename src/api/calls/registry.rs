@@ -1,7 +1,7 @@
 //! `RegistryService`: purposes, namespaces, schema floors and service usage.
 
 use prost::Message as _;
-use refrain_auth::{self as admission, AccessScope, Permission, Requirement};
+use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
     AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
     Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,
@@ -152,14 +152,14 @@ impl Api {
         let purpose = self.restore_description(&call, purpose).await?;
         let request_id = self.request_id(&request.request_id)?;
         if request.dry_run {
-            let need = admission::purpose(&purpose.name);
+            let need = refrain_auth::purpose(&purpose.name);
             let preview = self.read(&call, need, |state, _| {
                 // A dry run only validates the change. It does not report whether two-person
                 // approval is required; only the actual write does.
                 state.plan_purpose(&purpose)?;
                 let counts = state.sibling_opt_outs(&purpose.name)?.into_iter();
                 let counts = counts.filter(|(name, _)| {
-                    let need = admission::purpose(name).into();
+                    let need = refrain_auth::purpose(name).into();
                     call.caller.authorize(&need, Some(state.registry())).is_ok()
                 });
                 let siblings = counts.map(|(name, [opted_out, signalled])| Sibling {
@@ -387,7 +387,7 @@ impl Api {
     ) -> Result<SetSchemaFloorResponse, Failure> {
         let floor = convert::floor(&request.floor.ok_or(Input::FloorRequired)?)?;
         let request_id = self.request_id(&request.request_id)?;
-        let need = admission::floor(&floor);
+        let need = refrain_auth::floor(&floor);
         let preview = self.read(&call, need, |state, _| {
             let SchemaFloor { purpose, version } = &floor;
             state.registry().check_schema(*version)?;
