@@ -3,13 +3,16 @@
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use refrain_base::clock::{Clock, SystemClock};
+use refrain_base::{
+    clock::{Clock, SystemClock},
+    ignore_poison,
+};
 use refrain_domain::{Millis, Principal};
 use tokio::sync::watch;
 
@@ -162,7 +165,7 @@ impl PrincipalStore {
     }
 
     fn usage(&self) -> MutexGuard<'_, HashMap<Principal, Arc<PrincipalUsage>>> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.usage.lock())
     }
 
     /// Returns `true` if no principals are configured and the node has rejected a request because

@@ -2,12 +2,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use refrain_base::ignore_poison;
 use refrain_domain::Principal;
 use tokio::time::Instant;
 
@@ -171,7 +172,7 @@ impl Gcra {
         const SECOND: Duration = Duration::from_secs(1);
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         let cost = SECOND.mul_f64(f64::from(count) / f64::from(per_second.max(1)));
-        let mut busy_until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut busy_until = ignore_poison(self.0.lock());
         let now = Instant::now();
         let start = busy_until.map_or(now, |busy_until| busy_until.max(now));
         // When computing the wait, cap the request's cost at the burst size of one second. A

@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
 use refrain_auth::{AccessScope, Caller, Permission, Requirement};
+use refrain_base::ignore_poison;
 use refrain_domain::{Body, Namespace, Principal, SharedTable};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
@@ -26,7 +27,7 @@ type Semaphores = HashMap<(Principal, SharedTable), Weak<Semaphore>>;
 
 impl Additions {
     fn semaphore(&self, principal: &Principal, table: SharedTable) -> Arc<Semaphore> {
-        let mut semaphores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut semaphores = ignore_poison(self.0.lock());
         semaphores.retain(|_, semaphore| semaphore.strong_count() > 0);
         let entry = semaphores.entry((principal.clone(), table)).or_default();
         entry.upgrade().unwrap_or_else(|| {

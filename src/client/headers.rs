@@ -3,9 +3,10 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
+use refrain_base::ignore_poison;
 use tokio::time::Instant;
 use tonic::{
     Request, Status,
@@ -42,7 +43,7 @@ impl TokenFile {
     /// Returns the token, reloading the file if the cache is stale. If the reload fails, keeps the
     /// previous token, which may still be valid.
     fn authorization(&self) -> Option<MetadataValue<Ascii>> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = ignore_poison(self.last.lock());
         if last.0.elapsed() >= TOKEN_RELOAD_INTERVAL {
             let read = Self::read(&self.path);
             *last = (Instant::now(), read.unwrap_or_else(|_| last.1.clone()));

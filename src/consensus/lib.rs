@@ -39,9 +39,10 @@ mod tests;
 mod writes;
 
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::ignore_poison;
 use tokio::task::JoinSet;
 
 pub use self::core::{
@@ -119,7 +120,7 @@ impl Consensus {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
         let mut tasks = {
-            let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tasks = ignore_poison(self.tasks.lock());
             std::mem::take(&mut *tasks)
         };
         tasks.shutdown().await;

@@ -3,9 +3,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
+use refrain_base::ignore_poison;
 use refrain_domain::{Event, Revision, Token};
 use tokio::time::Instant;
 
@@ -28,7 +29,7 @@ impl Feed {
     ) -> Result<Vec<Event>, FeedError> {
         let cache = Arc::clone(&self.violation_subjects);
         self.read(move |journal| {
-            let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cache = ignore_poison(cache.lock());
             while cache.len() > limits::MAX_LISTED_VIOLATIONS {
                 cache.pop_first();
             }

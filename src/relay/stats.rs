@@ -2,9 +2,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
+use refrain_base::ignore_poison;
 use refrain_telemetry::metrics::MetricsPage;
 
 use super::checker::Disposition;
@@ -45,7 +46,7 @@ impl RelayStats {
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.counts.lock())
     }
 
     pub fn count(&self, dispositions: &[Disposition]) {

@@ -3,11 +3,11 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
-use refrain_base::clock::Clock;
+use refrain_base::{clock::Clock, ignore_poison};
 use refrain_config::{
     Config, ConfigError, PROXIED, ServeArgs,
     pages::{ActivePages, KnownNames, Pages},
@@ -115,7 +115,7 @@ impl ActiveConfig {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.state.lock())
     }
 
     /// Applies the reloadable parts of a newly loaded configuration. A rejected configuration

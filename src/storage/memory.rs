@@ -5,10 +5,11 @@ use std::{
     collections::BTreeMap,
     io::{self, Cursor, Read, Write},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use bytes::{Buf as _, Bytes};
+use refrain_base::ignore_poison;
 
 use super::files::{FileWriter, Files, check_path};
 
@@ -147,7 +148,7 @@ impl MemoryFiles {
     fn disk(&self) -> MutexGuard<'_, Disk> {
         // Ignore poisoning. Each change is a single map insertion, so a panic cannot leave the disk
         // inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.lock())
     }
 }
 

@@ -4,9 +4,10 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use refrain_base::ignore_poison;
 use rustix::fs::{FallocateFlags, fallocate};
 use tokio::time::Instant;
 
@@ -83,10 +84,7 @@ impl DiskSpace {
     /// Returns whether there is enough free space for new writes. The disk is queried at most twice
     /// per second.
     pub fn enough_space(&self) -> bool {
-        let mut last_poll = self
-            .last_poll
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_poll = ignore_poison(self.last_poll.lock());
         if last_poll.at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
             last_poll.enough = self.has_free(if last_poll.enough {
                 REJECT_BELOW

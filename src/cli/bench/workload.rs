@@ -1,7 +1,7 @@
 //! Benchmark workload: builds requests, spreads them over the connections and records the results.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex, MutexGuard,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -10,6 +10,7 @@ use refrain::{
     client::{Allowed, Client, Denied, Error, identifier},
     proto::v1::{CheckRequest, Identifier, SetOptOutRequest},
 };
+use refrain_base::ignore_poison;
 use tokio::time::Instant;
 
 use super::{
@@ -44,7 +45,7 @@ enum BenchRequest {
 
 impl Workload {
     pub fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.tally.lock())
     }
 
     /// Sends the next call, records its result and returns whether it succeeded.

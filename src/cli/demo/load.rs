@@ -2,7 +2,7 @@
 //! opted-out person.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::{Duration, Instant},
 };
 
@@ -10,6 +10,7 @@ use refrain::{
     client::{Client, Error, identifier},
     proto::v1::{CheckRequest, SetOptOutRequest, Signal},
 };
+use refrain_base::ignore_poison;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -154,7 +155,7 @@ pub fn opt_out_request(address: &str) -> SetOptOutRequest {
 }
 
 fn lock(results: &Mutex<LoadResults>) -> MutexGuard<'_, LoadResults> {
-    results.lock().unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(results.lock())
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Prometheus metrics for `refrain probe --every`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use refrain_base::ignore_poison;
 use refrain_telemetry::metrics::MetricsPage;
 use tokio::time::Instant;
 
@@ -23,11 +24,11 @@ pub struct ProbeMetrics {
 
 impl ProbeMetrics {
     pub fn page(&self) -> MetricsPage {
-        render(&self.passes.lock().unwrap_or_else(PoisonError::into_inner))
+        render(&*ignore_poison(self.passes.lock()))
     }
 
     pub fn record(&self, pass: PassResult) {
-        let mut passes = self.passes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut passes = ignore_poison(self.passes.lock());
         if pass.is_ok() {
             passes.succeeded += 1;
         } else {

@@ -7,12 +7,9 @@
 mod renewal;
 mod state;
 
-use std::{
-    fmt,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Arc, time::Duration};
 
+use refrain_base::ignore_poison;
 use tokio::sync::oneshot;
 use tokio_util::sync::DropGuard;
 
@@ -108,18 +105,13 @@ impl Client {
         outcome
             .await
             .map_err(|_| Error::broken("the runtime has shut down"))??;
-        *self.0.gate.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&gate.0);
+        *ignore_poison(self.0.gate.lock()) = Arc::downgrade(&gate.0);
         Ok(gate)
     }
 
     /// Returns the most recently opened gate, unless it has been dropped.
     pub(super) fn current_gate(&self) -> Option<Gate> {
-        self.0
-            .gate
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .upgrade()
-            .map(Gate)
+        ignore_poison(self.0.gate.lock()).upgrade().map(Gate)
     }
 }
 

@@ -3,13 +3,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Mutex, MutexGuard, OnceLock, PoisonError,
+        Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use crossbeam_utils::sync::ShardedLock;
+use refrain_base::ignore_poison;
 use refrain_domain::{
     Decision, DecisionQuery, Millis, Namespace, PartialReplica, PurposeName, Region, ServiceName,
     SubjectToken, TokenKey, Tokenizer, Verdict,
@@ -67,7 +68,7 @@ pub struct ResolvedCheck {
 }
 
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(mutex.lock())
 }
 
 pub fn random_id(client: &Client) -> u64 {
@@ -111,7 +112,7 @@ impl Shared {
     }
 
     pub fn update<T>(&self, update: impl FnOnce(&mut LeasedReplica) -> T) -> T {
-        let result = update(&mut self.state.write().unwrap_or_else(PoisonError::into_inner));
+        let result = update(&mut *ignore_poison(self.state.write()));
         lock(&self.observers).retain(|observer| observer());
         result
     }

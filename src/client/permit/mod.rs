@@ -6,10 +6,11 @@ mod renewal;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
+use refrain_base::ignore_poison;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -152,7 +153,7 @@ impl PermitInner {
     /// Expiry is checked on every access. This keeps a late renewal response or a delayed
     /// background task from extending an expired permit.
     fn state(&self) -> MutexGuard<'_, Result<(Allowed, Instant), Denied>> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = ignore_poison(self.state.lock());
         if !self.ended.is_cancelled()
             && let Ok((_, until)) = &mut *state
         {

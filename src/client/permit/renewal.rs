@@ -5,9 +5,10 @@
 //! no logic for linked identifiers, parent namespaces, overrides or consent expiry. If the watch
 //! lags or is rejected, the periodic renewal still detects opt-outs, only later.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::{StreamExt as _, stream};
+use refrain_base::ignore_poison;
 use refrain_proto::v1::WatchRequest;
 use tokio::{
     sync::Notify,
@@ -40,12 +41,7 @@ struct ActivePermits {
 }
 
 fn active(client: &Client) -> MutexGuard<'_, ActivePermits> {
-    client
-        .0
-        .permits
-        .active
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(client.0.permits.active.lock())
 }
 
 pub(super) fn add(client: &Client, permit: &Arc<PermitInner>) {

@@ -1,8 +1,8 @@
 //! Offline stamp verification with the cluster's cached public keys.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use refrain_base::clock::Millis;
+use refrain_base::{clock::Millis, ignore_poison};
 use refrain_proto::v1::ListStampKeysResponse;
 use refrain_stamp::{AllowedAsOf, Denied, KeySet, Offline, PublicKey, StampError, Wanted};
 use tokio::time::{Instant, timeout};
@@ -89,7 +89,7 @@ impl Stamps {
 
     fn cached(&self) -> Option<Arc<CachedKeys>> {
         let keys = self.cache.keys.lock();
-        let keys = keys.unwrap_or_else(PoisonError::into_inner).clone();
+        let keys = ignore_poison(keys).clone();
         keys.filter(|keys| keys.requested_at.elapsed() <= STAMP_KEYS_MAX_AGE)
     }
 
@@ -119,7 +119,7 @@ impl Stamps {
         let fetched = self.request().await;
         if let Ok(keys) = &fetched {
             let cached = self.cache.keys.lock();
-            *cached.unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(keys));
+            *ignore_poison(cached) = Some(Arc::clone(keys));
         }
         *last = Some((Instant::now(), fetched.clone()));
         fetched

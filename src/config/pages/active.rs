@@ -1,6 +1,8 @@
 //! The pages file that a running node currently serves.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
+
+use refrain_base::ignore_poison;
 
 use super::Pages;
 
@@ -11,10 +13,10 @@ pub struct ActivePages(Arc<RwLock<Arc<Pages>>>);
 impl ActivePages {
     /// Returns a snapshot, which later reloads do not change.
     pub fn current(&self) -> Arc<Pages> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&*ignore_poison(self.0.read()))
     }
 
     pub fn replace(&self, pages: Arc<Pages>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = pages;
+        *ignore_poison(self.0.write()) = pages;
     }
 }

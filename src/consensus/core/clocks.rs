@@ -4,9 +4,10 @@
 //! leadership if its clock is far from the median in either direction. Expiry checks use the
 //! highest plausible estimate of the current time, so that a slow clock cannot delay an expiry.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use refrain_base::ignore_poison;
 use refrain_domain::Millis;
 use tokio::time::Instant;
 
@@ -140,7 +141,7 @@ impl Clocks {
     }
 
     fn estimate(&self) -> MutexGuard<'_, Estimate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.lock())
     }
 }
 

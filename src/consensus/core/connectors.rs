@@ -2,9 +2,12 @@
 //! the replies to status polls, where the newest report wins.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
-use refrain_base::limits::{MAX_CONNECTORS, MAX_CONNECTORS_PER_PRINCIPAL};
+use refrain_base::{
+    ignore_poison,
+    limits::{MAX_CONNECTORS, MAX_CONNECTORS_PER_PRINCIPAL},
+};
 use refrain_domain::Millis;
 use refrain_proto::peer::ConnectorReport;
 use refrain_proto::v1::{Connector, ConnectorStatus};
@@ -115,7 +118,7 @@ impl ConnectorTable {
     }
 
     fn reports(&self) -> MutexGuard<'_, Reports> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.lock())
     }
 }
 

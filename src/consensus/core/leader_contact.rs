@@ -1,8 +1,9 @@
 //! Tracks the time since the last message from the leader.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
+use refrain_base::ignore_poison;
 use tokio::time::Instant;
 
 /// The time at which this node last received a message from its leader.
@@ -16,11 +17,11 @@ impl Default for LeaderContact {
 
 impl LeaderContact {
     pub fn touch(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *ignore_poison(self.0.lock()) = Instant::now();
     }
 
     pub fn elapsed(&self) -> Duration {
-        let last = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *ignore_poison(self.0.lock());
         last.elapsed()
     }
 }

@@ -14,11 +14,14 @@ pub mod site_audits;
 pub mod usage;
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, atomic::AtomicBool};
+use std::sync::{Arc, Mutex, atomic::AtomicBool};
 use std::time::Duration;
 
 use openraft::{Raft, async_runtime::WatchReceiver as _};
-use refrain_base::clock::{Clock, Entropy};
+use refrain_base::{
+    clock::{Clock, Entropy},
+    ignore_poison,
+};
 use refrain_domain::{
     Body, EventId, Feature, KeyFingerprint, Millis, RequestId, Revision, SealingKey, State,
 };
@@ -381,7 +384,7 @@ impl Core {
     /// Stores the cluster ID, writing it to disk before updating memory. Fails if the node already
     /// belongs to a different cluster.
     pub(super) fn join_cluster(&self, cluster_id: [u8; 16]) -> io::Result<()> {
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = ignore_poison(self.identity.lock());
         if identity.cluster_id.is_some_and(|own| own != cluster_id) {
             return Err(io::Error::other("the node belongs to another cluster"));
         }

@@ -1,8 +1,9 @@
 //! The reachability and settings of the other members, as of the last poll.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use refrain_base::ignore_poison;
 use refrain_proto::peer::{DescribeReply, Setting};
 
 use super::drift::{Drift, NodeSettings, drift};
@@ -61,7 +62,7 @@ impl PeerTable {
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, PeerStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.lock())
     }
 }
 

@@ -2,9 +2,10 @@
 //! overrides.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use hashbrown::HashMap;
+use refrain_base::ignore_poison;
 use refrain_domain::{EventId, OverrideUsage, ReportUsage, ServiceName, ServiceUsage};
 
 use crate::limits::{MAX_USAGE_ENTRIES, USAGE_OVERRIDE_ENTRIES};
@@ -42,7 +43,7 @@ impl Usage {
     }
 
     fn counters(&self) -> MutexGuard<'_, Counters> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.counters.lock())
     }
 
     /// Counts one check or write by a service. `below_floor` indicates that the service's schema

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
-use refrain_base::clock::Entropy;
+use refrain_base::{clock::Entropy, ignore_poison};
 use refrain_domain::{Sealer, SealingKey, WRAPPING_RANDOM_BYTES, WrappedKey, WrappingId};
 use refrain_storage::{OpenError, files::Files, secrets::KEYRING};
 
@@ -73,7 +73,7 @@ fn id(row: &Row) -> WrappingId {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(mutex.lock())
 }
 
 impl Keyring {

@@ -6,9 +6,9 @@
 //! an unregistered key, and it stops signing once it sees that another node has retired the key.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use refrain_base::clock::Entropy;
+use refrain_base::{clock::Entropy, ignore_poison};
 use refrain_domain::{Body, Millis, ReplaceKey, Sealer, State};
 use refrain_stamp::SigningKey;
 use refrain_storage::{
@@ -37,7 +37,7 @@ impl<K: Clone> SecretKeys<K> {
     }
 
     pub fn all(&self) -> Vec<(Secret, K)> {
-        let held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = ignore_poison(self.held.lock());
         held.clone()
     }
 
@@ -45,7 +45,7 @@ impl<K: Clone> SecretKeys<K> {
     pub fn replace(&self, files: &dyn Files, held: Vec<(Secret, K)>) -> io::Result<()> {
         let secrets: Vec<_> = held.iter().map(|(secret, _)| secret.clone()).collect();
         self.file.save(files, &secrets)?;
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = held;
+        *ignore_poison(self.held.lock()) = held;
         Ok(())
     }
 }

@@ -4,8 +4,9 @@
 //! follower would need another snapshot, and would never catch up while writes continue.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use refrain_base::ignore_poison;
 use tokio::time::Instant;
 
 use crate::limits::LOG_HOLD_TIMEOUT;
@@ -34,7 +35,7 @@ impl LogHolds {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.lock())
     }
 }
 

@@ -14,9 +14,9 @@
 //! acknowledging entries until it has recovered. See `tasks::recovery`.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
-use refrain_base::clock::Entropy;
+use refrain_base::{clock::Entropy, ignore_poison};
 use refrain_proto::peer;
 use refrain_storage::{
     OpenError,
@@ -408,11 +408,7 @@ impl LossDetector {
         state.version += 1;
         let (incarnations, version) = (state.incarnations.clone(), state.version);
         drop(state);
-        let mut saved_version = self
-            .0
-            .saved_version
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut saved_version = ignore_poison(self.0.saved_version.lock());
         if *saved_version >= version {
             // Another thread has already written a newer version that includes this update.
             return Ok(());
@@ -466,7 +462,7 @@ impl LossDetector {
     }
 
     fn state(&self) -> MutexGuard<'_, DetectorState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.0.state.lock())
     }
 }
 

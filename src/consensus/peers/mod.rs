@@ -13,10 +13,11 @@ pub mod pipe;
 use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use refrain_base::ignore_poison;
 use refrain_net::Connector;
 use refrain_proto::peer::{Envelope, peer_client::PeerClient};
 use refrain_telemetry::{metrics::Meters, traces};
@@ -113,14 +114,14 @@ impl Peers {
     /// Returns the signal that makes the leader send its commit index to `member` without delay.
     pub fn commit_request(&self, member: u64) -> Arc<Notify> {
         let requests = self.0.commit_requests.lock();
-        let mut requests = requests.unwrap_or_else(PoisonError::into_inner);
+        let mut requests = ignore_poison(requests);
         Arc::clone(requests.entry(member).or_default())
     }
 
     /// Makes the leader send its commit index to every member without delay.
     pub fn announce_commit(&self) {
         let requests = self.0.commit_requests.lock();
-        let requests = requests.unwrap_or_else(PoisonError::into_inner);
+        let requests = ignore_poison(requests);
         requests.values().for_each(|request| request.notify_one());
     }
 
@@ -140,7 +141,7 @@ impl Peers {
     /// and reconnects automatically.
     pub fn client(&self, address: &str) -> io::Result<Client> {
         let channels = &self.0.channels;
-        let mut channels = channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = ignore_poison(channels.lock());
         let channel = if let Some(channel) = channels.get(address) {
             channel.clone()
         } else {

@@ -3,9 +3,10 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
+use refrain_base::ignore_poison;
 use refrain_domain::{
     Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Reply, Revision, State,
 };
@@ -69,7 +70,7 @@ impl Replica {
     pub fn with_state<T>(&self, f: impl FnOnce(&State) -> T) -> T {
         // A poisoned lock means that `apply` panicked midway. The poison can be ignored here,
         // because the node checks `poisoned` separately and stops serving requests.
-        f(&self.state.read().unwrap_or_else(PoisonError::into_inner))
+        f(&*ignore_poison(self.state.read()))
     }
 
     /// Like `with_state`, but also passes the log of recent changes.
@@ -78,9 +79,7 @@ impl Replica {
     }
 
     fn change_log(&self) -> MutexGuard<'_, ChangeLog> {
-        self.change_log
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.change_log.lock())
     }
 
     /// Returns whether an update panicked midway, in which case the state may be inconsistent.
@@ -204,7 +203,7 @@ impl Replica {
     /// Returns a cheap clone of the state and the journal's Merkle frontier at the same revision,
     /// for building a snapshot.
     pub fn freeze(&self) -> (State, JournalFrontier) {
-        let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
+        let state = ignore_poison(self.state.read());
         (state.clone(), self.journal.frontier())
     }
 

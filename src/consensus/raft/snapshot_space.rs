@@ -2,8 +2,9 @@
 //! and once when it ends.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use refrain_base::ignore_poison;
 use refrain_storage::space::DiskSpace;
 use tokio::time::Instant;
 
@@ -103,7 +104,7 @@ impl SnapshotSpace {
     }
 
     fn waiting(&self) -> MutexGuard<'_, [Option<Deferred>; 2]> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.waiting.lock())
     }
 }
 

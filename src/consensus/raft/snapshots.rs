@@ -1,9 +1,10 @@
 //! Snapshot persistence. A snapshot consists of Raft metadata, the journal's Merkle frontier and
 //! the state.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fmt, io};
 
+use refrain_base::ignore_poison;
 use refrain_domain::{RestoreError, State};
 use refrain_storage::{
     OpenError,
@@ -163,7 +164,7 @@ impl Snapshots {
     }
 
     fn lock_current(&self) -> MutexGuard<'_, (SnapshotMeta, u64)> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.current.lock())
     }
 
     /// Returns the raw pieces of a stored snapshot, for sending to a peer.

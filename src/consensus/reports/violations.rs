@@ -1,9 +1,10 @@
 //! Buffer for the violations found in processing reports. Similar violations are merged before they
 //! are committed.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use hashbrown::HashMap;
+use refrain_base::ignore_poison;
 use refrain_domain::{
     Namespace, Principal, PurposeName, ReportViolations, ServiceName, ViolationKind, Violations,
 };
@@ -168,7 +169,7 @@ impl ViolationBuffer {
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.pending.lock())
     }
 }
 

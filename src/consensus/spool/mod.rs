@@ -22,9 +22,10 @@ use std::collections::{HashSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use refrain_base::ignore_poison;
 use refrain_domain::{Body, Millis, Proposal, RequestId};
 use refrain_storage::envelope::{Envelope, EnvelopeError};
 use refrain_storage::files::Files;
@@ -223,7 +224,7 @@ impl Spool {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.content.lock())
     }
 }
 

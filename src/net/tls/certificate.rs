@@ -3,10 +3,11 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock, RwLockReadGuard},
+    sync::{Arc, RwLock, RwLockReadGuard},
     time::Duration,
 };
 
+use refrain_base::ignore_poison;
 use rustls::{ServerConfig, pki_types::UnixTime, server::WebPkiClientVerifier};
 use tokio_rustls::TlsAcceptor;
 use x509_parser::{extensions::GeneralName, prelude::FromDer as _, prelude::X509Certificate};
@@ -68,7 +69,7 @@ impl Certificate {
     }
 
     fn loaded(&self) -> RwLockReadGuard<'_, Loaded> {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.loaded.read())
     }
 
     /// Returns the certificate's expiry, in milliseconds since the Unix epoch.
@@ -88,7 +89,7 @@ impl Certificate {
             return Ok(false);
         }
         let loaded = Loaded::parse(&self.files, contents)?;
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *ignore_poison(self.loaded.write()) = loaded;
         Ok(true)
     }
 

@@ -39,7 +39,7 @@ use std::{
     collections::BTreeMap,
     mem,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard},
+    sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
 use self::{
@@ -55,7 +55,7 @@ pub use self::{
     error::JournalError,
     frontier::{Entry, JournalFrontier},
 };
-use refrain_base::Revision;
+use refrain_base::{Revision, ignore_poison};
 use refrain_proof::merkle::Hash;
 
 use super::files::Files;
@@ -300,18 +300,18 @@ impl Journal {
     }
 
     fn view(&self) -> RwLockReadGuard<'_, View> {
-        self.view.read().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.view.read())
     }
 
     fn view_mut(&self) -> RwLockWriteGuard<'_, View> {
-        self.view.write().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.view.write())
     }
 }
 
 /// Locks `mutex`, ignoring poisoning. Reopening the journal repairs any partial update left by a
 /// panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(mutex.lock())
 }
 
 #[cfg(test)]

@@ -3,8 +3,10 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
+
+use refrain_base::ignore_poison;
 
 use super::committed::CommittedFile;
 use super::database::Database;
@@ -81,17 +83,17 @@ impl Shared {
     }
 
     pub fn database(&self) -> Arc<Database> {
-        Arc::clone(&self.database.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&*ignore_poison(self.database.lock()))
     }
 
     /// Returns the previous database, which is slow to close.
     pub fn replace_database(&self, database: Database) -> Arc<Database> {
-        let mut current = self.database.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = ignore_poison(self.database.lock());
         std::mem::replace(&mut current, Arc::new(database))
     }
 
     pub fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.state.lock())
     }
 
     /// Applies a change in memory and queues it for the storage thread.
@@ -142,10 +144,10 @@ impl Shared {
             }
             state = if let Some(timeout) = timeout {
                 let woken = self.wake.wait_timeout(state, timeout);
-                woken.unwrap_or_else(PoisonError::into_inner).0
+                ignore_poison(woken).0
             } else {
                 let woken = self.wake.wait(state);
-                woken.unwrap_or_else(PoisonError::into_inner)
+                ignore_poison(woken)
             };
         }
     }

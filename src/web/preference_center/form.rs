@@ -2,10 +2,7 @@
 //! that address, covering the purposes configured for the form. On a page that has `refrain.js`,
 //! `form.js` first opts the browser out, and the address is optional.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
 use axum::{
     body::Body,
@@ -20,7 +17,7 @@ use refrain_api::{
     status::{Failure, Input},
 };
 use refrain_authority::{SubmitOutcome, Unavailable};
-use refrain_base::limits;
+use refrain_base::{ignore_poison, limits};
 use refrain_domain::{PurposeName, Signal, default_purposes};
 use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
@@ -37,7 +34,7 @@ impl FormRateLimiter {
     }
 
     fn count(&self) -> Result<(), Unavailable> {
-        let (window_start, count) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (window_start, count) = &mut *ignore_poison(self.0.lock());
         if window_start.elapsed() >= Duration::from_secs(60) {
             (*window_start, *count) = (Instant::now(), 0);
         }

@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
 };
 
 use anyhow::Context as _;
@@ -13,7 +13,7 @@ use hmac::{Hmac, Mac as _};
 use maud::{Markup, html};
 use refrain_api::status::{Failure, Input};
 use refrain_authority::Unavailable;
-use refrain_base::limits;
+use refrain_base::{ignore_poison, limits};
 use refrain_domain::{SubjectToken, Token};
 use refrain_net::web::Web;
 use serde_json::json;
@@ -39,7 +39,7 @@ impl MailThrottle {
     }
 
     fn recent(&self) -> MutexGuard<'_, HashMap<Token, (Instant, bool)>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        ignore_poison(self.recent.lock())
     }
 
     /// Returns `true` if the mailer should be called for this person, or `false` if a link was sent

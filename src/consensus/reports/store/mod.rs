@@ -16,10 +16,10 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use fastbloom::BloomFilter;
-use refrain_base::clock::DAY_MS;
+use refrain_base::{clock::DAY_MS, ignore_poison};
 use refrain_domain::{
     ErasedSubjects, Millis, Principal, ProcessingReport, Proof, ReportVerdict, TokenRole,
 };
@@ -81,7 +81,7 @@ struct Segment {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    ignore_poison(mutex.lock())
 }
 
 /// Durably removes `CLOSED_FILE`, and returns whether it had the `expected` contents.

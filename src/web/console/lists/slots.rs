@@ -1,8 +1,11 @@
 //! Limits the number of concurrent uploads, in total and for each principal.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
-use refrain_base::limits::{MAX_CONCURRENT_UPLOADS, MAX_UPLOADS_PER_PRINCIPAL};
+use refrain_base::{
+    ignore_poison,
+    limits::{MAX_CONCURRENT_UPLOADS, MAX_UPLOADS_PER_PRINCIPAL},
+};
 
 const _: () = assert!(MAX_UPLOADS_PER_PRINCIPAL < MAX_CONCURRENT_UPLOADS);
 
@@ -15,7 +18,7 @@ pub struct UploadSlots(Mutex<Vec<Weak<str>>>);
 impl UploadSlots {
     /// Returns `None` if the node or `principal` has reached its limit.
     pub fn acquire(&self, principal: &str) -> Option<Slot> {
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = ignore_poison(self.0.lock());
         slots.retain(|slot| slot.strong_count() > 0);
         let owners = slots.iter().filter_map(Weak::upgrade);
         let own = owners.filter(|owner| **owner == *principal).count();

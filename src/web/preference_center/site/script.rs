@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use axum::{
@@ -13,6 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
+use refrain_base::ignore_poison;
 use refrain_config::pages::Pages;
 use serde_json::{Value, json};
 
@@ -49,7 +50,7 @@ pub struct ScriptCache(Mutex<Option<(Arc<Pages>, Script)>>);
 
 impl ScriptCache {
     fn get(&self, pages: &Arc<Pages>) -> Script {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = ignore_poison(self.0.lock());
         cached.take_if(|(source, _)| !Arc::ptr_eq(source, pages));
         let (_, script) = cached.get_or_insert_with(|| (Arc::clone(pages), Script::new(pages)));
         script.clone()
