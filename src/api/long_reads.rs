@@ -4,8 +4,8 @@
 use std::ops::ControlFlow;
 
 use refrain_auth::Requirements;
+use refrain_base::Pacer;
 use refrain_domain::{Millis, Rejection, State};
-use refrain_storage::Pacer;
 use tokio::time::Instant;
 
 use crate::{Api, Call, limits, status::Failure};

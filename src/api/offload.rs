@@ -8,8 +8,7 @@ use std::{
     task::{Context, Poll, Wake, Waker},
 };
 
-use refrain_base::ignore_poison;
-use refrain_storage::off_thread;
+use refrain_base::{ignore_poison, off_thread};
 use tokio::{
     runtime::Handle,
     sync::{Notify, oneshot},

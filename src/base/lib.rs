@@ -1,4 +1,4 @@
-//! Clocks, IDs, limits and atomic files shared by all other crates.
+//! Clocks, IDs, limits, atomic files and task scheduling shared by all other crates.
 
 #[cfg(unix)]
 pub mod atomic_file;
@@ -6,11 +6,15 @@ pub mod browser_cookie;
 pub mod clock;
 mod ids;
 pub mod limits;
+mod off_thread;
+mod pacer;
 mod poison;
 pub mod purpose_tree;
 pub mod share;
 
 pub use ids::{NodeId, Revision};
+pub use off_thread::{always_use_blocking_pool, off_thread};
+pub use pacer::{Pacer, TIME_SLICE};
 pub use poison::ignore_poison;
 
 /// The connector kind under which `refrain audit site` reports its result.

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream::BoxStream};
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
 use openraft::storage::Snapshot;
+use refrain_base::off_thread;
 use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply};
 use refrain_proto::{
     peer::{
@@ -21,7 +22,7 @@ use refrain_proto::{
     },
     v1::RenewLeaseResponse,
 };
-use refrain_storage::{off_thread, space::is_disk_full};
+use refrain_storage::space::is_disk_full;
 use refrain_telemetry::traces;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use futures::Stream;
+use refrain_base::Pacer;
 use refrain_domain::{Revision, State};
-use refrain_storage::Pacer;
 use tokio::time::Instant;
 
 use super::{Feed, FeedError, Filter, Item, events};

@@ -14,12 +14,10 @@ mod violations;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use refrain_base::off_thread;
 use refrain_domain::{Event, Revision, StoredPreference};
 use refrain_proof::tiles::is_marker;
-use refrain_storage::{
-    journal::{Journal, JournalError},
-    off_thread,
-};
+use refrain_storage::journal::{Journal, JournalError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

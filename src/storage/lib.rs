@@ -9,17 +9,13 @@ pub mod incarnations;
 pub mod journal;
 pub mod log;
 pub mod memory;
-mod off_thread;
 pub mod open_error;
-mod pacer;
 pub mod replaced;
 pub mod secrets;
 pub mod snapshot;
 pub mod space;
 
-pub use off_thread::{always_use_blocking_pool, off_thread};
 pub use open_error::OpenError;
-pub use pacer::{Pacer, TIME_SLICE};
 
 #[cfg(test)]
 mod tests;

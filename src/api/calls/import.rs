@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::HashMap, ops::Range};
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
+use refrain_base::Pacer;
 use refrain_domain::{
     Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection, RequestId,
     national_suffix, value_sha256,
@@ -12,7 +13,6 @@ use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
     ImportOptOutsResponse, ImportRefusal, identifier::Form, import_opt_outs_request::Part,
 };
-use refrain_storage::Pacer;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::{ConnectorError, check_not_ahead};
+use refrain_base::Pacer;
 use refrain_domain::{
     AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId, IdentifierType,
     ImportRow, Millis, Namespace, PurposeName, Reason, Rejection, ServiceName, State, SubjectToken,
     Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
-use refrain_storage::Pacer;
 
 use crate::{
     Api, Call,

@@ -8,12 +8,12 @@ use std::{ops::Deref, slice};
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
+use refrain_base::Pacer;
 use refrain_domain::{
     Body, CommandOutcome, IdentifierRef, Namespace, Rejection, State, SubjectToken, TokenKey,
     TokenRole, TokenSettings, Tokenizer, TokensByNamespace, check_tokens, dedup_tokens,
 };
 use refrain_proto::v1::{Identifier, identifier::Form};
-use refrain_storage::Pacer;
 use tokio::time::Instant;
 use zeroize::Zeroize as _;
 

@@ -15,7 +15,7 @@ use axum::{
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use http_body::Frame;
-use refrain_storage::TIME_SLICE;
+use refrain_base::TIME_SLICE;
 use tokio::{sync::Mutex, task::JoinHandle, time::Instant};
 use tonic::{Status, body::Body};
 

@@ -47,7 +47,7 @@ impl ServeCommand {
 /// On up to two cores, a single thread is faster: it batches the responses on each connection into
 /// one write and never wakes another worker. The second core serves the log and the blocking pool.
 fn runtime() -> std::io::Result<Runtime> {
-    refrain_storage::always_use_blocking_pool();
+    refrain_base::always_use_blocking_pool();
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     // Setting this variable selects the multi-thread runtime, which reads the value.
     let is_configured = std::env::var_os("TOKIO_WORKER_THREADS").is_some();

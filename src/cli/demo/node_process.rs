@@ -42,6 +42,6 @@ pub async fn run(arguments: &[String]) -> Result<()> {
     let mut config = Config::load_without_env(&args)?;
     config.principals = Principals::for_demo(&ROLES)?;
     let _logging = refrain_server::install_logging(&config.log, false)?;
-    refrain_storage::always_use_blocking_pool();
+    refrain_base::always_use_blocking_pool();
     refrain_server::run(config, args).await
 }

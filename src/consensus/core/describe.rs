@@ -4,9 +4,9 @@
 //! node's state. This node uses that record to detect whether it has lost log entries.
 
 use futures::future::join_all;
+use refrain_base::off_thread;
 use refrain_domain::Millis;
 use refrain_proto::peer::{DescribeReply, DescribeRequest, Envelope};
-use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout};
 use tonic::{Response, Status};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use prost::Message as _;
+use refrain_base::off_thread;
 use refrain_proto::peer::ConnectorReport;
-use refrain_storage::{envelope::Envelope, files::Files, off_thread};
+use refrain_storage::{envelope::Envelope, files::Files};
 use tokio::sync::Mutex;
 
 use super::connectors::ConnectorTable;

@@ -9,11 +9,12 @@
 use std::io;
 use std::sync::Arc;
 
+use refrain_base::off_thread;
 use refrain_domain::{
     Body, Revision, RewrapEvidence, RotateWrappingKey, Sealer, State, WRAPPING_RANDOM_BYTES,
     WrappingId,
 };
-use refrain_storage::{off_thread, secrets::Secret, space::is_disk_full};
+use refrain_storage::{secrets::Secret, space::is_disk_full};
 use tokio::time::{Instant, timeout};
 use zeroize::Zeroizing;
 

@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use refrain_base::off_thread;
 use refrain_domain::{
     Body, CommandOutcome, DataKey, Detail, Event, EventKind, Evidence, ExportEvidenceKeys,
     Principal, Proposal, Revision, Sealer, State, WrappedKey,
@@ -12,10 +13,7 @@ use refrain_proto::{
     peer::OpenEvidenceRequest,
     v1::{EvidenceKey, ExportEvidenceKeysResponse},
 };
-use refrain_storage::{
-    journal::{Entry, JournalError},
-    off_thread,
-};
+use refrain_storage::journal::{Entry, JournalError};
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::Core;

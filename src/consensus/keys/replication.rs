@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::async_runtime::WatchReceiver as _;
+use refrain_base::off_thread;
 use refrain_domain::{Feature, Sealer, State, WrappedKey, WrappingId};
 use refrain_proto::peer::{self, FetchWrappingKeysRequest, StoreWrappingKeyRequest};
-use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{

@@ -6,14 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
-use refrain_base::ignore_poison;
+use refrain_base::{ignore_poison, off_thread};
 use refrain_domain::{
     Applied, ChangeLog, Command, DecodeError, Detail, GateDelta, Reply, Revision, State,
 };
-use refrain_storage::{
-    journal::{Journal, JournalFrontier},
-    off_thread,
-};
+use refrain_storage::journal::{Journal, JournalFrontier};
 use tokio::sync::watch;
 
 /// A node's progress in applying the log.

@@ -9,8 +9,9 @@ use openraft::{
     EntryPayload, OptionalSend,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
+use refrain_base::off_thread;
 use refrain_domain::{State, encode_reply};
-use refrain_storage::{off_thread, space::is_disk_full};
+use refrain_storage::space::is_disk_full;
 use tokio::time::Instant;
 
 use super::replica::Replica;

@@ -5,8 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use refrain_base::off_thread;
 use refrain_domain::{Body, Feature, ServiceName, State, Violations};
-use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use futures::future::{join, join_all};
+use refrain_base::off_thread;
 use refrain_domain::{Namespace, Principal, ProcessingReport, ReportVerdict, State, Token};
 use refrain_proto::peer::{ReportedReply, ReportedRequest};
-use refrain_storage::off_thread;
 use tokio::time::{Instant, timeout_at};
 
 use crate::core::Core;

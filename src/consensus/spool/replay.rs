@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
 use openraft::EntryPayload;
+use refrain_base::off_thread;
 use refrain_domain::{
     Body, Command, KeyFingerprint, Proposal, PurposeName, RejectionKind, ReportSignal,
     SetPreference, State,
 };
-use refrain_storage::{log::Log, off_thread};
+use refrain_storage::log::Log;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 

@@ -7,12 +7,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use refrain_base::off_thread;
 use refrain_domain::{
     BackfillLinks, Body, DatePurposes, Detail, Event, Proposal, Purpose, Revision, State,
     linkable_identifiers,
 };
 use refrain_proof::tiles::is_marker;
-use refrain_storage::{journal::Journal, off_thread};
+use refrain_storage::journal::Journal;
 
 use super::timer::ticks;
 use crate::{

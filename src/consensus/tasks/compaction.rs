@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use refrain_base::off_thread;
 use refrain_domain::NodeId;
 use refrain_proto::peer::FetchJournalRequest;
-use refrain_storage::off_thread;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::timer::ticks;

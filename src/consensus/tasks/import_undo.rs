@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use refrain_base::off_thread;
 use refrain_domain::{
     Body, CleanUpUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
 };
 use refrain_proof::tiles::is_marker;
-use refrain_storage::{journal::Journal, off_thread};
+use refrain_storage::journal::Journal;
 
 use super::timer::ticks;
 use crate::{

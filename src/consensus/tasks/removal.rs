@@ -8,8 +8,9 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use refrain_base::off_thread;
 use refrain_domain::{Body, Removal, Revision, State};
-use refrain_storage::{envelope::Envelope, files::Files, off_thread};
+use refrain_storage::{envelope::Envelope, files::Files};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep},

@@ -14,13 +14,13 @@ mod trace;
 
 use std::{io, sync::Arc};
 
-use refrain_base::clock::DAY_MS;
+use refrain_base::{clock::DAY_MS, off_thread};
 use refrain_domain::{
     Detail, Event, EventKind, Millis, Namespace, PurposeName, Registry, Revision, Signal, Tally,
 };
 use refrain_proof::{merkle::Hash, tiles::entry_hash};
 use refrain_proto::v1::GetStatisticsResponse;
-use refrain_storage::{files::Files, journal::Journal, off_thread};
+use refrain_storage::{files::Files, journal::Journal};
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout_at},

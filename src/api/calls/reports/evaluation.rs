@@ -12,9 +12,9 @@ use std::{
 
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::Unavailable;
+use refrain_base::off_thread;
 use refrain_domain::{Event, Millis, ProcessingReport, Rejection, ReportVerdict, State};
 use refrain_feed::Head;
-use refrain_storage::off_thread;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore},

@@ -11,11 +11,11 @@ use std::time::Instant;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
+use refrain_base::Pacer;
 use refrain_domain::{
     Feature, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
-use refrain_storage::Pacer;
 use tokio::time::Instant as Deadline;
 use tonic::{Status, Streaming};
 
