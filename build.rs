@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use protox::prost::Message as _;
+use protox::{prost::Message as _, prost_reflect::prost_types::FileDescriptorSet};
 
 /// The public API. Its descriptors are also used for server reflection.
 const PUBLIC_PREFIXES: [&str; 15] = [
@@ -25,8 +25,8 @@ const PUBLIC_PREFIXES: [&str; 15] = [
     "refrain/v1/sync.proto",
 ];
 
-/// The standard gRPC health check. Only the client is generated; the server implementation comes
-/// from a dependency.
+/// The standard gRPC health check. Only the messages are generated; the server comes from a
+/// dependency.
 const HEALTH: &str = "grpc/health/v1/health.proto";
 
 /// Envoy's external authorization API.
@@ -50,6 +50,7 @@ pub fn main() -> anyhow::Result<()> {
 
     let public = protox::compile(PUBLIC_PREFIXES, include)?;
     std::fs::write(out.join("refrain_descriptor.bin"), public.encode_to_vec())?;
+    std::fs::write(out.join("rpcs.rs"), list_rpcs(&public))?;
     // Generate `prost::Name` impls, which the `json` module uses to look up message descriptors.
     let mut named = tonic_prost_build::Config::new();
     named.enable_type_names();
@@ -64,6 +65,7 @@ pub fn main() -> anyhow::Result<()> {
     let health = protox::compile([HEALTH], include)?;
     tonic_prost_build::configure()
         .build_server(false)
+        .build_client(false)
         .compile_fds(health)?;
 
     if server {
@@ -89,4 +91,25 @@ pub fn main() -> anyhow::Result<()> {
             .compile_fds(internal)?;
     }
     Ok(())
+}
+
+/// Returns the generated part of `rpc.rs`: one macro call for each RPC, and the service names.
+fn list_rpcs(public: &FileDescriptorSet) -> String {
+    let (mut lines, mut services) = (Vec::new(), Vec::new());
+    for service in public.file.iter().flat_map(|file| &file.service) {
+        let name = format!("refrain.v1.{}", service.name());
+        for method in &service.method {
+            let path = format!("/{name}/{}", method.name());
+            let [request, response] = [method.input_type(), method.output_type()]
+                .map(|message| message.replace(".refrain.v1.", "v1::"));
+            lines.push(format!("rpc!({path:?}, {request}, {response});"));
+        }
+        services.push(name);
+    }
+    lines.push("/// The full names of the public services.".to_owned());
+    lines.push(format!(
+        "pub const SERVICES: [&str; {}] = {services:?};",
+        services.len()
+    ));
+    lines.join("\n")
 }

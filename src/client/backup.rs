@@ -1,7 +1,7 @@
 //! Calls that export a cluster's data in its stored form, as used by `refrain backup`.
 
 use futures::stream::BoxStream;
-use refrain_proto::v1::{self, backup_service_client::BackupServiceClient};
+use refrain_proto::v1;
 
 use super::{
     Client,
@@ -23,7 +23,7 @@ impl Client {
             let mut heads = 0;
             loop {
                 let request = v1::GetStateRequest {};
-                let part = parts.next(&request, BackupServiceClient::get_state).await?;
+                let part = parts.next(&request).await?;
                 heads += u32::from(part.head.is_some());
                 if heads > 1 + super::limits::MAX_STATE_RESTARTS {
                     Err(Error::broken("the download of the state keeps being interrupted"))?;
@@ -53,7 +53,7 @@ impl Client {
         Box::pin(async_stream::try_stream! {
             let mut chunks = ResumableStream::new(&client, Effect::Read, timeouts);
             loop {
-                let chunk = chunks.next(&request, BackupServiceClient::get_events).await?;
+                let chunk = chunks.next(&request).await?;
                 request.from_revision += chunk.events.len() as u64;
                 let complete = !chunk.checkpoint.is_empty();
                 yield chunk;
@@ -70,8 +70,7 @@ impl Client {
         &self,
         request: v1::ExportEvidenceKeysRequest,
     ) -> Result<v1::ExportEvidenceKeysResponse, Error> {
-        let method = BackupServiceClient::export_evidence_keys;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Reports that a backup has just been written and verified. `destination` becomes a metric
@@ -80,8 +79,7 @@ impl Client {
         let request = v1::ReportBackupRequest {
             destination: destination.to_owned(),
         };
-        let method = BackupServiceClient::report_backup;
-        self.call(Effect::Write, request, method).await.map(drop)
+        self.call(Effect::Write, request).await.map(drop)
     }
 
     pub(super) fn backup_timeouts(&self) -> StreamTimeouts {

@@ -1,6 +1,5 @@
 //! Batches of checks in encoded form, so that neither building nor retrying one copies each field.
 
-use http::uri::PathAndQuery;
 use prost::{
     Message as _,
     bytes::Bytes,
@@ -9,32 +8,26 @@ use prost::{
     },
 };
 use refrain_proto::{
-    RawCodec,
+    Payload, Rpc as _,
     v1::{
-        BatchCheckItem, BatchCheckResponse, CheckRequest, CheckResponse, Identifier,
+        BatchCheckItem, BatchCheckRequest, CheckRequest, CheckResponse, Identifier,
         batch_check_item,
     },
 };
-use tonic::{Request, Response, Status, client::Grpc};
 
 use super::{
     Client,
     check::{is_allowed, item_error, miscounted, protocol_error},
-    endpoints::Channel,
+    encoded::{CallKind, EncodedCall},
     error::{Effect, Error},
-    limits::MAX_BATCH_ITEMS,
 };
 
-const PATH: &str = "/refrain.v1.DecisionService/BatchCheck";
 /// The number of the field `BatchCheckRequest.items`.
 const ITEMS: u32 = 1;
 /// The number of the field `CheckRequest.identifiers`.
 const IDENTIFIERS: u32 = 2;
 /// The number of the field `BatchCheckResponse.results`.
 const RESULTS: u32 = 1;
-
-/// Estimated size of an encoded result in bytes, used to preallocate.
-const RESULT_BYTES: usize = 72;
 
 /// An encoded `BatchCheckRequest`.
 #[derive(Clone, Default)]
@@ -97,15 +90,23 @@ impl Client {
         batch: EncodedBatch,
         visit: impl FnMut(Result<(bool, &CheckResponse), Error>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let response = self
-            .call(Effect::Read, batch.message.into(), raw_batch_check)
-            .await?;
+        let mut response = Bytes::new();
+        self.send_batch(batch.message, &mut response).await?;
         visit_results(&response, &batch.min_revisions, visit)
     }
 
-    pub(super) async fn send_batch(&self, message: Vec<u8>) -> Result<BatchCheckResponse, Error> {
-        self.call(Effect::Read, Bytes::from(message), batch_check)
-            .await
+    pub(super) async fn send_batch(
+        &self,
+        message: Vec<u8>,
+        response: &mut dyn Payload,
+    ) -> Result<(), Error> {
+        let call = EncodedCall {
+            path: BatchCheckRequest::PATH,
+            message: message.into(),
+            kind: CallKind::Unary,
+        };
+        let timeouts = self.0.settings.timeouts;
+        self.send(timeouts, Effect::Read, &call, response).await
     }
 }
 
@@ -138,35 +139,10 @@ fn visit_results(
     min_revisions.next().map_or(Ok(()), |_| Err(miscounted()))
 }
 
-async fn batch_check(
-    grpc: &mut Grpc<Channel>,
-    request: Request<Bytes>,
-) -> Result<Response<BatchCheckResponse>, Status> {
-    let response = raw_batch_check(grpc, request).await?;
-    let (message, mut decoded) = (&response.get_ref()[..], BatchCheckResponse::default());
-    decoded
-        .results
-        .reserve((message.len() / RESULT_BYTES).min(MAX_BATCH_ITEMS));
-    decoded
-        .merge(message)
-        .map_err(|error| Status::internal(error.to_string()))?;
-    Ok(response.map(|_| decoded))
-}
-
-async fn raw_batch_check(
-    grpc: &mut Grpc<Channel>,
-    request: Request<Bytes>,
-) -> Result<Response<Bytes>, Status> {
-    let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
-    grpc.ready().await.map_err(not_ready)?;
-    let path = PathAndQuery::from_static(PATH);
-    grpc.unary(request, path, RawCodec).await
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::{collection::vec, prelude::*};
-    use refrain_proto::v1::{BatchCheckRequest, identifier::Form};
+    use refrain_proto::v1::{BatchCheckResponse, identifier::Form};
 
     use super::*;
 

@@ -2,13 +2,14 @@
 
 use std::{future::Future, time::Duration};
 
-use refrain_proto::{health::health_client::HealthClient, v1};
+use refrain_proto::{Payload, Rpc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::{Request, Response, Status, client::Grpc};
+use tonic::Status;
 
 use super::{
-    Client, RESPONSE_BYTES_MAX,
-    endpoints::{Channel, Endpoint},
+    Client,
+    encoded::EncodedCall,
+    endpoints::Endpoint,
     error::{Attempts, Effect, Error, Outcome},
     settings::{CallTimeouts, Settings, WAIT_MAX},
 };
@@ -23,61 +24,37 @@ const MIN_ATTEMPT_TIME: Duration = Duration::from_millis(250);
 /// The `ErrorInfo` metadata key under which a node reports the leader's address.
 const LEADER_HINT: &str = "leader_client_address";
 
-/// A generated gRPC service client.
-pub(super) trait Service {
-    fn over(channel: Channel) -> Self;
-}
-
-macro_rules! services {
-    ($($client:ty),* $(,)?) => {
-        $(impl Service for $client {
-            fn over(channel: Channel) -> Self {
-                Self::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
-            }
-        })*
-    };
-}
-
-services!(
-    Grpc<Channel>,
-    HealthClient<Channel>,
-    v1::audit_service_client::AuditServiceClient<Channel>,
-    v1::backup_service_client::BackupServiceClient<Channel>,
-    v1::cluster_service_client::ClusterServiceClient<Channel>,
-    v1::decision_service_client::DecisionServiceClient<Channel>,
-    v1::gate_service_client::GateServiceClient<Channel>,
-    v1::journal_service_client::JournalServiceClient<Channel>,
-    v1::monitor_service_client::MonitorServiceClient<Channel>,
-    v1::override_service_client::OverrideServiceClient<Channel>,
-    v1::preference_service_client::PreferenceServiceClient<Channel>,
-    v1::registry_service_client::RegistryServiceClient<Channel>,
-    v1::stamp_service_client::StampServiceClient<Channel>,
-    v1::sync_service_client::SyncServiceClient<Channel>,
-    v1::watch_service_client::WatchServiceClient<Channel>,
-);
-
 impl Client {
-    /// Sends `message`, retrying until the call succeeds, fails permanently or reaches the client's
+    /// Sends `request`, retrying until the call succeeds, fails permanently or reaches the client's
     /// deadline.
-    pub(super) async fn call<S: Service, M: Clone, T>(
+    pub(super) fn call<Q: Rpc>(
         &self,
         effect: Effect,
-        message: M,
-        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
-    ) -> Result<T, Error> {
-        let timeouts = self.0.settings.timeouts;
-        self.call_with_timeouts(timeouts, effect, message, method)
-            .await
+        request: Q,
+    ) -> impl Future<Output = Result<Q::Response, Error>> {
+        self.call_with_timeouts(self.0.settings.timeouts, effect, request)
     }
 
     /// Like [`Client::call`], but with explicit timeouts.
-    pub(super) async fn call_with_timeouts<S: Service, M: Clone, T>(
+    pub(super) async fn call_with_timeouts<Q: Rpc>(
         &self,
         timeouts: CallTimeouts,
         effect: Effect,
-        message: M,
-        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
-    ) -> Result<T, Error> {
+        request: Q,
+    ) -> Result<Q::Response, Error> {
+        let (call, mut response) = (EncodedCall::new(&request), Q::Response::default());
+        self.send(timeouts, effect, &call, &mut response).await?;
+        Ok(response)
+    }
+
+    /// Runs the retry loop, which is not generic so that all RPCs share its code.
+    pub(super) async fn send(
+        &self,
+        timeouts: CallTimeouts,
+        effect: Effect,
+        call: &EncodedCall,
+        response: &mut dyn Payload,
+    ) -> Result<(), Error> {
         let settings = &self.0.settings;
         let endpoints = &self.0.endpoints;
         let started = Instant::now();
@@ -92,12 +69,9 @@ impl Client {
         loop {
             let limit = timeouts.attempt.min(deadline - Instant::now());
             let (index, endpoint) = endpoints.preferred();
-            let error = match attempt(endpoint, limit, &message, &method).await {
-                Ok(response) => {
-                    endpoints.reached(true);
-                    return Ok(response);
-                }
-                Err(error) => error,
+            let Err(error) = attempt(endpoint, limit, call, response).await else {
+                endpoints.reached(true);
+                return Ok(());
             };
             attempts.record(&endpoint.uri, &error);
             let reached = endpoints.reached(!error.is_unreachable());
@@ -133,17 +107,17 @@ impl Client {
         }
     }
 
-    /// Sends `message` to the preferred endpoint, without retries or failover.
-    pub(super) async fn call_once<S: Service, M: Clone, T>(
+    /// Sends `call` to the preferred endpoint, without retries or failover.
+    pub(super) async fn send_once(
         &self,
         limit: Duration,
         effect: Effect,
-        message: &M,
-        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
-    ) -> Result<T, Error> {
+        call: &EncodedCall,
+        response: &mut dyn Payload,
+    ) -> Result<(), Error> {
         let (_, endpoint) = self.0.endpoints.preferred();
-        let response = attempt(endpoint, limit, message, &method).await;
-        response.map_err(|error| {
+        let result = attempt(endpoint, limit, call, response).await;
+        result.map_err(|error| {
             let mut attempts = Attempts::new(effect);
             attempts.record(&endpoint.uri, &error);
             attempts.failed(error)
@@ -179,12 +153,12 @@ impl Client {
 
     /// Calls the first configured endpoint without failover, for requests that target one specific
     /// node. Only connection failures are retried.
-    pub(super) async fn call_first<S: Service, M: Clone, T>(
+    pub(super) async fn call_first<Q: Rpc>(
         &self,
         effect: Effect,
-        message: M,
-        method: impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
-    ) -> Result<T, Error> {
+        request: Q,
+    ) -> Result<Q::Response, Error> {
+        let (call, mut response) = (EncodedCall::new(&request), Q::Response::default());
         let settings = &self.0.settings;
         let endpoint = self.0.endpoints.first();
         let started = Instant::now();
@@ -194,9 +168,8 @@ impl Client {
         let mut backoff = Backoff::new(settings);
         loop {
             let limit = deadline - Instant::now();
-            let error = match attempt(endpoint, limit, &message, &method).await {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
+            let Err(error) = attempt(endpoint, limit, &call, &mut response).await else {
+                return Ok(response);
             };
             attempts.record(&endpoint.uri, &error);
             let wait = backoff.next();
@@ -208,18 +181,17 @@ impl Client {
     }
 }
 
-/// Sends `message` once, and propagates the timeout to the server.
-async fn attempt<S: Service, M: Clone, T>(
+/// Sends `call` once, and decodes the reply into `response`.
+async fn attempt(
     endpoint: &Endpoint,
     limit: Duration,
-    message: &M,
-    method: &impl AsyncFn(&mut S, Request<M>) -> Result<Response<T>, Status>,
-) -> Result<T, Error> {
-    let mut request = Request::new(message.clone());
-    request.set_timeout(limit);
-    let mut service = S::over(endpoint.channel.clone());
-    let response = with_timeout(limit, method(&mut service, request)).await?;
-    Ok(response.into_inner())
+    call: &EncodedCall,
+    response: &mut dyn Payload,
+) -> Result<(), Error> {
+    let encoded = with_timeout(limit, call.exchange(endpoint, limit)).await?;
+    response
+        .read(&encoded)
+        .map_err(|status| Error::from_status(&status))
 }
 
 /// Awaits a response or the next stream item with a timeout.

@@ -4,7 +4,6 @@ use std::fmt;
 
 use refrain_proto::v1::{
     BatchCheckItem, BatchCheckResponse, CheckRequest, CheckResponse, Decision, batch_check_item,
-    decision_service_client::DecisionServiceClient,
 };
 
 use super::{
@@ -136,8 +135,7 @@ impl Client {
     pub async fn check(&self, mut request: CheckRequest) -> Result<Allowed, Denied> {
         self.fill_defaults(&mut request);
         let min_revision = request.min_revision;
-        let method = DecisionServiceClient::check;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         evaluate_response(response, min_revision)
     }
 
@@ -147,7 +145,10 @@ impl Client {
     pub async fn batch_check(&self, requests: Vec<CheckRequest>) -> Vec<Result<Allowed, Denied>> {
         let batch = self.encode_batch(requests);
         let min_revisions = batch.min_revisions;
-        let error = match self.send_batch(batch.message).await {
+        let error = match self
+            .batch_response(batch.message, min_revisions.len())
+            .await
+        {
             Ok(response) if response.results.len() == min_revisions.len() => {
                 let items = response.results.into_iter().zip(min_revisions);
                 return items.map(|(item, min)| evaluate_item(item, min)).collect();
@@ -161,7 +162,22 @@ impl Client {
     /// Runs a batch of checks and returns the raw response.
     #[doc(hidden)]
     pub async fn batch(&self, items: Vec<CheckRequest>) -> Result<BatchCheckResponse, Error> {
-        self.send_batch(self.encode_batch(items).message).await
+        let count = items.len();
+        self.batch_response(self.encode_batch(items).message, count)
+            .await
+    }
+
+    async fn batch_response(
+        &self,
+        message: Vec<u8>,
+        count: usize,
+    ) -> Result<BatchCheckResponse, Error> {
+        let mut response = BatchCheckResponse::default();
+        response
+            .results
+            .reserve(count.min(crate::limits::MAX_BATCH_ITEMS));
+        self.send_batch(message, &mut response).await?;
+        Ok(response)
     }
 
     pub(super) fn fill_defaults(&self, request: &mut CheckRequest) {

@@ -2,12 +2,8 @@
 
 use futures::stream::BoxStream;
 use refrain_proto::{
-    health::{
-        HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
-    },
-    v1::{
-        self, cluster_service_client::ClusterServiceClient, gate_service_client::GateServiceClient,
-    },
+    health::{HealthCheckRequest, health_check_response::ServingStatus},
+    v1,
 };
 use tokio::time::Instant;
 
@@ -22,9 +18,7 @@ impl Client {
     ///
     /// This call never fails over, because retrying on another node could create a second cluster.
     pub async fn cluster_init(&self) -> Result<v1::InitResponse, Error> {
-        let method = ClusterServiceClient::init;
-        self.call_first(Effect::Write, v1::InitRequest {}, method)
-            .await
+        self.call_first(Effect::Write, v1::InitRequest {}).await
     }
 
     /// Adds a node to the cluster.
@@ -49,7 +43,7 @@ impl Client {
         };
         Box::pin(async_stream::try_stream! {
             let mut progress = ResumableStream::new(&client, Effect::Write, timeouts);
-            let mut update = progress.next(&request, ClusterServiceClient::add).await?;
+            let mut update = progress.next(&request).await?;
             let mut deadline = Instant::now() + import_deadline;
             loop {
                 // Every reconnect repeats the other stages. Older servers keep reporting the
@@ -65,7 +59,7 @@ impl Client {
                 } else {
                     deadline + received_at.elapsed()
                 };
-                update = progress.next_before(deadline, &request, ClusterServiceClient::add).await?;
+                update = progress.next_before(deadline, &request).await?;
             }
         })
     }
@@ -76,8 +70,7 @@ impl Client {
         request: v1::RemoveRequest,
     ) -> Result<v1::RemoveResponse, Error> {
         let node_id = request.node_id.clone();
-        let method = ClusterServiceClient::remove;
-        match self.call(Effect::Write, request, method).await {
+        match self.call(Effect::Write, request).await {
             // An earlier attempt removed the node, but its response was lost.
             Err(error)
                 if error.reason() == "NODE_UNKNOWN" && error.outcome() == Outcome::Unknown =>
@@ -90,8 +83,7 @@ impl Client {
 
     /// Returns the status of every cluster member.
     pub async fn cluster_status(&self) -> Result<v1::StatusResponse, Error> {
-        let method = ClusterServiceClient::status;
-        self.call(Effect::Read, v1::StatusRequest {}, method).await
+        self.call(Effect::Read, v1::StatusRequest {}).await
     }
 
     /// Transfers leadership to the voter whose ID equals or starts with `node_id`.
@@ -104,8 +96,7 @@ impl Client {
         let request = v1::TransferLeaderRequest {
             node_id: node_id.to_owned(),
         };
-        let method = ClusterServiceClient::transfer_leader;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Lists opt-outs that were committed on the first configured endpoint and later overwritten in
@@ -114,28 +105,20 @@ impl Client {
     ///
     /// If `send` is `true`, the opt-outs are resubmitted to the cluster.
     pub async fn replaced(&self, send: bool) -> Result<v1::ReplacedResponse, Error> {
-        let method = ClusterServiceClient::replaced;
-        self.call_first(Effect::Write, v1::ReplacedRequest { send }, method)
+        self.call_first(Effect::Write, v1::ReplacedRequest { send })
             .await
     }
 
     /// Raises the cluster's feature level to the highest level supported by the node that receives
     /// the call.
     pub async fn cluster_upgrade(&self) -> Result<v1::UpgradeResponse, Error> {
-        let method = ClusterServiceClient::upgrade;
-        self.call(Effect::Write, v1::UpgradeRequest {}, method)
-            .await
+        self.call(Effect::Write, v1::UpgradeRequest {}).await
     }
 
     /// Lists the registered gates. A write is acknowledged only after each of these gates has
     /// applied it or lost its lease.
     pub async fn gates(&self) -> Result<v1::ListGatesResponse, Error> {
-        self.call(
-            Effect::Read,
-            v1::ListGatesRequest {},
-            GateServiceClient::list_gates,
-        )
-        .await
+        self.call(Effect::Read, v1::ListGatesRequest {}).await
     }
 
     /// Sets the lease duration for gates. An unresponsive gate can delay a write by at most this
@@ -144,8 +127,7 @@ impl Client {
         &self,
         request: v1::ConfigureGatesRequest,
     ) -> Result<v1::ConfigureGatesResponse, Error> {
-        self.call(Effect::Write, request, GateServiceClient::configure_gates)
-            .await
+        self.call(Effect::Write, request).await
     }
 
     /// Returns whether the first configured endpoint passes a health check.
@@ -160,8 +142,7 @@ impl Client {
         let request = HealthCheckRequest {
             service: service.to_owned(),
         };
-        let method = HealthClient::check;
-        let response = self.call_first(Effect::Read, request, method).await?;
+        let response = self.call_first(Effect::Read, request).await?;
         Ok(response.status() == ServingStatus::Serving)
     }
 }

@@ -8,18 +8,16 @@ use std::{future::ready, pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
-use refrain_proto::RETURN_AT_COMMIT;
+use refrain_proto::Payload as _;
 use refrain_proto::v1::{
     ImportHeader, ImportOptOutsRequest, ImportOptOutsResponse, ImportRefusal, ImportRow,
     ImportRowResult, ImportRows, import_opt_outs_request::Part,
-    preference_service_client::PreferenceServiceClient,
 };
-use tonic::{Request, Response, Status, metadata::MetadataValue};
 
 use self::{order::StepOrder, pending::PendingSteps};
 use super::{
     Client,
-    endpoints::Channel,
+    encoded::{CallKind, EncodedCall},
     error::{Effect, Error, Outcome},
     settings::CallTimeouts,
 };
@@ -247,13 +245,27 @@ impl Client {
             first_row,
             rows: batch.rows,
         };
-        let parts = [Part::Header(header.clone()), Part::Rows(rows)]
+        let [first, rows] = [Part::Header(header.clone()), Part::Rows(rows)]
             .map(|part| ImportOptOutsRequest { part: Some(part) });
         let timeouts = self.import_timeouts();
-        let once = self.call_once(timeouts.attempt, Effect::Write, &parts, commit_rows);
+        let call = EncodedCall {
+            kind: CallKind::Import {
+                header: first.to_bytes(),
+            },
+            ..EncodedCall::new(&rows)
+        };
+        drop(rows);
+        let once = async {
+            let mut response = ImportOptOutsResponse::default();
+            self.send_once(timeouts.attempt, Effect::Write, &call, &mut response)
+                .await?;
+            Ok(response)
+        };
         let in_turn = async {
-            let call = self.call_with_timeouts(timeouts, Effect::Write, parts.clone(), commit_rows);
-            call.await
+            let mut response = ImportOptOutsResponse::default();
+            self.send(timeouts, Effect::Write, &call, &mut response)
+                .await?;
+            Ok(response)
         };
         let mut response = order
             .send(first_row, Box::pin(once), Box::pin(in_turn))
@@ -300,18 +312,6 @@ impl Import {
         self.next_row = step.next_row;
         self.revision = step.revision;
     }
-}
-
-/// Calls `ImportOptOuts` with request metadata that asks the server to respond without waiting for
-/// gates to apply the rows. Older nodes ignore this metadata and wait anyway.
-async fn commit_rows(
-    service: &mut PreferenceServiceClient<Channel>,
-    request: Request<[ImportOptOutsRequest; 2]>,
-) -> Result<Response<ImportOptOutsResponse>, Status> {
-    let mut request = request.map(stream::iter);
-    let value = MetadataValue::from_static("true");
-    request.metadata_mut().insert(RETURN_AT_COMMIT, value);
-    service.import_opt_outs(request).await
 }
 
 fn check_reached(position: u64, sent: u64) -> Result<(), Error> {

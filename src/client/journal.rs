@@ -1,9 +1,7 @@
 //! Calls for the journal: statistics, event exports, checkpoints, verification keys and receipts.
 
 use futures::stream::BoxStream;
-use refrain_proto::v1::{
-    self, audit_service_client::AuditServiceClient, journal_service_client::JournalServiceClient,
-};
+use refrain_proto::v1;
 
 use super::{
     Client,
@@ -18,14 +16,12 @@ impl Client {
         &self,
         request: v1::GetStatisticsRequest,
     ) -> Result<v1::GetStatisticsResponse, Error> {
-        let method = AuditServiceClient::get_statistics;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Returns the latest checkpoint of the responding node, as a signed note.
     pub async fn checkpoint(&self) -> Result<String, Error> {
-        let method = JournalServiceClient::get_checkpoint;
-        let response = self.call(Effect::Read, v1::GetCheckpointRequest {}, method);
+        let response = self.call(Effect::Read, v1::GetCheckpointRequest {});
         Ok(response.await?.checkpoint)
     }
 
@@ -34,9 +30,7 @@ impl Client {
     /// A compromised cluster could return forged keys. Save a copy of the keys while you trust the
     /// cluster, and use that copy for verification.
     pub async fn journal_keys(&self) -> Result<v1::ListJournalKeysResponse, Error> {
-        let method = JournalServiceClient::list_journal_keys;
-        self.call(Effect::Read, v1::ListJournalKeysRequest {}, method)
-            .await
+        self.call(Effect::Read, v1::ListJournalKeysRequest {}).await
     }
 
     /// Returns the receipt for the event at `revision` in the client's namespace.
@@ -62,8 +56,7 @@ impl Client {
             namespace: namespace.to_owned(),
             revision,
         };
-        let method = JournalServiceClient::get_receipt;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         let receipt = response.receipt;
         receipt.ok_or_else(|| Error::invalid_setting("the response contains no receipt"))
     }
@@ -92,7 +85,7 @@ impl Client {
         Box::pin(async_stream::try_stream! {
             let mut chunks = ResumableStream::new(&client, Effect::Read, timeouts);
             loop {
-                let chunk = chunks.next(&request, AuditServiceClient::export).await?;
+                let chunk = chunks.next(&request).await?;
                 request.from_revision = chunk.next_revision;
                 let complete = chunk.complete;
                 yield chunk;

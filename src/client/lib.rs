@@ -23,6 +23,7 @@ mod call;
 mod check;
 mod cluster;
 mod composite;
+mod encoded;
 mod endpoints;
 mod error;
 #[cfg(feature = "gate")]

@@ -1,10 +1,10 @@
 //! Calls for processing reports and their results: violations, scores and anomalies.
 
-use refrain_proto::v1::{self, monitor_service_client::MonitorServiceClient};
-use tonic::{Request, Response, Status};
+use refrain_proto::v1;
 
 use super::{
     Client,
+    encoded::{CallKind, EncodedCall},
     error::{Effect, Error},
 };
 
@@ -20,15 +20,14 @@ impl Client {
         mut batch: v1::ReportProcessingRequest,
     ) -> Result<v1::ReportProcessingResponse, Error> {
         self.set_namespace(&mut batch.namespace);
-        let method = async |service: &mut MonitorServiceClient<_>, request: Request<_>| {
-            let batches = request.map(|batch| futures::stream::once(async move { batch }));
-            let mut stream = service.report_processing(batches).await?;
-            let response = stream.get_mut().message().await?;
-            let response = response
-                .ok_or_else(|| Status::unavailable("the stream ended without a response"))?;
-            Ok(Response::new(response))
+        let call = EncodedCall {
+            kind: CallKind::FirstItem,
+            ..EncodedCall::new(&batch)
         };
-        self.call(Effect::NonIdempotentWrite, batch, method).await
+        let (timeouts, effect) = (self.0.settings.timeouts, Effect::NonIdempotentWrite);
+        let mut response = v1::ReportProcessingResponse::default();
+        self.send(timeouts, effect, &call, &mut response).await?;
+        Ok(response)
     }
 
     /// Lists violation events, newest first. Covers all namespaces unless the request specifies
@@ -37,8 +36,7 @@ impl Client {
         &self,
         request: v1::ListViolationsRequest,
     ) -> Result<v1::ListViolationsResponse, Error> {
-        let method = MonitorServiceClient::list_violations;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Lists the processing activity that services reported for a person, and the decisions that
@@ -48,8 +46,7 @@ impl Client {
         mut request: v1::ListProcessingRequest,
     ) -> Result<v1::ListProcessingResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = MonitorServiceClient::list_processing;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Returns each service's compliance score, which is based on the share of its processing
@@ -58,8 +55,7 @@ impl Client {
         &self,
         request: v1::GetScoresRequest,
     ) -> Result<Vec<v1::ServiceScore>, Error> {
-        let method = MonitorServiceClient::get_scores;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         Ok(response.scores)
     }
 
@@ -68,14 +64,12 @@ impl Client {
         &self,
         request: v1::ListAnomaliesRequest,
     ) -> Result<v1::ListAnomaliesResponse, Error> {
-        let method = MonitorServiceClient::list_anomalies;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Returns the anomaly detection settings.
     pub async fn anomaly_settings(&self) -> Result<v1::AnomalySettings, Error> {
-        let method = MonitorServiceClient::get_anomaly_settings;
-        let response = self.call(Effect::Read, v1::GetAnomalySettingsRequest {}, method);
+        let response = self.call(Effect::Read, v1::GetAnomalySettingsRequest {});
         Ok(response.await?.settings.unwrap_or_default())
     }
 
@@ -85,7 +79,6 @@ impl Client {
         mut request: v1::ConfigureAnomaliesRequest,
     ) -> Result<v1::ConfigureAnomaliesResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = MonitorServiceClient::configure_anomalies;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 }

@@ -1,6 +1,6 @@
 //! Calls for overrides, which temporarily suspend opt-outs and require two-person approval.
 
-use refrain_proto::v1::{self, override_service_client::OverrideServiceClient};
+use refrain_proto::v1;
 
 use super::{
     Client,
@@ -21,8 +21,7 @@ impl Client {
         if let Some(scope) = &mut request.scope {
             self.set_namespace(&mut scope.namespace);
         }
-        let method = OverrideServiceClient::propose_override;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Approves an override that another principal proposed. The override takes effect immediately.
@@ -35,8 +34,7 @@ impl Client {
         mut request: v1::ApproveOverrideRequest,
     ) -> Result<v1::ApproveOverrideResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = OverrideServiceClient::approve_override;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Ends an active override immediately, or withdraws a proposed override.
@@ -45,15 +43,12 @@ impl Client {
         mut request: v1::RevokeOverrideRequest,
     ) -> Result<v1::RevokeOverrideResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = OverrideServiceClient::revoke_override;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Lists proposed and active overrides. An override that has ended stays in the list until its
     /// usage totals have been collected.
     pub async fn overrides(&self) -> Result<v1::ListOverridesResponse, Error> {
-        let method = OverrideServiceClient::list_overrides;
-        self.call(Effect::Read, v1::ListOverridesRequest {}, method)
-            .await
+        self.call(Effect::Read, v1::ListOverridesRequest {}).await
     }
 }

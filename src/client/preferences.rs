@@ -1,6 +1,6 @@
 //! Calls for preferences, signals, links, subject tokens and evidence.
 
-use refrain_proto::v1::{self, preference_service_client::PreferenceServiceClient};
+use refrain_proto::v1;
 
 use super::{
     Client,
@@ -19,8 +19,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::set_opt_out;
-        let response = self.call(Effect::Write, request, method).await?;
+        let response = self.call(Effect::Write, request).await?;
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -34,8 +33,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::set_opt_in;
-        let response = self.call(Effect::Write, request, method).await?;
+        let response = self.call(Effect::Write, request).await?;
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -51,8 +49,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::set_preferences;
-        let response = self.call(Effect::Write, request, method).await?;
+        let response = self.call(Effect::Write, request).await?;
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -65,8 +62,7 @@ impl Client {
     ) -> Result<v1::LinkIdentifiersResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::link_identifiers;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Returns a subject's preferences and the resulting decision for each purpose.
@@ -76,8 +72,7 @@ impl Client {
     ) -> Result<v1::GetPreferencesResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::get_preferences;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         for preference in &response.preferences {
             self.observe_write_time(preference.received_at.as_ref());
         }
@@ -91,8 +86,7 @@ impl Client {
     ) -> Result<v1::ListEventsResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::list_events;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Returns the index of the row at which an import resumes, or 0 if the import ID is unknown.
@@ -102,8 +96,7 @@ impl Client {
             namespace: namespace.to_owned(),
         };
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::get_import;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         Ok(response.next_row)
     }
 
@@ -115,8 +108,7 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = PreferenceServiceClient::report_signal;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Erases a subject's consent evidence by destroying the keys that encrypt it.
@@ -129,8 +121,7 @@ impl Client {
     ) -> Result<v1::EraseEvidenceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::erase_evidence;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Erases a person, or previews the erasure. Only an opt-out of all purposes remains for each
@@ -146,8 +137,7 @@ impl Client {
         } else {
             Effect::Write
         };
-        self.call(effect, request, PreferenceServiceClient::erase_person)
-            .await
+        self.call(effect, request).await
     }
 
     /// Returns the consent evidence for an opt-in. Before responding, the cluster records the
@@ -158,8 +148,7 @@ impl Client {
     ) -> Result<v1::ReadEvidenceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::read_evidence;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Creates a short-lived link to the preference center, where the person can view and change
@@ -169,8 +158,7 @@ impl Client {
         mut request: v1::CreatePageLinkRequest,
     ) -> Result<v1::CreatePageLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::create_page_link;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Lists the most recent imports, grouped by the name of the imported list.
@@ -179,8 +167,7 @@ impl Client {
         mut request: v1::ListImportsRequest,
     ) -> Result<v1::ListImportsResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::list_imports;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Returns the subject tokens that Refrain stores in place of the given identifiers, in the
@@ -190,8 +177,7 @@ impl Client {
         mut request: v1::GetTokensRequest,
     ) -> Result<v1::GetTokensResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::get_tokens;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Creates a signed one-click unsubscribe link (RFC 8058), as a path relative to a node's
@@ -201,7 +187,6 @@ impl Client {
         mut request: v1::CreateLinkRequest,
     ) -> Result<v1::CreateLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = PreferenceServiceClient::create_link;
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 }

@@ -1,9 +1,7 @@
 //! Calls for the registry: purposes, namespaces, schema floors, and changes that require two-person
 //! approval.
 
-use refrain_proto::v1::{
-    self, pending_change::Change, registry_service_client::RegistryServiceClient,
-};
+use refrain_proto::v1::{self, pending_change::Change};
 
 use super::{
     Client,
@@ -21,8 +19,7 @@ impl Client {
         &self,
         timeouts: CallTimeouts,
     ) -> Result<v1::ListPurposesResponse, Error> {
-        let method = RegistryServiceClient::list_purposes;
-        self.call_with_timeouts(timeouts, Effect::Read, v1::ListPurposesRequest {}, method)
+        self.call_with_timeouts(timeouts, Effect::Read, v1::ListPurposesRequest {})
             .await
     }
 
@@ -40,8 +37,7 @@ impl Client {
         mut request: v1::PutPurposeRequest,
     ) -> Result<v1::PutPurposeResponse, Error> {
         let effect = self.effect(request.dry_run, &mut request.request_id);
-        let method = RegistryServiceClient::put_purpose;
-        self.call(effect, request, method).await
+        self.call(effect, request).await
     }
 
     /// Returns `Effect::Read` for a dry run. Otherwise, fills in `request_id` if it is empty and
@@ -60,8 +56,7 @@ impl Client {
         mut request: v1::RenamePurposeRequest,
     ) -> Result<v1::RenamePurposeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::rename_purpose;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Removes a purpose that was registered by mistake.
@@ -74,23 +69,19 @@ impl Client {
         mut request: v1::RemovePurposeRequest,
     ) -> Result<v1::RemovePurposeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::remove_purpose;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Lists all namespaces and their settings.
     pub async fn namespaces(&self) -> Result<v1::ListNamespacesResponse, Error> {
-        let method = RegistryServiceClient::list_namespaces;
-        self.call(Effect::Read, v1::ListNamespacesRequest {}, method)
-            .await
+        self.call(Effect::Read, v1::ListNamespacesRequest {}).await
     }
 
     /// Returns the country that `namespace` assumes for phone numbers without a country code.
     pub async fn phone_country(&self, namespace: &str) -> Result<Option<String>, Error> {
         let namespace = namespace.to_owned();
         let request = v1::GetPhoneCountryRequest { namespace };
-        let method = RegistryServiceClient::get_phone_country;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         Ok(Some(response.phone_country).filter(|country| !country.is_empty()))
     }
 
@@ -100,8 +91,7 @@ impl Client {
             request_id: self.new_request_id(),
             namespace: namespace.to_owned(),
         };
-        let method = RegistryServiceClient::add_namespace;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Removes a namespace that was created by mistake.
@@ -114,8 +104,7 @@ impl Client {
         mut request: v1::RemoveNamespaceRequest,
     ) -> Result<v1::RemoveNamespaceResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::remove_namespace;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Replaces the settings of a namespace, such as the purposes that a browser signal opts out
@@ -126,8 +115,7 @@ impl Client {
     ) -> Result<v1::ConfigureNamespaceResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        let method = RegistryServiceClient::configure_namespace;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Raises the schema floor (the minimum schema version) for the cluster or for one purpose.
@@ -143,16 +131,13 @@ impl Client {
         mut request: v1::SetSchemaFloorRequest,
     ) -> Result<v1::SetSchemaFloorResponse, Error> {
         let effect = self.effect(request.dry_run, &mut request.request_id);
-        let method = RegistryServiceClient::set_schema_floor;
-        self.call(effect, request, method).await
+        self.call(effect, request).await
     }
 
     /// Lists the services that call the cluster, with their schema versions, call counts and last
     /// call times.
     pub async fn services(&self) -> Result<v1::ListServicesResponse, Error> {
-        let method = RegistryServiceClient::list_services;
-        self.call(Effect::Read, v1::ListServicesRequest {}, method)
-            .await
+        self.call(Effect::Read, v1::ListServicesRequest {}).await
     }
 
     /// Proposes a change that could permit more processing. It has no effect until another
@@ -172,8 +157,7 @@ impl Client {
             _ => {}
         }
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::propose_change;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Approves and applies a change that another principal proposed.
@@ -186,8 +170,7 @@ impl Client {
         mut request: v1::ApproveChangeRequest,
     ) -> Result<v1::ApproveChangeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::approve_change;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Withdraws a proposed change.
@@ -196,14 +179,12 @@ impl Client {
         mut request: v1::WithdrawChangeRequest,
     ) -> Result<v1::WithdrawChangeResponse, Error> {
         self.set_request_id(&mut request.request_id);
-        let method = RegistryServiceClient::withdraw_change;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Lists the changes that are awaiting approval, excluding overrides.
     pub async fn pending_changes(&self) -> Result<v1::ListPendingChangesResponse, Error> {
-        let method = RegistryServiceClient::list_pending_changes;
-        self.call(Effect::Read, v1::ListPendingChangesRequest {}, method)
+        self.call(Effect::Read, v1::ListPendingChangesRequest {})
             .await
     }
 }

@@ -3,12 +3,15 @@
 
 use std::time::Duration;
 
+use prost::bytes::Bytes;
+use refrain_proto::{Payload as _, Rpc};
 use tokio::time::{Instant, sleep};
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Code, Streaming};
 
 use super::{
     Client,
-    call::{Backoff, Service, with_timeout},
+    call::{Backoff, with_timeout},
+    encoded::EncodedCall,
     error::{Attempts, Effect, Error},
 };
 
@@ -27,11 +30,11 @@ pub(super) struct StreamTimeouts {
 }
 
 /// A server stream and its retry state.
-pub(super) struct ResumableStream<'a, T> {
+pub(super) struct ResumableStream<'a> {
     client: &'a Client,
     effect: Effect,
     timeouts: StreamTimeouts,
-    stream: Option<Streaming<T>>,
+    stream: Option<Streaming<Bytes>>,
     /// The index of the most recently used endpoint.
     endpoint_index: usize,
     attempts: Attempts,
@@ -45,7 +48,7 @@ pub(super) struct ResumableStream<'a, T> {
     rejections: usize,
 }
 
-impl<'a, T> ResumableStream<'a, T> {
+impl<'a> ResumableStream<'a> {
     pub(super) fn new(client: &'a Client, effect: Effect, timeouts: StreamTimeouts) -> Self {
         let settings = &client.0.settings;
         let now = Instant::now();
@@ -65,25 +68,20 @@ impl<'a, T> ResumableStream<'a, T> {
 
     /// Returns the next item, reconnecting as needed. `request` is sent on each reconnect, so the
     /// caller must update it to resume after the last item received.
-    pub(super) async fn next<S: Service, M: Clone>(
-        &mut self,
-        request: &M,
-        method: impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
-    ) -> Result<T, Error> {
+    pub(super) async fn next<Q: Rpc>(&mut self, request: &Q) -> Result<Q::Response, Error> {
         if self.is_open() {
             // Time that the caller spent on the previous item does not count against the deadline.
             self.deadline = Instant::now() + self.timeouts.progress;
         }
-        self.retry(request, method).await
+        self.retry(request).await
     }
 
     /// Like [`Self::next`], but with an explicit deadline. Use this if some items are not progress.
-    pub(super) async fn next_before<S: Service, M: Clone>(
+    pub(super) async fn next_before<Q: Rpc>(
         &mut self,
         deadline: Instant,
-        request: &M,
-        method: impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
-    ) -> Result<T, Error> {
+        request: &Q,
+    ) -> Result<Q::Response, Error> {
         if Instant::now() >= deadline {
             let error = Error::timed_out(self.timeouts.progress);
             self.attempts
@@ -91,16 +89,12 @@ impl<'a, T> ResumableStream<'a, T> {
             return Err(self.attempts.failed(error));
         }
         self.deadline = deadline;
-        self.retry(request, method).await
+        self.retry(request).await
     }
 
-    async fn retry<S: Service, M: Clone>(
-        &mut self,
-        request: &M,
-        method: impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
-    ) -> Result<T, Error> {
+    async fn retry<Q: Rpc>(&mut self, request: &Q) -> Result<Q::Response, Error> {
         loop {
-            match self.attempt(request, &method).await {
+            match self.attempt(request).await {
                 Ok(item) => return Ok(item),
                 Err(error) => sleep(self.retry_delay(&error)?).await,
             }
@@ -108,26 +102,21 @@ impl<'a, T> ResumableStream<'a, T> {
     }
 
     /// Makes one attempt to read the next item, opening the stream first if necessary.
-    pub(super) async fn attempt<S: Service, M: Clone>(
-        &mut self,
-        request: &M,
-        method: &impl AsyncFn(&mut S, M) -> Result<Response<Streaming<T>>, Status>,
-    ) -> Result<T, Error> {
+    pub(super) async fn attempt<Q: Rpc>(&mut self, request: &Q) -> Result<Q::Response, Error> {
         let remaining = |deadline: Instant| deadline.saturating_duration_since(Instant::now());
         let stream = if let Some(stream) = &mut self.stream {
             stream
         } else {
             let (endpoint_index, endpoint) = self.client.0.endpoints.preferred();
             self.endpoint_index = endpoint_index;
-            // Do not set `grpc-timeout`, because it would limit the lifetime of the whole stream.
-            let mut service = S::over(endpoint.channel.clone());
-            let opened = method(&mut service, request.clone());
+            let call = EncodedCall::new(request);
+            let opened = call.open(endpoint);
             let opened =
                 with_timeout(self.timeouts.open.min(remaining(self.deadline)), opened).await?;
             if let Some(first_item) = self.timeouts.first_item.take() {
                 self.deadline = Instant::now() + first_item;
             }
-            self.stream.insert(opened.into_inner())
+            self.stream.insert(opened)
         };
         let item = with_timeout(
             self.timeouts.idle.min(remaining(self.deadline)),
@@ -135,6 +124,7 @@ impl<'a, T> ResumableStream<'a, T> {
         )
         .await?;
         let item = item.ok_or_else(|| Error::broken("the stream ended unexpectedly"))?;
+        let item = Q::Response::from_bytes(&item).map_err(|status| Error::from_status(&status))?;
         self.backoff = Backoff::new(&self.client.0.settings);
         self.deadline = Instant::now() + self.timeouts.progress;
         self.rejections = 0;

@@ -1,6 +1,6 @@
 //! Calls for connectors, which enforce decisions in other systems.
 
-use refrain_proto::v1::{self, sync_service_client::SyncServiceClient};
+use refrain_proto::v1;
 
 use super::{
     Client,
@@ -16,8 +16,8 @@ impl Client {
     ) -> Result<v1::CheckAudienceResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let (count, method) = (request.identifiers.len(), SyncServiceClient::check_audience);
-        let response = self.call(Effect::Read, request, method).await?;
+        let count = request.identifiers.len();
+        let response = self.call(Effect::Read, request).await?;
         if response.results.len() != count {
             return Err(Error::invalid_response(
                 Outcome::NotApplied,
@@ -34,8 +34,7 @@ impl Client {
         mut request: v1::AppendOptOutsRequest,
     ) -> Result<v1::AppendOptOutsResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        let method = SyncServiceClient::append_opt_outs;
-        self.call(Effect::Write, request, method).await
+        self.call(Effect::Write, request).await
     }
 
     /// Reports the status of a connector.
@@ -43,21 +42,18 @@ impl Client {
         let request = v1::ReportConnectorRequest {
             status: Some(status),
         };
-        let method = SyncServiceClient::report_connector;
-        self.call(Effect::Write, request, method).await.map(drop)
+        self.call(Effect::Write, request).await.map(drop)
     }
 
     /// Lists the last report of each connector that the caller may see.
     pub async fn connectors(&self) -> Result<v1::ListConnectorsResponse, Error> {
-        let method = SyncServiceClient::list_connectors;
         let request = v1::ListConnectorsRequest {};
-        self.call(Effect::Read, request, method).await
+        self.call(Effect::Read, request).await
     }
 
     /// Removes the report of a decommissioned connector. Returns whether there was one.
     pub async fn remove_connector(&self, name: impl Into<String>) -> Result<bool, Error> {
         let request = v1::RemoveConnectorRequest { name: name.into() };
-        let method = SyncServiceClient::remove_connector;
-        Ok(self.call(Effect::Write, request, method).await?.removed)
+        Ok(self.call(Effect::Write, request).await?.removed)
     }
 }

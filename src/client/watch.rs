@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::stream::BoxStream;
 use refrain_proto::v1::{
     Event, Heartbeat, Standing, WatchRequest, WatchResponse, watch_response::Item,
-    watch_service_client::WatchServiceClient,
 };
 use tokio::time::sleep;
 use tonic::Code;
@@ -82,7 +81,7 @@ impl Client {
             let mut started = false;
             loop {
                 let error = match feed
-                    .attempt(&position.request, &WatchServiceClient::watch)
+                    .attempt(&position.request)
                     .await
                 {
                     Ok(WatchResponse { item: Some(item) }) => {

@@ -9,13 +9,7 @@ use tonic::{
 };
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use crate::{RawCodec, exceeds_item_limits};
-
-/// The initial size of a call's two buffers, in bytes. Most messages are much smaller than tonic's
-/// default of 8 KiB.
-const BUFFER_BYTES: usize = 512;
-/// The amount of streamed messages that is sent at once, in bytes. This is tonic's default.
-const FLUSH_BYTES: usize = 32 << 10;
+use crate::{RawCodec, Rpc, exceeds_item_limits, raw_codec::buffer_settings};
 
 /// The gRPC codec for the public API.
 #[derive(Debug, Clone)]
@@ -38,14 +32,11 @@ where
     type Decoder = Counting<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstEncoder::new(BufferSettings::new(BUFFER_BYTES, FLUSH_BYTES))
+        ProstEncoder::new(buffer_settings())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        Counting(ProstDecoder::new(BufferSettings::new(
-            BUFFER_BYTES,
-            FLUSH_BYTES,
-        )))
+        Counting(ProstDecoder::new(buffer_settings()))
     }
 }
 
@@ -77,8 +68,8 @@ fn check_item_limits<U: Name>(encoded: &[u8]) -> Result<(), Status> {
 
 impl RawCodec {
     /// Decodes a request with the same limits and errors as [`Codec`].
-    pub fn decode_request<U: Name + Default>(encoded: &[u8]) -> Result<U, Status> {
+    pub fn decode_request<U: Name + Rpc>(encoded: &[u8]) -> Result<U, Status> {
         check_item_limits::<U>(encoded)?;
-        U::decode(encoded).map_err(|error| Status::internal(error.to_string()))
+        U::from_bytes(encoded)
     }
 }

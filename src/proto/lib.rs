@@ -9,10 +9,14 @@ pub mod descriptors;
 #[cfg(feature = "server")]
 mod items;
 mod raw_codec;
+mod rpc;
 
-pub use self::raw_codec::RawCodec;
 #[cfg(feature = "server")]
 pub use self::{codec::Codec, items::exceeds_item_limits};
+pub use self::{
+    raw_codec::RawCodec,
+    rpc::{Payload, Rpc, SERVICES},
+};
 /// The gRPC codec for the public API.
 #[cfg(not(feature = "server"))]
 pub use tonic_prost::ProstCodec as Codec;

@@ -3,8 +3,18 @@
 use prost::bytes::{Buf as _, BufMut as _, Bytes};
 use tonic::{
     Status,
-    codec::{DecodeBuf, Decoder, EncodeBuf, Encoder},
+    codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
+
+/// The initial size of a call's two buffers, in bytes. Most messages are much smaller than tonic's
+/// default of 8 KiB.
+const BUFFER_BYTES: usize = 512;
+/// The amount of streamed messages that is sent at once, in bytes. This is tonic's default.
+const FLUSH_BYTES: usize = 32 << 10;
+
+pub(crate) fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(BUFFER_BYTES, FLUSH_BYTES)
+}
 
 /// Sends and receives encoded messages.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +43,10 @@ impl Encoder for RawCodec {
         buffer.put_slice(&message);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
+    }
 }
 
 impl Decoder for RawCodec {
@@ -41,5 +55,9 @@ impl Decoder for RawCodec {
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffer_settings()
     }
 }

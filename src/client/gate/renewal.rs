@@ -7,7 +7,7 @@ use refrain_domain::{
     FEATURE_LEVEL, PartialReplica, Subscription, TokenKey, decision_id::DecisionKey,
 };
 use refrain_net::sealed::Recipient;
-use refrain_proto::v1::{self, gate_service_client::GateServiceClient};
+use refrain_proto::v1;
 use tokio::{sync::oneshot, time::sleep};
 
 use super::{
@@ -181,9 +181,7 @@ impl LeaseRenewer {
             feature_level: FEATURE_LEVEL,
             public_key: recipient.public_key.clone(),
         };
-        let response = client
-            .call(Effect::Write, request, GateServiceClient::register_gate)
-            .await?;
+        let response = client.call(Effect::Write, request).await?;
         let secret = recipient
             .open(response.encapsulated, &response.token_key)
             .ok_or_else(|| invalid("cannot decrypt the token key"))?;
@@ -212,9 +210,7 @@ impl LeaseRenewer {
             None,
         );
         loop {
-            let chunk = chunks
-                .next(&request, GateServiceClient::get_gate_snapshot)
-                .await?;
+            let chunk = chunks.next(&request).await?;
             let changes = chunk.changes.unwrap_or_default();
             // Only the first chunk of a snapshot contains `rules`. Start a new replica on each such
             // chunk, because the snapshot restarts from the beginning after a failover.
@@ -266,12 +262,7 @@ impl LeaseRenewer {
         );
         self.shared
             .client
-            .call_with_timeouts(
-                timeouts,
-                Effect::Read,
-                request,
-                GateServiceClient::renew_lease,
-            )
+            .call_with_timeouts(timeouts, Effect::Read, request)
             .await
     }
 }

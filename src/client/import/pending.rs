@@ -4,9 +4,7 @@
 use std::{collections::VecDeque, pin::pin};
 
 use futures::future::BoxFuture;
-use refrain_proto::v1::{
-    GetImportRequest, ImportHeader, preference_service_client::PreferenceServiceClient,
-};
+use refrain_proto::v1::{GetImportRequest, ImportHeader};
 
 use super::{ImportStep, check_reached};
 use crate::{Client, Error, error::Effect, limits::MAX_PENDING_IMPORT_STEPS};
@@ -96,10 +94,7 @@ async fn await_gates(client: &Client, header: &ImportHeader, next_row: u64) -> R
         import_id: header.import_id.clone(),
         namespace: header.namespace.clone(),
     };
-    let (timeouts, method) = (
-        client.import_timeouts(),
-        PreferenceServiceClient::get_import,
-    );
-    let position = client.call_with_timeouts(timeouts, Effect::Write, request, method);
+    let timeouts = client.import_timeouts();
+    let position = client.call_with_timeouts(timeouts, Effect::Write, request);
     check_reached(position.await?.next_row, next_row)
 }

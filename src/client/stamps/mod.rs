@@ -81,7 +81,6 @@ pub use self::{
 
 use refrain_proto::v1::{
     CheckResponse, ListStampKeysRequest, ListStampKeysResponse, VerifyStampRequest,
-    stamp_service_client::StampServiceClient,
 };
 use refrain_stamp::Wanted;
 
@@ -106,8 +105,7 @@ impl Client {
     pub async fn verify_stamp(&self, mut request: VerifyStampRequest) -> Result<Allowed, Denied> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        let method = StampServiceClient::verify;
-        let response = self.call(Effect::Read, request, method).await?;
+        let response = self.call(Effect::Read, request).await?;
         let stamped_revision = response.stamped_revision;
         let response = CheckResponse {
             decision: response.decision,
@@ -147,8 +145,7 @@ impl Client {
         &self,
         timeouts: CallTimeouts,
     ) -> Result<ListStampKeysResponse, Error> {
-        let method = StampServiceClient::list_keys;
-        self.call_with_timeouts(timeouts, Effect::Read, ListStampKeysRequest {}, method)
+        self.call_with_timeouts(timeouts, Effect::Read, ListStampKeysRequest {})
             .await
     }
 
