@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body, server::NamedService as _};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use super::{Api, grpc};
+use super::Api;
 
 /// Health services that always report `SERVING`, regardless of cluster state.
 ///
@@ -31,7 +31,9 @@ const LINKS: &str = "links";
 
 /// Returns the service names that a health check can query. The empty name means the whole node.
 fn service_names() -> impl Iterator<Item = &'static str> {
-    ["", "live", LINKS].into_iter().chain(grpc::SERVICES)
+    ["", "live", LINKS]
+        .into_iter()
+        .chain(refrain_proto::SERVICES)
 }
 
 /// The node's readiness. It mirrors the health of the consensus layer, except that a draining node

@@ -23,7 +23,7 @@ use tower::Layer as _;
 
 use super::{
     Api, ApiParts, connections,
-    grpc::{self, Dispatcher},
+    grpc::Dispatcher,
     health::{self, HealthPublisher, Readiness},
     ingress::Ingress,
     middleware::{Middleware, access::AccessControl, error_response, is_grpc},
@@ -66,7 +66,6 @@ impl ApiServer {
         let middleware = Middleware::new(access, max_calls, parts.deadlines, parts.meters.clone());
         let api = Api::new(parts);
         let mut routes = Routes::builder();
-        grpc::add_services(&api, &mut routes);
         routes.add_service(proxy::envoy::service(api.clone()));
         let health = HealthService::from_health_reporter(reporter.clone());
         routes.add_service(HealthServer::new(health));

@@ -1,7 +1,8 @@
 //! Assembly of a protobuf request from the path, query, headers and body of an HTTP request.
 
-use prost::{Message, Name};
+use prost::Name;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use refrain_proto::Rpc;
 use serde::Deserialize as _;
 use serde::de::{DeserializeSeed as _, Error as _, value::Error};
 
@@ -88,16 +89,21 @@ impl MessageBuilder {
         })
     }
 
-    pub(super) fn into_message<Q: Message + Name + Default>(mut self) -> Result<Q, Failure> {
+    pub(super) fn into_message<Q: Rpc + Name>(self) -> Result<Q, Failure> {
+        let encoded = self.into_bytes()?;
+        if refrain_proto::exceeds_item_limits::<Q>(&encoded) {
+            return Err(Transport::TooManyItems.into());
+        }
+        Q::from_bytes(&encoded).map_err(|_| Failure::Panicked)
+    }
+
+    pub(super) fn into_bytes(mut self) -> Result<Vec<u8>, Failure> {
         if let Some(rejection) = self.buffer.rejection {
             return Err(rejection.into());
         }
         if let Some((field, inner)) = &self.inner {
             self.buffer.append(field, &inner.encoded);
         }
-        if refrain_proto::exceeds_item_limits::<Q>(&self.buffer.encoded) {
-            return Err(Transport::TooManyItems.into());
-        }
-        Q::decode(&*self.buffer.encoded).map_err(|_| Failure::Panicked)
+        Ok(self.buffer.encoded)
     }
 }

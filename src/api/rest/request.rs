@@ -6,9 +6,9 @@ use axum::{
     extract::{FromRequestParts as _, RawPathParams, Request},
     http::{HeaderMap, request::Parts},
 };
-use prost::{Message, Name};
+use prost::Name;
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
-use refrain_proto::descriptors;
+use refrain_proto::{Rpc, descriptors};
 use tokio::time::Instant;
 
 use super::{
@@ -34,14 +34,15 @@ pub(super) const HEADERS: [(&str, &str); 4] = [
 /// Query parameters that no route ignores, even if its request message has no such field.
 const RESERVED_PARAMETERS: [&str; 3] = ["dry_run", "min_revision", "namespace"];
 
-/// Builds the request message from the path, query, headers and body.
-pub(super) async fn read<Q: Message + Name + Default>(
+/// Reads the fields of a request message from the path, query, headers and body.
+pub(super) async fn read(
     spec: &RouteSpec,
+    message: MessageDescriptor,
     request: Request,
     deadline: Instant,
-) -> Result<Q, Failure> {
+) -> Result<MessageBuilder, Failure> {
     let (mut parts, body) = request.into_parts();
-    let mut builder = MessageBuilder::new(descriptors::descriptor::<Q>());
+    let mut builder = MessageBuilder::new(message);
     read_path(spec, &mut parts, &mut builder).await?;
     read_query(spec, &parts, &mut builder)?;
     read_headers(&parts.headers, &mut builder)?;
@@ -49,16 +50,14 @@ pub(super) async fn read<Q: Message + Name + Default>(
         let text = body::read(&parts.headers, body, deadline).await?;
         builder.read_body(part, &text)?;
     }
-    builder.into_message()
+    Ok(builder)
 }
 
 /// Builds a request message with the namespace from the path and all other fields from the body.
-pub async fn read_posted<Q: Message + Name + Default>(
-    request: Request,
-    deadline: Instant,
-) -> Result<Q, Failure> {
+pub async fn read_posted<Q: Rpc + Name>(request: Request, deadline: Instant) -> Result<Q, Failure> {
     static SPEC: LazyLock<RouteSpec> = LazyLock::new(|| RouteSpec::parse("POST /v1/{namespace} *"));
-    read(&SPEC, request, deadline).await
+    let builder = read(&SPEC, descriptors::descriptor::<Q>(), request, deadline).await?;
+    builder.into_message()
 }
 
 async fn read_path(

@@ -5,16 +5,19 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::{Request, State},
-    response::IntoResponse,
+    extract::Request,
+    handler::Handler,
+    response::{IntoResponse, Response},
     routing::{MethodFilter, on},
 };
-use prost::{Message, Name};
+use futures::future::BoxFuture;
+use prost::Name;
 use prost_reflect::MessageDescriptor;
-use refrain_proto::descriptors;
+use refrain_proto::{Rpc, descriptors};
 
 use super::{
     super::{Api, Call, access::CallPolicy, status::Failure},
+    builder::MessageBuilder,
     request,
     route_spec::RouteSpec,
 };
@@ -37,17 +40,42 @@ pub(super) struct Routes {
     pub(super) described: Vec<Arc<Route>>,
 }
 
+type Respond = dyn Fn(Api, Request) -> BoxFuture<'static, Response> + Send + Sync;
+
+/// The one handler type of all routes, because axum compiles its routing for each handler type.
+#[derive(Clone)]
+struct RouteHandler(Arc<Respond>);
+
+impl Handler<(), Api> for RouteHandler {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, api: Api) -> Self::Future {
+        (self.0)(api, request)
+    }
+}
+
+impl Route {
+    async fn read(&self, api: &Api, request: Request) -> Result<(Call, MessageBuilder), Failure> {
+        let call = api.call(request.headers(), request.extensions())?;
+        let (message, deadline) = (self.message.clone(), call.deadline.step());
+        Ok((
+            call,
+            request::read(&self.spec, message, request, deadline).await?,
+        ))
+    }
+}
+
 impl Routes {
     /// Adds a route that enforces `policy` and then calls `respond` with the decoded request.
     pub(super) fn with<Q, A, F>(
-        mut self,
+        self,
         spec: &'static str,
         policy: CallPolicy,
         id: &'static str,
-        respond: impl Fn(Api, Call, Q) -> F + Clone + Send + Sync + 'static,
+        respond: impl Fn(Api, Call, Q) -> F + Copy + Send + Sync + 'static,
     ) -> Self
     where
-        Q: Message + Name + Default + 'static,
+        Q: Rpc + Name,
         A: IntoResponse,
         F: Future<Output = Result<A, Failure>> + Send + 'static,
     {
@@ -57,7 +85,21 @@ impl Routes {
             id,
             message: descriptors::descriptor::<Q>(),
         });
-        self.described.push(Arc::clone(&route));
+        let described = Arc::clone(&route);
+        let handler = RouteHandler(Arc::new(move |api, request| {
+            let route = Arc::clone(&route);
+            Box::pin(async move {
+                let read = route.read(&api, request).await;
+                match read.and_then(|(call, builder)| Ok((call, builder.into_message()?))) {
+                    Ok((call, message)) => respond(api, call, message).await.into_response(),
+                    Err(failure) => failure.into_response(),
+                }
+            })
+        }));
+        self.add(described, policy, handler)
+    }
+
+    fn add(mut self, route: Arc<Route>, policy: CallPolicy, handler: RouteHandler) -> Self {
         let method = match route.spec.method {
             "DELETE" => MethodFilter::DELETE,
             "PATCH" => MethodFilter::PATCH,
@@ -65,16 +107,9 @@ impl Routes {
             "PUT" => MethodFilter::PUT,
             _ => MethodFilter::GET,
         };
-        let path = route.spec.path.clone();
-        let handler = move |State(api): State<Api>, request: Request| {
-            let (route, respond) = (Arc::clone(&route), respond.clone());
-            async move {
-                let call = api.call(request.headers(), request.extensions())?;
-                let message = request::read(&route.spec, request, call.deadline.step()).await?;
-                respond(api, call, message).await
-            }
-        };
-        self.router = self.router.route(&path, policy.guard(on(method, handler)));
+        let handlers = policy.guard(on(method, handler));
+        self.router = self.router.route(&route.spec.path, handlers);
+        self.described.push(route);
         self
     }
 }

@@ -16,7 +16,7 @@ use super::{
 fn read<M: Message + Name + Default>(text: &str) -> Result<M, Failure> {
     let mut builder = MessageBuilder::new(descriptors::descriptor::<M>());
     builder.read_body("*", text.as_bytes())?;
-    builder.into_message()
+    Ok(M::decode(&*builder.into_bytes()?).expect("valid encoding"))
 }
 
 fn error_message<M: Message + Name + Default + std::fmt::Debug>(text: &str) -> String {
