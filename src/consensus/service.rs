@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream::BoxStream};
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderResponse};
 use openraft::storage::Snapshot;
 use refrain_base::off_thread;
 use refrain_domain::{EncodedProposal, Feature, NodeId, Principal, encode_reply};
@@ -24,7 +24,6 @@ use refrain_proto::{
 };
 use refrain_storage::space::is_disk_full;
 use refrain_telemetry::traces;
-use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 use tracing::Instrument as _;
@@ -37,6 +36,7 @@ use super::peers::pipe;
 use super::raft::snapshot_space::SnapshotOperation;
 use super::raft::snapshots::SnapshotData;
 use super::raft::types::{SnapshotMeta, Types, Vote};
+use super::raft::wire::{self, AppendResponse, Wire};
 use super::status;
 use super::tasks::recovery;
 use super::writes::AckLevel;
@@ -126,14 +126,19 @@ impl PeerService {
                 let last = last.or(append.prev_log_id).map_or(0, |id| id.index);
                 // Do not await anything before this call. Pipelined appends would overtake each
                 // other, and the resulting conflict would make the leader probe the log again.
-                let response = raft.append_entries(append).await.map_err(fatal)?;
+                let result = raft.append_entries(append).await.map_err(fatal)?;
+                let response = AppendResponse::new(&result);
                 if response.is_success() {
                     loss_detector.record_durable(last);
                 }
                 reply(&response)
             }
             kind @ (RaftKind::Vote | RaftKind::PreVote) => {
-                let request: VoteRequest<Types> = decode(&message.payload)?;
+                let request: wire::VoteRequest = decode(&message.payload)?;
+                let own = raft.with_raft_state(|state| *state.vote_ref()).await;
+                let request = request
+                    .into_request(own.map_err(fatal)?)
+                    .map_err(undecodable)?;
                 let allowed = loss_detector.ensure_can_vote(from, request.last_log_id);
                 allowed.map_err(rejected)?;
                 let response = match kind {
@@ -210,16 +215,18 @@ fn rejected(cause: Unavailable) -> Status {
     Status::failed_precondition(cause.reason())
 }
 
-fn decode<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Status> {
-    postcard::from_bytes(payload).map_err(|e| {
-        Status::invalid_argument(format!(
-            "cannot decode the message; the sender may be running an incompatible version: {e}"
-        ))
-    })
+fn decode<T: Wire>(payload: &[u8]) -> Result<T, Status> {
+    wire::from_postcard(payload).map_err(undecodable)
 }
 
-fn reply<T: Serialize>(value: &T) -> Result<RaftReply, Status> {
-    let payload = postcard::to_stdvec(value).map_err(|e| Status::internal(e.to_string()))?;
+fn undecodable(error: impl std::fmt::Display) -> Status {
+    Status::invalid_argument(format!(
+        "cannot decode the message; the sender may be running an incompatible version: {error}"
+    ))
+}
+
+fn reply<T: Wire>(value: &T) -> Result<RaftReply, Status> {
+    let payload = wire::to_postcard(value).map_err(|e| Status::internal(e.to_string()))?;
     Ok(RaftReply {
         payload: payload.into(),
     })

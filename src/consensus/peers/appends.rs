@@ -7,13 +7,13 @@ use openraft::{
     EntryPayload,
     errors::RPCError,
     network::RPCOption,
-    raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendResult},
 };
 use refrain_proto::peer::{LogPosition, RaftKind};
 use tokio::time::{Instant, sleep};
 
 use super::{
-    link::{PeerLink, await_reply, to_rpc_error},
+    link::{PeerLink, await_reply, network, to_rpc_error},
     pipe::OpenStream,
 };
 use crate::{
@@ -21,11 +21,14 @@ use crate::{
         APPEND_TIMEOUT, BULK_BYTES, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM,
         REQUESTS_PER_ROUND_TRIP,
     },
-    raft::types::{LogId, Types, term_and_index},
+    raft::{
+        types::{LogId, Types, term_and_index},
+        wire::AppendResponse,
+    },
 };
 
 type Request = AppendEntriesRequest<Types>;
-type Response = AppendEntriesResponse<Types>;
+type Response = AppendResponse;
 
 /// The properties of a request that are needed to process its response.
 struct Sent {
@@ -168,10 +171,10 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
     /// Yields the result of each request in order, until one fails.
     pub fn results(
         mut self,
-    ) -> impl Stream<Item = Result<StreamAppendResult<Types>, RPCError<Types>>> + 'a {
+    ) -> impl Stream<Item = Result<AppendResult<Types>, RPCError<Types>>> + 'a {
         async_stream::try_stream! {
             while let Some((sent, response)) = self.next_response().await? {
-                let result = response.into_stream_result(sent.previous, sent.last());
+                let result = response.into_result(sent.previous, sent.last()).map_err(network)?;
                 let is_complete = result.as_ref().is_ok_and(|matched| *matched == sent.last());
                 yield result;
                 if !is_complete {

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
 use refrain_proto::peer::{LogPosition, RaftKind, RaftMessage};
 use refrain_storage::log::Position;
-use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::Notify,
     time::{Instant, timeout},
@@ -16,7 +15,10 @@ use tonic::{Code, Status};
 use super::{Peers, bulk::BulkLink, cadence::Cadence, pipe::Pipe};
 use crate::{
     limits::{BULK_BYTES, MAX_PEER_MESSAGE_BYTES, READ_ROUND_TIMEOUT},
-    raft::types::{Peer, Types, Vote},
+    raft::{
+        types::{Peer, Types, Vote},
+        wire::{self, Wire},
+    },
 };
 
 /// A Raft RPC client for one member.
@@ -67,10 +69,10 @@ impl PeerLink {
     pub(super) fn message(
         &self,
         kind: RaftKind,
-        request: &impl Serialize,
+        request: &impl Wire,
         acknowledged: Option<LogPosition>,
     ) -> Result<RaftMessage, RPCError<Types>> {
-        let payload = postcard::to_stdvec(request).map_err(network)?;
+        let payload = wire::to_postcard(request).map_err(network)?;
         if payload.len() > MAX_PEER_MESSAGE_BYTES {
             return Err(network("message too large"));
         }
@@ -85,7 +87,7 @@ impl PeerLink {
         })
     }
 
-    pub(super) async fn call<Q: Serialize, A: DeserializeOwned>(
+    pub(super) async fn call<Q: Wire, A: Wire>(
         &mut self,
         kind: RaftKind,
         request: &Q,
@@ -106,7 +108,7 @@ impl PeerLink {
     }
 
     /// Sends a large append, on a dedicated connection if the link is slow.
-    async fn call_large<A: DeserializeOwned>(
+    async fn call_large<A: Wire>(
         &mut self,
         message: RaftMessage,
         time_limit: Duration,
@@ -144,13 +146,13 @@ pub(super) fn to_rpc_error(status: &Status) -> RPCError<Types> {
 }
 
 /// Waits for the reply to a Raft RPC and decodes it.
-pub(super) async fn await_reply<A: DeserializeOwned>(
+pub(super) async fn await_reply<A: Wire>(
     time_limit: Duration,
     call: impl Future<Output = Result<Bytes, Status>>,
 ) -> Result<A, RPCError<Types>> {
     match timeout(time_limit, call).await {
         Err(_) => Err(network(format_args!("no response within {time_limit:?}"))),
         Ok(Err(status)) => Err(to_rpc_error(&status)),
-        Ok(Ok(payload)) => postcard::from_bytes(&payload).map_err(network),
+        Ok(Ok(payload)) => wire::from_postcard(&payload).map_err(network),
     }
 }

@@ -27,6 +27,7 @@ use refrain_storage::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::raft::wire;
 use crate::{
     errors::Unavailable,
     limits::PEER_RECORD_SAVE_INTERVAL,
@@ -444,7 +445,7 @@ impl LossDetector {
     /// before they are sent, so no peer can have seen a later term from this node.
     fn term(&self) -> u64 {
         let vote = self.0.log.vote();
-        let vote = vote.and_then(|bytes| serde_json::from_slice::<Vote>(&bytes).ok());
+        let vote = vote.and_then(|bytes| wire::from_json::<Vote>(&bytes).ok());
         vote.map_or(0, |vote| vote.leader_id.term)
     }
 

@@ -13,8 +13,8 @@ use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -35,6 +35,7 @@ use crate::{
     raft::{
         snapshots::{SnapshotData, Snapshots},
         types::{Peer, Types, Vote},
+        wire,
     },
 };
 
@@ -84,8 +85,11 @@ impl RaftNetworkV2<Types> for PeerLink {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        self.append(&rpc, &option).await
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let response = self.append(&rpc, &option).await?;
+        response
+            .into_result(rpc.prev_log_id, rpc.last_log_id())
+            .map_err(network)
     }
 
     fn stream_append<S>(
@@ -94,7 +98,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         option: RPCOption,
     ) -> BoxFuture<
         '_,
-        Result<BoxStream<'_, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
+        Result<BoxStream<'_, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -109,7 +113,12 @@ impl RaftNetworkV2<Types> for PeerLink {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let response: VoteResponse<Types> = self
-            .call(RaftKind::Vote, &rpc, option.hard_ttl(), None)
+            .call(
+                RaftKind::Vote,
+                &wire::VoteRequest::new(&rpc),
+                option.hard_ttl(),
+                None,
+            )
             .await?;
         if response.vote_granted {
             let term = rpc.vote.leader_id.term;
@@ -123,8 +132,13 @@ impl RaftNetworkV2<Types> for PeerLink {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.call(RaftKind::PreVote, &rpc, option.hard_ttl(), None)
-            .await
+        self.call(
+            RaftKind::PreVote,
+            &wire::VoteRequest::new(&rpc),
+            option.hard_ttl(),
+            None,
+        )
+        .await
     }
 
     async fn full_snapshot(
@@ -134,7 +148,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let meta = postcard::to_stdvec(&(vote, &snapshot.meta)).map_err(network)?;
+        let meta = wire::to_postcard(&(vote, snapshot.meta.clone())).map_err(network)?;
         let pieces = Snapshots::pieces(&snapshot.snapshot).map_err(network)?;
         let header = SnapshotChunk {
             header: Some(SnapshotHeader {
@@ -166,7 +180,7 @@ impl RaftNetworkV2<Types> for PeerLink {
         };
         self.bulk.record(started.elapsed(), reply.is_ok());
         let reply = reply.inspect_err(|_| holds.release(target))?;
-        Ok(postcard::from_bytes(&reply.into_inner().payload).map_err(network)?)
+        Ok(wire::from_postcard(&reply.into_inner().payload).map_err(network)?)
     }
 
     async fn transfer_leader(

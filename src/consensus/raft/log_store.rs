@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 
 use super::replaced::ReplacedStore;
 use super::types::{Entry, LogId, Types, Vote, from_stored, log_id, term_and_index, to_stored};
+use super::wire;
 use crate::limits::APPEND_BYTES;
 
 /// openraft log store backed by a `Log`.
@@ -111,7 +112,7 @@ impl RaftLogReader<Types> for LogStore {
         let Some(bytes) = self.0.vote() else {
             return Ok(None);
         };
-        let vote = serde_json::from_slice(&bytes).map_err(|e| {
+        let vote = wire::from_json(&bytes).map_err(|e| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!("invalid stored vote: {e}"),
@@ -138,7 +139,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let bytes = serde_json::to_vec(vote).map_err(io::Error::other)?;
+        let bytes = wire::to_json(vote)?;
         let (done, saved) = completion();
         self.0.save_vote(bytes.into(), done);
         saved.await

@@ -10,3 +10,4 @@ pub mod snapshot_space;
 pub mod snapshots;
 pub mod state_machine;
 pub mod types;
+pub mod wire;

@@ -6,13 +6,14 @@ use std::io;
 use refrain_storage::{OpenError, identity::VOTE_FILE, journal::Journal, log::Log};
 
 use super::types::{SnapshotMeta, StoredMembership, Vote, term_and_index};
+use super::wire;
 
 /// Compares the vote and the log with each other and with the snapshot.
 pub fn check(log: &dyn Log, snapshot: &SnapshotMeta, node_id: u64) -> Result<(), OpenError> {
     let last = log.ends().last;
     let covered = snapshot.last_log_id.as_ref().map(term_and_index);
     // A node saves its vote before it accepts an entry or a snapshot of that term.
-    let vote = log.vote().map(|vote| serde_json::from_slice::<Vote>(&vote));
+    let vote = log.vote().map(|vote| wire::from_json::<Vote>(&vote));
     let vote = vote.transpose();
     let vote = vote.map_err(|error| OpenError::damaged(VOTE_FILE, error.to_string()))?;
     let voted_in = vote.map_or(0, |vote| vote.leader_id.term);

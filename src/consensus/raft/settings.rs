@@ -39,16 +39,15 @@ pub fn settings(timing: &Timing) -> Result<openraft::Config, openraft::ConfigErr
         // snapshot in transit.
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: APPEND_ENTRIES,
-        // Do not let a restarted leader resume its old term, because it would serve reads based on
-        // a commit index that may be stale. In a new term, the leader must commit a new entry
-        // before it serves reads.
+        // A restarted leader would start an election at once, before it has verified that its log
+        // is complete.
         enable_leader_restore: Some(false),
         // Make a leader that has lost its quorum pause its heartbeats periodically. Otherwise, a
         // leader that can send but not receive would keep the followers from electing a new one.
         // The pause must cover three steps: the leader lease expires on the followers, the longest
         // election timeout passes, and the election completes.
         quorum_loss_probe_interval: Some(election_timeout_max.saturating_mul(3)),
-        backoff: "100ms".to_owned(),
+        backoff: Some("100ms".to_owned()),
         // Allow a follower's log to become shorter, because the follower may have lost entries. A
         // follower that detects such a loss sends no acknowledgments until the leader has resent
         // the lost entries.

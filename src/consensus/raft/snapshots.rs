@@ -19,6 +19,7 @@ use refrain_storage::{
 
 use super::snapshot_space::{SnapshotOperation, SnapshotSpace};
 use super::types::SnapshotMeta;
+use super::wire;
 
 /// Decoded contents of a snapshot.
 #[derive(Default)]
@@ -97,7 +98,7 @@ impl Snapshots {
     /// reserved for writes. On any error, the partial snapshot is removed and the previous one
     /// remains current.
     pub fn save(&self, content: &SnapshotContent) -> io::Result<SnapshotData> {
-        let meta = serde_json::to_vec(&content.meta).map_err(damaged)?;
+        let meta = wire::to_json(&content.meta)?.into_bytes();
         let mut writer = self.dir.create(position(&content.meta), &meta)?;
         for chunk in content.frontier.encode().chunks(MAX_CHUNK) {
             writer.push(Section::Journal, chunk)?;
@@ -194,7 +195,7 @@ fn read(
     mut reader: SnapshotReader,
     on_frontier: impl FnOnce(&SnapshotMeta, &JournalFrontier),
 ) -> io::Result<SnapshotContent> {
-    let meta: SnapshotMeta = serde_json::from_slice(reader.meta()).map_err(damaged)?;
+    let meta: SnapshotMeta = wire::from_json(reader.meta()).map_err(damaged)?;
     let mut frontier = Vec::new();
     let first = loop {
         match reader.next_chunk()? {

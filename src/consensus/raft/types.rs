@@ -10,6 +10,8 @@ use refrain_proto::persisted::{Blank, LogPayload, log_payload::Kind};
 use refrain_storage::log::LogEntry;
 use serde::{Deserialize, Serialize};
 
+use super::wire;
+
 openraft::declare_raft_types!(
     /// openraft type configuration: at most one leader per term, byte-encoded commands and replies,
     /// and a Tokio runtime.
@@ -31,6 +33,8 @@ pub type LogId = of::LogIdOf<Types>;
 pub type Entry = of::EntryOf<Types>;
 /// A Raft vote.
 pub type Vote = of::VoteOf<Types>;
+/// The voters and learners of a cluster.
+pub type Membership = openraft::Membership<u64, Peer>;
 /// A membership configuration and the ID of the log entry that introduced it.
 pub type StoredMembership = of::StoredMembershipOf<Types>;
 /// Last log ID and membership included in a snapshot.
@@ -47,11 +51,11 @@ pub struct Peer {
 
 /// An encoded `domain::Command`. `Debug` and `Display` print only the length, to keep the contents
 /// out of logs.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct EncodedCommand(pub Bytes);
 
 /// An encoded `domain::Reply`. Empty for entries that contain no command.
-#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct EncodedReply(pub Bytes);
 
 impl fmt::Debug for EncodedCommand {
@@ -92,9 +96,7 @@ pub fn to_stored(entry: Entry) -> io::Result<LogEntry> {
             Writer(&mut payload).encoded(COMMAND_FIELD, &command);
             payload
         }
-        EntryPayload::Membership(members) => encode(Kind::Membership(
-            serde_json::to_string(&members).map_err(io::Error::other)?,
-        )),
+        EntryPayload::Membership(members) => encode(Kind::Membership(wire::to_json(&members)?)),
     };
     let payload = payload.into();
     Ok(LogEntry {
@@ -122,7 +124,7 @@ pub fn from_stored(stored: LogEntry) -> io::Result<Entry> {
         Some(Kind::Blank(_)) => EntryPayload::Blank,
         Some(Kind::Command(bytes)) => EntryPayload::Normal(EncodedCommand(bytes)),
         Some(Kind::Membership(json)) => EntryPayload::Membership(
-            serde_json::from_str(&json).map_err(|e| damaged(e.to_string()))?,
+            wire::from_json(json.as_bytes()).map_err(|e| damaged(e.to_string()))?,
         ),
         None => {
             return Err(damaged(
