@@ -293,15 +293,17 @@ def settings(binary: Path) -> Iterator[str]:
 def permissions() -> Iterator[str]:
     source, access = rust("src/auth/permission.rs"), rust("src/api/middleware/access.rs")
     calls = {"Metrics": ["GET /metrics"], "Audit": ["GET /tile/{path}"]}
-    for arm in find(r'((?:b"[\w/]+"[\s|]*)+)=> \{?\s*&\[(.*?)\]', access):
-        for variant in arm[2].split(", "):
-            calls[variant] = re.findall(r'"(.*?)"', arm[1].replace("/", ".")) + calls.get(variant, [])
+    policies = rust("src/api/middleware/policy.rs")
+    for row in reversed(find(r'^ +b"(\w+)/(\w+)"[\w ]+&\[(.*)\];', policies)):
+        for variant in row[3].split(", "):
+            calls.setdefault(variant, []).insert(0, f"{row[1]}.{row[2]}")
     yield PERMISSIONS
     for name in find(r'Self::(\w+) => "(\w+)"', source):
         yield f"## {name[2]}\n\n" + prose(uncomment(find(rf"((?:^ *///.*\n)+) *{name[1]},", source)[0][1]))
         yield "\n".join(f"- `{call}`" for call in calls[name[1]])
     lists = find(r"(?s)const OPEN_(PATHS|PREFIXES):.*?= \[(.*?)\];", access)
     paths = [path[1] + "*" * (kind[1] == "PREFIXES") for kind in lists for path in find(STRING, kind[2])]
+    paths += [f"/refrain.v1.{row[1]}" for row in find(r'^ +b"(.*)"[\w ]+ PUBLIC;', policies)]
     yield "## Paths that require no permission"
     yield "The console has its own sign-in. The public pages under `/u/` use signed links for authentication."
     yield "\n".join(f"- `{path}`" for path in sorted(paths))

@@ -23,32 +23,28 @@ use futures::{
 };
 use refrain_auth::{
     AuthenticationError, Bearer, Caller,
-    Permission::{
-        self, Audit, Backup, Check, Cluster, Erase, ErasePerson, Evidence, Gate, Import, OptIn,
-        OptOut, Override, Registry, Report, Watch,
-    },
+    Permission::{self, Cluster, Import, OptOut},
     PermissionDenied, PresentedCredentials, PrincipalStore, RateLimiter, Requirement,
 };
 use refrain_domain::Millis;
 use refrain_net::Remote;
 use tokio::time::{Instant, sleep_until};
 
+pub use super::policy::CallPolicy;
+use super::policy::{GRPC_PREFIX, PoolKind};
 use crate::status::{Failure, Transport};
 
-/// Paths that require no authentication. See `OPEN_PREFIXES` for unauthenticated path prefixes.
-const OPEN_PATHS: [&str; 12] = [
+/// Paths that require no authentication, in addition to `OPEN_PREFIXES` and the public RPCs.
+const OPEN_PATHS: [&str; 9] = [
     "/checkpoint",
     "/",
     "/console",
     "/journal/keys",
-    "/refrain.v1.JournalService/GetCheckpoint",
-    "/refrain.v1.JournalService/ListJournalKeys",
     "/livez",
     "/readyz",
     "/readyz/links",
     "/openapi.json",
     "/docs",
-    "/refrain.v1.StampService/ListKeys",
 ];
 const OPEN_PREFIXES: [&str; 7] = [
     "/docs/",
@@ -63,100 +59,8 @@ const OPEN_PREFIXES: [&str; 7] = [
     "/grpc.reflection.v1alpha.ServerReflection/",
 ];
 
-const GRPC_PREFIX: &str = "/refrain.v1.";
-
-/// Returns the permissions that allow a `refrain.v1` call. The caller needs at least one of them,
-/// in any scope. Calls that are not listed here are rejected as unknown.
-const fn permissions(call: &str) -> Option<&'static [Permission]> {
-    Some(match call.as_bytes() {
-        b"DecisionService/Check"
-        | b"DecisionService/BatchCheck"
-        | b"DecisionService/CheckStream"
-        | b"PreferenceService/GetPreferences"
-        | b"PreferenceService/GetTokens"
-        | b"RegistryService/ListPurposes"
-        | b"RegistryService/ListNamespaces"
-        | b"SyncService/CheckAudience"
-        | b"StampService/Verify" => &[Check],
-        b"PreferenceService/SetOptOut"
-        | b"PreferenceService/LinkIdentifiers"
-        | b"PreferenceService/ReportSignal"
-        | b"PreferenceService/CreateLink"
-        | b"PreferenceService/CreatePageLink" => &[OptOut],
-        b"PreferenceService/SetOptIn" => &[OptIn],
-        b"PreferenceService/SetPreferences" => &[OptOut, OptIn],
-        b"PreferenceService/ImportOptOuts"
-        | b"PreferenceService/GetImport"
-        | b"PreferenceService/ListImports"
-        | b"SyncService/AppendOptOuts" => &[Import],
-        b"RegistryService/GetPhoneCountry" => &[Check, Import],
-        b"PreferenceService/EraseEvidence" => &[Erase],
-        b"PreferenceService/ErasePerson" => &[ErasePerson],
-        b"PreferenceService/ReadEvidence" => &[Evidence],
-        b"WatchService/Watch" | b"SyncService/ReportConnector" => &[Watch],
-        b"SyncService/ListConnectors" => &[Watch, Cluster, Audit],
-        b"SyncService/RemoveConnector" => &[Watch, Cluster],
-        b"MonitorService/ReportProcessing" => &[Report],
-        b"BackupService/GetState"
-        | b"BackupService/GetEvents"
-        | b"BackupService/ReportBackup"
-        | b"BackupService/ExportEvidenceKeys" => &[Backup],
-        b"PreferenceService/ListEvents"
-        | b"MonitorService/ListViolations"
-        | b"MonitorService/ListProcessing"
-        | b"MonitorService/GetScores"
-        | b"MonitorService/ListAnomalies"
-        | b"MonitorService/GetAnomalySettings"
-        | b"AuditService/Export"
-        | b"AuditService/GetStatistics"
-        | b"RegistryService/ListServices"
-        | b"JournalService/GetReceipt" => &[Audit],
-        b"RegistryService/PutPurpose"
-        | b"RegistryService/RenamePurpose"
-        | b"RegistryService/RemovePurpose"
-        | b"RegistryService/AddNamespace"
-        | b"RegistryService/RemoveNamespace"
-        | b"RegistryService/ConfigureNamespace"
-        | b"RegistryService/SetSchemaFloor"
-        | b"RegistryService/ProposeChange"
-        | b"RegistryService/ApproveChange"
-        | b"RegistryService/WithdrawChange"
-        | b"RegistryService/ListPendingChanges"
-        | b"MonitorService/ConfigureAnomalies" => &[Registry],
-        b"OverrideService/ProposeOverride"
-        | b"OverrideService/ApproveOverride"
-        | b"OverrideService/RevokeOverride"
-        | b"OverrideService/ListOverrides" => &[Override],
-        b"GateService/RegisterGate"
-        | b"GateService/GetGateSnapshot"
-        | b"GateService/RenewLease" => &[Gate],
-        b"GateService/ListGates"
-        | b"GateService/ConfigureGates"
-        | b"ClusterService/Init"
-        | b"ClusterService/Add"
-        | b"ClusterService/Remove"
-        | b"ClusterService/Status"
-        | b"ClusterService/TransferLeader"
-        | b"ClusterService/Upgrade"
-        | b"ClusterService/Replaced" => &[Cluster],
-        _ => return None,
-    })
-}
-
-/// Maps a gRPC path to a call name. Envoy's authorization call is authorized and counted as
-/// `DecisionService/Check`.
-fn call_for_path(path: &str) -> Option<&str> {
-    let envoy_call = || {
-        (path == "/envoy.service.auth.v3.Authorization/Check").then_some("DecisionService/Check")
-    };
-    path.strip_prefix(GRPC_PREFIX).or_else(envoy_call)
-}
-
-/// Returns the `Service/Method` name for a gRPC path, or `None` if the call is unknown.
-pub fn known_call_name(path: &str) -> Option<&str> {
-    let call = call_for_path(path)?;
-    let open = OPEN_PATHS.contains(&path);
-    (open || permissions(call).is_some()).then_some(call)
+fn is_open_path(path: &str) -> bool {
+    OPEN_PATHS.contains(&path) || OPEN_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// A REST caller that has been authenticated, but not yet authorized by the route's [`CallPolicy`].
@@ -173,29 +77,11 @@ pub(super) fn caller_of<T>(request: &http::Request<T>) -> Option<&Caller> {
     extensions.get::<Caller>().or_else(authenticated)
 }
 
-/// The API call that a route maps to, and the permissions that allow it.
-#[derive(Debug, Clone, Copy)]
-pub struct CallPolicy {
-    /// The call's `Service/Method` name, used as its metric label.
-    pub call: &'static str,
-    /// The caller needs at least one of these permissions.
-    pub permissions: &'static [Permission],
-}
-
 /// Response extension with the name of the API call that a REST route maps to.
 #[derive(Debug, Clone, Copy)]
 pub struct CallName(pub &'static str);
 
 impl CallPolicy {
-    /// Returns the policy for an API call. Panics if the call is unknown. In a const context, that
-    /// panic becomes a compile error.
-    pub const fn of(call: &'static str) -> Self {
-        match permissions(call) {
-            Some(permissions) => Self { call, permissions },
-            None => panic!("unknown API call"),
-        }
-    }
-
     /// Wraps `handlers` in a layer that enforces this policy.
     pub fn guard<S>(self, handlers: MethodRouter<S>) -> MethodRouter<S>
     where
@@ -305,21 +191,20 @@ impl AccessControl {
     }
 
     /// Authenticates and authorizes a request based on its path and headers, and stores the caller
-    /// in the request's extensions.
+    /// in the request's extensions. `policy` is `None` unless the path is that of a known RPC.
     ///
     /// If the rate limiter delays the call, returns the time at which the call may proceed.
     /// `wait_deadline` returns the latest time until which the call may be delayed.
     pub fn check<T>(
         &self,
         request: &mut http::Request<T>,
+        policy: Option<&CallPolicy>,
         wait_deadline: impl FnOnce(&HeaderMap) -> Instant,
     ) -> Result<Option<Instant>, Failure> {
         let path = request.uri().path();
-        if OPEN_PATHS.contains(&path) || OPEN_PREFIXES.iter().any(|prefix| path.starts_with(prefix))
-        {
+        if policy.map_or_else(|| is_open_path(path), CallPolicy::is_public) {
             return Ok(None);
         }
-        let permissions = call_for_path(path).map(permissions);
         let authorization = request.headers().get_all(header::AUTHORIZATION);
         let bearer = Bearer::from_values(authorization.iter().map(HeaderValue::as_bytes));
         let presented = credentials(request.headers(), request.extensions(), bearer);
@@ -327,7 +212,7 @@ impl AccessControl {
         if let Some(rate_limiter) = self
             .principals
             .rate_limiter(&caller)
-            .filter(|_| path != super::RENEW_LEASE)
+            .filter(|_| policy.is_none_or(|policy| policy.pool != PoolKind::Renewals))
         {
             let wait_deadline = wait_deadline(request.headers());
             request.extensions_mut().insert(CallerLimits {
@@ -335,14 +220,16 @@ impl AccessControl {
                 wait_deadline,
             });
         }
-        match permissions {
-            Some(Some(permissions)) => {
-                require_any_permission(&caller, permissions)?;
-                let ready_at = apply_rate_limit(request, permissions)?;
+        match policy {
+            Some(policy) => {
+                require_any_permission(&caller, policy.permissions)?;
+                let ready_at = apply_rate_limit(request, policy.permissions)?;
                 request.extensions_mut().insert(caller);
                 Ok(ready_at)
             }
-            Some(None) => Err(Transport::MethodUnknown.into()),
+            None if request.uri().path().starts_with(GRPC_PREFIX) => {
+                Err(Transport::MethodUnknown.into())
+            }
             None => {
                 request.extensions_mut().insert(Authenticated(caller));
                 Ok(None)

@@ -5,17 +5,22 @@ use refrain_telemetry::metrics::{Call, Meters};
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::access::{self, CallName};
+use super::access::{CallName, CallPolicy};
 
 /// The call label for requests that are not API calls, such as documentation, link pages and
 /// unknown paths.
 const OTHER: &str = "other";
 
-/// Records the status and latency of a response. `path` is the gRPC path, or `None` for other
-/// requests.
-pub fn record<B>(meters: &Meters, path: Option<&str>, response: &Response<B>, started: Instant) {
-    let (transport, call, code) = if let Some(path) = path {
-        let call = access::known_call_name(path).unwrap_or(OTHER);
+/// Records the status and latency of a response.
+pub fn record<B>(
+    meters: &Meters,
+    grpc: bool,
+    policy: Option<&CallPolicy>,
+    response: &Response<B>,
+    started: Instant,
+) {
+    let (transport, call, code) = if grpc {
+        let call = policy.map_or(OTHER, |policy| policy.call);
         let status = response.headers().get("grpc-status");
         let code = status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()));
         ("grpc", call, code_name(code).into())

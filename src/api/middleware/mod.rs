@@ -6,6 +6,7 @@ pub mod deadline;
 mod long_lived;
 mod metrics;
 mod placement;
+mod policy;
 pub(crate) mod read_ahead;
 pub mod trace;
 
@@ -38,6 +39,7 @@ use self::{
     body_deadline::DeadlineBody,
     deadline::Deadline,
     long_lived::{LongLivedBody, StreamQueue},
+    policy::{CallPolicy, PoolKind, Streaming},
     read_ahead::ReadAhead,
 };
 use super::{
@@ -48,38 +50,8 @@ use super::{
 };
 use crate::limits;
 
-/// Lease renewals are exempt from rate limits and have their own concurrency limit. Writes can be
-/// waiting for a gate to renew its lease, so delaying a renewal would delay those writes.
-const RENEW_LEASE: &str = "/refrain.v1.GateService/RenewLease";
-
-const WATCH: &str = "/refrain.v1.WatchService/Watch";
-
 /// The console's export route, whose response stays open for the duration of the `Export` call.
 pub const EXPORT_PATH: &str = "/console/audit/export";
-
-/// Long-lived calls. They have a separate concurrency limit, so that idle watchers cannot starve
-/// checks.
-const LONG_LIVED: [&str; 5] = [
-    WATCH,
-    EXPORT_PATH,
-    "/refrain.v1.MonitorService/ReportProcessing",
-    "/refrain.v1.AuditService/Export",
-    "/refrain.v1.DecisionService/CheckStream",
-];
-
-/// Long-lived calls with a limit of their own, so that watchers cannot block backups and gates.
-const TRANSFERS: [&str; 3] = [
-    "/refrain.v1.BackupService/GetEvents",
-    "/refrain.v1.BackupService/GetState",
-    "/refrain.v1.GateService/GetGateSnapshot",
-];
-
-/// Client-streaming RPCs. Their handlers enforce their own idle timeouts.
-const CLIENT_STREAMING: [&str; 3] = [
-    "/refrain.v1.DecisionService/CheckStream",
-    "/refrain.v1.MonitorService/ReportProcessing",
-    "/refrain.v1.PreferenceService/ImportOptOuts",
-];
 
 /// Marks a request that has already waited for its OIDC issuer's keys, so that it waits only once.
 #[derive(Clone)]
@@ -164,11 +136,12 @@ where
     fn call(&mut self, mut request: Request<Body>) -> ResponseFuture {
         proxy::http::isolate_visitor_headers(&mut request);
         let grpc = is_grpc(request.headers());
-        let span = trace::begin(&request, grpc);
+        let policy = CallPolicy::for_path(request.uri().path());
+        let span = trace::begin(&request, grpc, policy);
         if span.is_none() {
-            return self.handle(request, grpc);
+            return self.handle(request, grpc, policy);
         }
-        let response = span.in_scope(|| self.handle(request, grpc));
+        let response = span.in_scope(|| self.handle(request, grpc, policy));
         trace::end(span.clone(), grpc, response)
             .instrument(span)
             .boxed()
@@ -181,7 +154,12 @@ where
     S: Clone + Send + 'static,
     S::Future: Send + 'static,
 {
-    fn handle(&mut self, mut request: Request<Body>, grpc: bool) -> ResponseFuture {
+    fn handle(
+        &mut self,
+        mut request: Request<Body>,
+        grpc: bool,
+        policy: Option<&'static CallPolicy>,
+    ) -> ResponseFuture {
         let Middleware(shared) = &self.middleware;
         let started = Instant::now();
         // Wait for at most half of the timeout, which leaves the other half for the call itself.
@@ -193,7 +171,7 @@ where
             ingress.and_then(|ingress| ingress.error_for_path(request.uri().path()));
         let checked = match ingress_error {
             Some(ingress_error) => Err(ingress_error),
-            None => shared.access.check(&mut request, wait_deadline),
+            None => shared.access.check(&mut request, policy, wait_deadline),
         };
         let ready_at = match checked {
             Ok(ready_at) => ready_at,
@@ -207,16 +185,16 @@ where
                     let _ = timeout_at(wait_deadline, shared.access.wait_for_issuer_keys(&issuer))
                         .await;
                     deadline::subtract_elapsed(request.headers_mut(), started.elapsed());
-                    service.ready().await?.handle(request, grpc).await
+                    service.ready().await?.handle(request, grpc, policy).await
                 }
                 .boxed();
             }
-            Err(failure) => return shared.reject(&request, grpc, failure, started),
+            Err(failure) => return shared.reject(grpc, policy, failure, started),
         };
         // Handlers do not need the access token. Remove it so that it cannot be logged by accident.
         request.headers_mut().remove(header::AUTHORIZATION);
         let Some(ready_at) = ready_at else {
-            return self.admit(request, grpc, started);
+            return self.admit(request, grpc, policy, started);
         };
         // Wait for the rate limiter before acquiring a concurrency permit, so that a throttled call
         // does not block others.
@@ -224,52 +202,53 @@ where
         async move {
             sleep_until(ready_at).await;
             deadline::subtract_elapsed(request.headers_mut(), started.elapsed());
-            service.ready().await?.admit(request, grpc, started).await
+            service
+                .ready()
+                .await?
+                .admit(request, grpc, policy, started)
+                .await
         }
         .boxed()
     }
 
     /// Runs an authorized call, subject to the concurrency limits.
-    fn admit(&mut self, request: Request<Body>, grpc: bool, started: Instant) -> ResponseFuture {
+    fn admit(
+        &mut self,
+        request: Request<Body>,
+        grpc: bool,
+        policy: Option<&'static CallPolicy>,
+        started: Instant,
+    ) -> ResponseFuture {
         let Middleware(shared) = &self.middleware;
         let path = request.uri().path();
         if is_probe(path) {
             return self.inner.call(request).boxed();
         }
-        let is_watch = path == WATCH || (path.starts_with("/v1/") && path.ends_with("/changes"));
-        let is_transfer = TRANSFERS.contains(&path);
-        let long_lived = is_watch || is_transfer || LONG_LIVED.contains(&path);
-        let slots = if is_transfer {
-            &shared.transfers
-        } else if long_lived {
-            &shared.long_lived
-        } else if path == RENEW_LEASE {
-            &shared.renewals
-        } else {
-            &shared.calls
+        let (pool, streaming) = match policy {
+            Some(policy) => (policy.pool, policy.streaming),
+            None => classify_route(path),
         };
+        let long_lived = pool.is_long_lived();
         let stream_permit = match request.extensions().get::<CallerLimits>() {
-            Some(CallerLimits {
-                rate_limiter: pace, ..
-            }) if is_watch => pace.open(StreamKind::Watch),
-            Some(CallerLimits {
-                rate_limiter: pace, ..
-            }) if long_lived => pace.open(StreamKind::Stream),
+            Some(caller) if pool == PoolKind::Watches => {
+                caller.rate_limiter.open(StreamKind::Watch)
+            }
+            Some(caller) if long_lived => caller.rate_limiter.open(StreamKind::Stream),
             _ => Ok(None),
         };
         let stream_permit = match stream_permit {
             Ok(stream_permit) => stream_permit,
-            Err(exceeded) => return shared.reject(&request, grpc, exceeded.into(), started),
+            Err(exceeded) => return shared.reject(grpc, policy, exceeded.into(), started),
         };
-        let Some(permit) = slots.try_acquire(access::caller_of(&request)) else {
-            return shared.reject(&request, grpc, Unavailable::Overloaded.into(), started);
+        let Some(permit) = shared.pool(pool).try_acquire(access::caller_of(&request)) else {
+            return shared.reject(grpc, policy, Unavailable::Overloaded.into(), started);
         };
         // Log only the HTTP method for REST, because the path may contain subject tokens or raw
         // identifiers sent by mistake.
         let (method, call) = (request.method().clone(), grpc.then(|| path.to_owned()));
-        let offload = placement::is_offloaded(&request)
+        let offload = placement::is_offloaded(&request, policy)
             .then(|| shared.offloads.of(placement::owner(&request)));
-        let streamed = grpc && CLIENT_STREAMING.contains(&path);
+        let streamed = grpc && streaming.has_request_stream();
         let mut invalidated = if long_lived || streamed {
             shared.access.caller_invalidated(&request)
         } else {
@@ -289,8 +268,7 @@ where
         let result = self.inner.call(request);
         let result = if let Some(offload) = offload {
             // The content type is not enough: any route can receive a request with that of gRPC.
-            let is_unary =
-                !long_lived && call.as_deref().and_then(access::known_call_name).is_some();
+            let is_unary = !long_lived && grpc && policy.is_some();
             let result = if is_unary {
                 result.and_then(placement::encode).boxed()
             } else {
@@ -323,7 +301,7 @@ where
                 // contain request data.
                 Err(_) => error_response(Failure::Panicked, grpc),
             };
-            metrics::record(&shared.meters, call.as_deref(), &response, started);
+            metrics::record(&shared.meters, grpc, policy, &response, started);
             let status = response.headers().get("grpc-status");
             tracing::debug!(
                 method = call.as_deref().unwrap_or(method.as_str()),
@@ -335,7 +313,7 @@ where
             if !long_lived {
                 return Ok(response);
             }
-            let queue = shared.stream_queue(streamed, is_transfer);
+            let queue = shared.stream_queue(streaming, grpc);
             let permits = (permit, stream_permit);
             let wrap = |body| LongLivedBody::new(body, invalidated, grpc, queue, permits);
             Ok(response.map(wrap).map(Body::new))
@@ -345,28 +323,44 @@ where
 }
 
 impl Shared {
-    fn stream_queue(&self, is_client_streaming: bool, is_transfer: bool) -> StreamQueue {
-        if is_client_streaming {
-            // These responses are latency-sensitive, so each stream has its own queue.
-            StreamQueue::default()
-        } else if is_transfer {
-            self.transfer_queue.clone()
-        } else {
-            self.feed_queue.clone()
+    fn pool(&self, kind: PoolKind) -> &Pool {
+        match kind {
+            PoolKind::Calls => &self.calls,
+            PoolKind::Renewals => &self.renewals,
+            PoolKind::Streams | PoolKind::Watches => &self.long_lived,
+            PoolKind::Transfers => &self.transfers,
         }
     }
 
-    fn reject<T>(
+    fn stream_queue(&self, streaming: Streaming, grpc: bool) -> StreamQueue {
+        match streaming {
+            Streaming::Duplex if grpc => StreamQueue::default(),
+            Streaming::Transfer => self.transfer_queue.clone(),
+            _ => self.feed_queue.clone(),
+        }
+    }
+
+    fn reject(
         &self,
-        request: &Request<T>,
         grpc: bool,
+        policy: Option<&CallPolicy>,
         failure: Failure,
         started: Instant,
     ) -> ResponseFuture {
         let response = error_response(failure, grpc);
-        let call = grpc.then(|| request.uri().path());
-        metrics::record(&self.meters, call, &response, started);
+        metrics::record(&self.meters, grpc, policy, &response, started);
         future::ready(Ok(response)).boxed()
+    }
+}
+
+/// Returns the pool and streaming mode for a path that has no row in the table of RPCs.
+fn classify_route(path: &str) -> (PoolKind, Streaming) {
+    if path.starts_with("/v1/") && path.ends_with("/changes") {
+        (PoolKind::Watches, Streaming::Feed)
+    } else if path == EXPORT_PATH {
+        (PoolKind::Streams, Streaming::Feed)
+    } else {
+        (PoolKind::Calls, Streaming::Unary)
     }
 }
 

@@ -12,34 +12,18 @@ use axum::{
 use http_body_util::BodyExt as _;
 use tonic::body::Body;
 
-use super::access;
+use super::{
+    access,
+    policy::{CallPolicy, Placement},
+};
 use crate::limits;
 
 /// Returns whether the handler of a request runs off the runtime thread.
-pub fn is_offloaded(request: &Request<Body>) -> bool {
-    let path = request.uri().path();
-    if let Some(call) = path.strip_prefix("/refrain.v1.") {
-        return matches!(
-            call,
-            "AuditService/GetStatistics"
-                | "BackupService/ExportEvidenceKeys"
-                | "MonitorService/GetScores"
-                | "MonitorService/ListAnomalies"
-                | "MonitorService/ListProcessing"
-                | "MonitorService/ListViolations"
-                | "PreferenceService/ErasePerson"
-                | "PreferenceService/GetPreferences"
-                | "PreferenceService/ImportOptOuts"
-                | "PreferenceService/ListEvents"
-                | "PreferenceService/ListImports"
-                | "RegistryService/ListNamespaces"
-                | "RegistryService/ListPurposes"
-                | "RegistryService/ListServices"
-                | "SyncService/AppendOptOuts"
-                | "SyncService/CheckAudience"
-                | "WatchService/Watch"
-        );
+pub fn is_offloaded(request: &Request<Body>, policy: Option<&CallPolicy>) -> bool {
+    if let Some(policy) = policy {
+        return policy.placement == Placement::Offloaded;
     }
+    let path = request.uri().path();
     if path.starts_with("/v1/") {
         let is_check_or_write = matches!(*request.method(), Method::PATCH | Method::DELETE)
             || matches!(
@@ -95,7 +79,8 @@ mod tests {
         ] {
             let request = Request::builder().method(method).uri(path);
             let request = request.body(Body::new(" ".repeat(bytes))).unwrap();
-            assert_eq!(is_offloaded(&request), expected, "{method} {path}");
+            let policy = CallPolicy::for_path(path);
+            assert_eq!(is_offloaded(&request, policy), expected, "{method} {path}");
         }
     }
 }

@@ -23,7 +23,7 @@ use tracing::Span;
 
 use super::{
     ResponseFuture,
-    access::{self, CallName},
+    access::{CallName, CallPolicy},
 };
 
 /// The OpenTelemetry placeholder for an unknown service or method.
@@ -35,7 +35,7 @@ pub struct ErrorReason(pub &'static str);
 
 /// Starts the span for a request. Returns a disabled span if tracing is off or the request is a
 /// probe or metrics scrape.
-pub fn begin(request: &Request<Body>, grpc: bool) -> Span {
+pub fn begin(request: &Request<Body>, grpc: bool, policy: Option<&CallPolicy>) -> Span {
     if !traces::enabled() || crate::ingress::is_probe(request.uri().path()) {
         return Span::none();
     }
@@ -45,7 +45,7 @@ pub fn begin(request: &Request<Body>, grpc: bool) -> Span {
         traces::record(&span, "http.request.method", method);
         return span;
     }
-    let call = access::known_call_name(request.uri().path());
+    let call = policy.map(|policy| policy.call);
     let (service, method) = call.and_then(|name| name.split_once('/')).unzip();
     let service = service.map(|service| format!("refrain.v1.{service}"));
     let (service, method) = (service.as_deref().unwrap_or(OTHER), method.unwrap_or(OTHER));

@@ -62,6 +62,7 @@ macro_rules! handler {
 }
 
 /// Returns all REST routes, together with the HTML pages and the `OpenAPI` document.
+#[expect(clippy::too_many_lines, reason = "a flat table of routes")]
 pub(super) fn routes(api: Api, pages: Router) -> Router {
     let routes = routes! {
         check: "POST /v1/{namespace}/check *", "DecisionService/Check" => api(check);

@@ -8,7 +8,6 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::get,
 };
-use refrain_auth::Permission;
 use refrain_telemetry::metrics::MetricsPage;
 use serde_json::{Value, json};
 
@@ -29,10 +28,7 @@ const GPC_LAST_UPDATE: &str = "2026-12-30";
 
 pub(super) fn routes() -> Router<Api> {
     let tiles = CallPolicy::of("JournalService/GetReceipt");
-    let metrics = CallPolicy {
-        call: "metrics",
-        permissions: &[Permission::Metrics],
-    };
+    let metrics = CallPolicy::METRICS;
     Router::new()
         .route("/checkpoint", get(checkpoint))
         .route("/journal/keys", get(journal_keys))
