@@ -33,7 +33,6 @@ mod source;
 mod suppress;
 mod tally;
 mod time;
-mod unique_keys;
 mod utf16;
 
 use prost_types::Timestamp;

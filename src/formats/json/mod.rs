@@ -4,6 +4,7 @@
 pub mod event;
 mod members;
 mod scalars;
+pub mod unique_keys;
 
 use prost::{Message, Name};
 use prost_reflect::{

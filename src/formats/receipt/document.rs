@@ -31,8 +31,8 @@ use refrain_proto::v1;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{ReceiptInvalid, strict::StrictJson, to_proto};
-use crate::json::{self, JsonStyle};
+use super::{ReceiptInvalid, to_proto};
+use crate::json::{self, JsonStyle, unique_keys::StrictJson};
 
 /// Schema version of a receipt document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

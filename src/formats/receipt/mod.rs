@@ -6,7 +6,6 @@
 //! tampering with them is detected.
 
 mod document;
-mod strict;
 pub mod to_proto;
 
 use refrain_base::limits;

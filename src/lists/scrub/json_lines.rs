@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use refrain_base::limits::MAX_MAPPING_ENTRIES;
+use refrain_formats::json::unique_keys::{DUPLICATE_KEY, UniqueKeys};
 use serde_json::Value;
 
 use super::row::{RawRow, RowLayout, ScrubRow, parse_row};
@@ -12,7 +13,6 @@ use crate::{
     identifiers::detect_type,
     mapping::named_columns,
     records::{RECORD_BYTES_MAX, Record},
-    unique_keys::{DUPLICATE_KEY, UniqueKeys},
 };
 
 /// Maximum total length in bytes of the dotted paths in one object, each of which repeats the keys

@@ -7,6 +7,7 @@ use std::{
     io::{self, BufRead, Read},
 };
 
+use refrain_formats::json::unique_keys::{self, DUPLICATE_KEY, UniqueKeys};
 use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
@@ -20,7 +21,6 @@ use crate::{
     Part, Question, TableError,
     identifiers::detect_type,
     records::{BYTE_ORDER_MARK, RECORD_BYTES_MAX},
-    unique_keys::{self, DUPLICATE_KEY, UniqueKeys},
 };
 
 /// Number of array elements that are buffered before deciding whether they are rows.
