@@ -1,12 +1,16 @@
 //! The result of a site audit, as it is reported to a cluster.
 //!
 //! The result travels as a connector's status. The lag is the age of the audit, and the error
-//! starts with the label of any result but a pass.
+//! starts with a fixed tag for any result but a pass.
 
 use prost_types::Timestamp;
 use refrain_base::SITE_AUDIT_KIND;
 use refrain_proto::v1::ConnectorStatus;
 use serde::Serialize;
+
+// These tags are stored and exchanged between versions. Unlike the labels, they must not change.
+const FAIL_TAG: &str = "Fail";
+const INCONCLUSIVE_TAG: &str = "Inconclusive";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -41,10 +45,10 @@ pub struct SiteAudit<'a> {
 impl<'a> SiteAudit<'a> {
     /// Returns `None` if the status is that of an ordinary connector.
     pub fn from_status(status: &'a ConnectorStatus) -> Option<Self> {
-        let (label, summary) = status.error.split_once(": ").unwrap_or(("", &status.error));
-        let verdict = match label {
+        let (tag, summary) = status.error.split_once(": ").unwrap_or(("", &status.error));
+        let verdict = match tag {
             _ if status.error.is_empty() => Verdict::Pass,
-            "Inconclusive" => Verdict::Inconclusive,
+            INCONCLUSIVE_TAG => Verdict::Inconclusive,
             _ => Verdict::Fail,
         };
         (status.kind == SITE_AUDIT_KIND).then_some(Self {
@@ -66,7 +70,8 @@ impl<'a> SiteAudit<'a> {
             last_full_run_at: self.finished_at,
             error: match self.verdict {
                 Verdict::Pass => String::new(),
-                verdict => format!("{}: {}", verdict.label(), self.summary),
+                Verdict::Fail => format!("{FAIL_TAG}: {}", self.summary),
+                Verdict::Inconclusive => format!("{INCONCLUSIVE_TAG}: {}", self.summary),
             },
             ..ConnectorStatus::default()
         }
@@ -74,5 +79,28 @@ impl<'a> SiteAudit<'a> {
 
     pub fn is_overdue(self) -> bool {
         self.age_ms > self.max_age_ms
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_results_keep_their_encoding() {
+        for (error, verdict) in [
+            ("", Verdict::Pass),
+            ("Fail: 2 trackers ran", Verdict::Fail),
+            ("Inconclusive: error: timeout", Verdict::Inconclusive),
+        ] {
+            let status = ConnectorStatus {
+                kind: SITE_AUDIT_KIND.to_owned(),
+                error: error.to_owned(),
+                ..ConnectorStatus::default()
+            };
+            let audit = SiteAudit::from_status(&status).unwrap();
+            assert_eq!(audit.verdict, verdict);
+            assert_eq!(audit.to_status().error, error);
+        }
     }
 }

@@ -14,6 +14,7 @@ pub struct FailureInfo {
     pub outcome: &'static str,
     pub what_to_do: &'static str,
     pub generic_advice: bool,
+    pub retry_advice: bool,
     /// Machine-readable details with stable names.
     pub details: Vec<(&'static str, String)>,
 }
@@ -27,6 +28,7 @@ impl Failure {
             outcome: row.outcome.as_str(),
             what_to_do: row.what_to_do,
             generic_advice: row.has_generic_advice(),
+            retry_advice: row.retry_advice,
             details: self.details(),
         }
     }

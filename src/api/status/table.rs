@@ -35,6 +35,8 @@ pub struct StatusRow {
     pub reason: &'static str,
     pub outcome: Effect,
     pub what_to_do: &'static str,
+    /// Whether `what_to_do` is a retry instruction for API clients, which the console replaces.
+    pub retry_advice: bool,
 }
 
 pub const CORRECT: &str = "correct the request, or it will be rejected again";
@@ -76,14 +78,14 @@ pub(super) use failures;
 
 /// Maps an error type that is declared elsewhere to a `StatusRow`. The match arms before the first
 /// `;` delegate to another mapping. Each remaining arm lists a gRPC code, a reason and advice for
-/// the caller.
+/// the caller, optionally followed by a method that modifies the row.
 macro_rules! rows {
     ($failure:expr $(, $other:pat => $row:expr)*;
-        $($pattern:pat => $code:ident $reason:expr, $what_to_do:expr;)+
+        $($pattern:pat => $code:ident $reason:expr, $what_to_do:expr $(, $modifier:ident)?;)+
     ) => {
         match $failure {
             $($other => $row,)*
-            $($pattern => StatusRow::new(Code::$code, $reason, $what_to_do),)+
+            $($pattern => StatusRow::new(Code::$code, $reason, $what_to_do)$(.$modifier())?,)+
         }
     };
 }
@@ -96,6 +98,7 @@ impl StatusRow {
             reason,
             outcome: Effect::NotApplied,
             what_to_do,
+            retry_advice: false,
         }
     }
 
@@ -110,6 +113,14 @@ impl StatusRow {
         }
     }
 
+    /// Marks the advice as a retry instruction.
+    fn retry(self) -> Self {
+        Self {
+            retry_advice: true,
+            ..self
+        }
+    }
+
     /// Returns whether `what_to_do` adds nothing to the error message.
     pub fn has_generic_advice(&self) -> bool {
         [CORRECT, RESOLVE].contains(&self.what_to_do)
@@ -119,16 +130,19 @@ impl StatusRow {
         match failure {
             Failure::Rejected(rejection) => rejection_row(rejection),
             Failure::Input(input) => input.row(),
-            Failure::Transport(Transport::Broken) => Self::unknown(Code::Unavailable, RETRY),
+            Failure::Transport(Transport::Broken) => {
+                Self::unknown(Code::Unavailable, RETRY).retry()
+            }
             Failure::Transport(transport) => transport.row(),
             Failure::Unavailable(cause) => unavailable(*cause),
-            Failure::Unknown(cause) => Self::unknown(unavailable(*cause).code, RETRY),
+            Failure::Unknown(cause) => Self::unknown(unavailable(*cause).code, RETRY).retry(),
             Failure::Feed(end) => feed(end),
             Failure::Admin(error) => admin_row(error),
             Failure::OptOutsTaken(partial) => Self {
                 outcome: Effect::OptOutsTaken,
                 what_to_do: "fix the error and resend the request; the opt-outs that were already \
                     recorded remain in effect",
+                retry_advice: false,
                 ..Self::of(&partial.failure)
             },
             Failure::Partial(failure, _) => Self {
@@ -180,7 +194,7 @@ impl StatusRow {
 fn rejection_row(rejection: &Rejection) -> StatusRow {
     let reason = rejection.reason();
     if reason == "SETTINGS_CHANGED" {
-        return StatusRow::new(Code::Unavailable, reason, RETRY);
+        return StatusRow::new(Code::Unavailable, reason, RETRY).retry();
     }
     // `STATE_INCONSISTENT` is the only rejection that indicates a bug. Match on the reason code,
     // because the enum variant is lost when another node relays the rejection.
@@ -197,7 +211,7 @@ fn rejection_row(rejection: &Rejection) -> StatusRow {
         RejectionKind::OutOfRange => OutOfRange reason,
             "resume from earliest_revision, or start from a snapshot";
         RejectionKind::Exhausted => ResourceExhausted reason,
-            "wait and retry with the same request_id";
+            "wait and retry with the same request_id", retry;
     }
 }
 
@@ -206,12 +220,12 @@ fn unavailable(cause: Unavailable) -> StatusRow {
     rows! { cause;
         Unavailable::NoQuorum => Unavailable reason,
             "retry on another node; if all nodes return this error, bring a majority of the \
-             voters back online";
+             voters back online", retry;
         Unavailable::Starting
         | Unavailable::Replaying
         | Unavailable::Recovering
         | Unavailable::Draining
-        | Unavailable::LeaderLost => Unavailable reason, RETRY;
+        | Unavailable::LeaderLost => Unavailable reason, RETRY, retry;
         Unavailable::StorageFailed => Unavailable reason,
             "use another node, and check this node's log and disk";
         Unavailable::WaitingForCluster => Unavailable reason,
@@ -225,19 +239,19 @@ fn unavailable(cause: Unavailable) -> StatusRow {
              error";
         Unavailable::ClockAhead => Unavailable reason,
             "correct the leader's clock and retry with the same request_id; the leader also tries \
-             to transfer leadership to another node";
+             to transfer leadership to another node", retry;
         Unavailable::Removed => Unavailable reason, "use another node; this node has been removed \
              from the cluster";
         Unavailable::Deadline => DeadlineExceeded reason,
-            "retry with the same request_id and a longer deadline";
+            "retry with the same request_id and a longer deadline", retry;
         Unavailable::EvidenceKeyUnavailable => Unavailable reason,
             "start any nodes that are down and retry; run `refrain cluster status` to check \
-             whether any encryption keys for consent evidence have been lost";
+             whether any encryption keys for consent evidence have been lost", retry;
         Unavailable::SpoolFull => Unavailable reason,
             "retry on another node; this node will replay its spooled opt-outs when quorum is \
-             restored";
+             restored", retry;
         Unavailable::Overloaded => ResourceExhausted reason,
-            "wait and retry with the same request_id, or use another node";
+            "wait and retry with the same request_id, or use another node", retry;
     }
 }
 

@@ -273,6 +273,11 @@ fn every_status_includes_reason_and_outcome() {
         };
         assert_eq!(outcome, Some(expected), "{failure:?}");
         assert!(!status.message().is_empty() && !row.what_to_do.is_empty());
+        assert_eq!(
+            row.retry_advice,
+            row.what_to_do.contains("retry"),
+            "{row:?}"
+        );
         assert!(
             row.reason
                 .bytes()

@@ -161,7 +161,7 @@ pub fn error_message(failure: &Failure) -> Markup {
         // The advice text is written for API clients, so replace retry instructions with a simpler
         // message. Omit the advice for an invalid request, because the error message already
         // describes the problem.
-        @if advice.contains("retry") { p { "Try again in a moment." } }
+        @if failure.info().retry_advice { p { "Try again in a moment." } }
         @else if !matches!(failure, Failure::Rejected(_)) && !failure.info().generic_advice {
             p { (with_code_spans(&capitalize(advice))) "." }
         }
