@@ -244,7 +244,7 @@ impl Api {
                 let credentials = source
                     .credentials(|file| self.secret(file), || self.key(), region)
                     .await?;
-                return sigv4::sign(request, region, &credentials, now());
+                return sigv4::sign(request, region, &credentials);
             }
         };
         set_header(request, name, &value)

@@ -83,6 +83,8 @@ class Ses(Fake):
         copy = AWSRequest(request.method, self.url + request.path, headers, request.body, request.query)
         copy.context["timestamp"] = request.headers["x-amz-date"]
         signer = SigV4Auth(Credentials(self.key_id, self.key), "ses", "us-east-1")
+        # botocore trusts this header instead of hashing the body.
+        assert headers.get("x-amz-content-sha256") in (None, signer.payload(copy))
         assert scope == signer.scope(copy)
         assert signature == signer.signature(signer.string_to_sign(copy, signer.canonical_request(copy)), copy)
 
