@@ -7,6 +7,7 @@
 //! `cargo bench --bench gate` starts three nodes, opts out 100,000 of one million people, and
 //! checks every person in turn.
 
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::cast_precision_loss)]
 
 use std::{

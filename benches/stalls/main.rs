@@ -4,6 +4,8 @@
 //! console page with the largest documented input. It fails if a call fails, exceeds the limit or
 //! is missing. `--help` lists the options. Requires Linux.
 
+#![allow(clippy::too_many_lines)]
+
 mod data;
 mod driver;
 mod meter;

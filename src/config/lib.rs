@@ -3,6 +3,8 @@
 //!
 //! Every error names the source of the invalid value.
 
+#![cfg_attr(test, allow(clippy::too_many_lines))]
+
 mod allowance;
 mod args;
 mod error;

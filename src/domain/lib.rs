@@ -3,7 +3,7 @@
 //! This crate is pure, synchronous and deterministic. It must not read a clock, generate random
 //! numbers or depend on hash map iteration order.
 
-#![cfg_attr(not(test), warn(clippy::too_many_lines))]
+#![cfg_attr(test, allow(clippy::too_many_lines))]
 
 mod anomaly;
 mod change;

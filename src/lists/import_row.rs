@@ -218,9 +218,29 @@ impl RowReader {
             (true, false) if verdict.doubt.is_some() => return Outcome::Skipped(Remark::Held),
             (true, false) => return self.skip(fields, &purposes),
         };
+        let expressed_at = if is_shifted {
+            None
+        } else {
+            self.expressed_at(fields, is_misaligned, &mut remarks)
+        };
+        let row = ImportRow {
+            identifiers,
+            purposes,
+            expressed_at,
+        };
+        Outcome::Row(row, remarks, unlinked)
+    }
+
+    /// Returns the latest time in a row, or `None` if its main time column has no usable value.
+    fn expressed_at(
+        &mut self,
+        fields: &[String],
+        is_misaligned: bool,
+        remarks: &mut Vec<Remark>,
+    ) -> Option<Timestamp> {
         let time = self.time_column.map(|index| cell(fields, index));
-        let time = time.filter(|text| !is_shifted && !time::is_missing(text));
-        let expressed_at = time.and_then(|text| self.time(text, is_misaligned, &mut remarks));
+        let time = time.filter(|text| !time::is_missing(text));
+        let expressed_at = time.and_then(|text| self.time(text, is_misaligned, remarks));
         let others = self
             .other_time_columns
             .iter()
@@ -229,14 +249,7 @@ impl RowReader {
             .map(|index| cell(fields, *index))
             .filter(|text| !time::is_missing(text));
         let others = others.filter_map(|text| time::parse(text, self.date_order).ok());
-        let expressed_at =
-            expressed_at.and_then(|at| others.chain([at]).max_by_key(|at| at.seconds));
-        let row = ImportRow {
-            identifiers,
-            purposes,
-            expressed_at,
-        };
-        Outcome::Row(row, remarks, unlinked)
+        expressed_at.and_then(|at| others.chain([at]).max_by_key(|at| at.seconds))
     }
 
     /// Returns whether a row is the header of an export with other columns.

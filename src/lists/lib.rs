@@ -4,6 +4,7 @@
 //! [`Mapping`] defines their meaning. [`Table`] reads a list as opt-outs, and [`ScrubReader`] reads
 //! it as people to check.
 
+#![cfg_attr(test, allow(clippy::too_many_lines))]
 #![allow(
     clippy::should_implement_trait,
     reason = "`next` is fallible, unlike `Iterator::next`"

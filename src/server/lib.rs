@@ -52,6 +52,7 @@ use refrain_consensus::{self as consensus, Consensus, Peer, StartError};
 use refrain_domain::NodeId;
 use refrain_feed::Feed;
 use refrain_net::{Connection, Connector, Door, Listener, tls::certificate::Certificate};
+use refrain_storage::files::Files;
 use refrain_telemetry::metrics::Meters;
 
 use self::{disk::Disk, keys::Keys, reload::ActiveConfig};
@@ -128,78 +129,36 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     deps.disk.persist_identity()?;
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;
-    let advertised = |configured: &Option<String>, real: SocketAddr| {
-        configured.clone().unwrap_or_else(|| real.to_string())
-    };
-    let Disk {
-        log,
-        files,
-        space,
-        log_sync,
-        identity,
-        ..
-    } = deps.disk;
-    let meters = Meters::with(log_sync, traces::spans());
-    let own_id = identity.node_id;
+    let meters = Meters::with(deps.disk.log_sync, traces::spans());
+    let own_id = deps.disk.identity.node_id;
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
-    active_config
-        .pages()
-        .replace(Arc::new(pages.unwrap_or_default()));
+    let pages = Arc::new(pages.unwrap_or_default());
+    active_config.pages().replace(pages);
     let consensus = Consensus::start(consensus::Parts {
-        log,
-        files: Arc::clone(&files),
-        space,
+        log: deps.disk.log,
+        files: Arc::clone(&deps.disk.files),
+        space: deps.disk.space,
         connector: peers.clone().connector(deps.connector, plain.clone()),
         require_encryption: only_encrypted,
         certificate: certificate.clone(),
         clock: Arc::clone(&deps.clock),
         entropy: Arc::clone(&deps.entropy),
-        identity,
-        advertised: Peer {
-            peer_address: advertised(&config.peer_advertise, peer_address),
-            client_address: advertised(&config.advertise, client_address),
-        },
+        identity: deps.disk.identity,
+        advertised: advertised(&config, peer_address, client_address),
         key_fingerprint: keys.token.fingerprint(),
         sealing_key: keys.sealing,
-        timing: consensus::Timing {
-            heartbeat_ms: milliseconds(config.timing.heartbeat),
-            election_timeout_ms: (
-                milliseconds(config.timing.election_min),
-                milliseconds(config.timing.election_max),
-            ),
-            snapshot_log_bytes: config.snapshot_log_bytes,
-            log_entries_kept: config.log_entries_kept,
-            usage_report_ms: milliseconds(config.usage_report),
-            stamp_key_ms: milliseconds(config.stamp_key_life),
-        },
+        timing: timing(&config),
         meters: meters.clone(),
         settings: active_config.settings(),
         accept_loss: config.accept_loss,
-        report_retention: consensus::Retention {
-            max_age_ms: milliseconds(config.report_retention),
-            max_bytes: config.report_max_bytes,
-        },
+        report_retention: report_retention(&config),
     })
     .await
-    .map_err(|error| match error {
-        StartError::Storage(cause) => {
-            StartError::Storage(cause.with_data_dir(&config.data).with_node_id(own_id))
-        }
-        other => other,
-    })?;
+    .map_err(|error| with_location(error, &config, own_id))?;
     let drain = CancellationToken::new();
     let peer_key = peer_keys.first().context("no peer key is configured")?;
     let feed = Feed::new(consensus.journal(), consensus.committed(), drain.clone());
-    let removals = removal::run(
-        consensus.clone(),
-        feed.clone(),
-        Arc::clone(&deps.clock),
-        config.erasure_period,
-    );
-    let journal_tasks = [
-        feed.clone().maintain_statistics(files).boxed(),
-        removals.boxed(),
-    ];
+    let journal_tasks = journal_tasks(&config, &consensus, &feed, &deps.clock, deps.disk.files);
     let parts = ApiParts {
         authority: Authority::new(consensus.clone()),
         feed,
@@ -226,11 +185,8 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     })?;
     let node_id = consensus.node_id();
     let acceptor = Door::for_clients(certificate.clone(), config.insecure);
-    // Allow plaintext on loopback, for a reverse proxy on the same host.
-    let public = deps.public_listener.map(|listener| {
-        let plain = config.insecure || listener.address.ip().is_loopback();
-        Door::for_clients(certificate.clone(), plain).let_in(listener.incoming())
-    });
+    let accept = |listener| accept_public(listener, certificate.clone(), config.insecure);
+    let public = deps.public_listener.map(accept);
     let pages_task = config
         .pages
         .is_some()
@@ -258,6 +214,74 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         drain,
         node: tokio::spawn(node.run()),
     })
+}
+
+/// Returns the node's advertised addresses, which default to the bound ones.
+fn advertised(config: &Config, peer: SocketAddr, client: SocketAddr) -> Peer {
+    let address = |configured: &Option<String>, bound: SocketAddr| {
+        configured.clone().unwrap_or_else(|| bound.to_string())
+    };
+    Peer {
+        peer_address: address(&config.peer_advertise, peer),
+        client_address: address(&config.advertise, client),
+    }
+}
+
+fn timing(config: &Config) -> consensus::Timing {
+    consensus::Timing {
+        heartbeat_ms: milliseconds(config.timing.heartbeat),
+        election_timeout_ms: (
+            milliseconds(config.timing.election_min),
+            milliseconds(config.timing.election_max),
+        ),
+        snapshot_log_bytes: config.snapshot_log_bytes,
+        log_entries_kept: config.log_entries_kept,
+        usage_report_ms: milliseconds(config.usage_report),
+        stamp_key_ms: milliseconds(config.stamp_key_life),
+    }
+}
+
+fn report_retention(config: &Config) -> consensus::Retention {
+    consensus::Retention {
+        max_age_ms: milliseconds(config.report_retention),
+        max_bytes: config.report_max_bytes,
+    }
+}
+
+/// Adds the data directory and the node ID to a storage error.
+fn with_location(error: StartError, config: &Config, own_id: u64) -> StartError {
+    match error {
+        StartError::Storage(cause) => {
+            StartError::Storage(cause.with_data_dir(&config.data).with_node_id(own_id))
+        }
+        other => other,
+    }
+}
+
+/// Returns the tasks that maintain statistics and remove erased events.
+fn journal_tasks(
+    config: &Config,
+    consensus: &Consensus,
+    feed: &Feed,
+    clock: &Arc<dyn Clock>,
+    files: Arc<dyn Files>,
+) -> [BoxFuture<'static, ()>; 2] {
+    let removals = removal::run(
+        consensus.clone(),
+        feed.clone(),
+        Arc::clone(clock),
+        config.erasure_period,
+    );
+    [
+        feed.clone().maintain_statistics(files).boxed(),
+        removals.boxed(),
+    ]
+}
+
+fn accept_public(listener: Listener, certificate: Option<Certificate>, insecure: bool) -> Incoming {
+    // Allow plaintext on loopback, for a reverse proxy on the same host.
+    let plain = insecure || listener.address.ip().is_loopback();
+    Door::for_clients(certificate, plain).let_in(listener.incoming())
 }
 
 /// Returns the settings reported to other nodes, including the operating system's open file limit.

@@ -1,6 +1,7 @@
 //! API tests that run a real server in process, on an ephemeral port, and call it through the
 //! generated client.
 
+#![allow(clippy::too_many_lines)]
 // Test helpers may panic too, but clippy only exempts the test functions.
 #![allow(clippy::expect_used, clippy::unwrap_used)]
 

@@ -1,4 +1,6 @@
 //! Tests of the Rust client and the CLI against fake servers with fault injection.
+
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used)]
 
 mod administration;

@@ -4,6 +4,7 @@
 //! They start real `refrain` processes on loopback and have no external dependencies. The other
 //! multi-process tests are in `tests/processes`.
 
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod backup;

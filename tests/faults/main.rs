@@ -1,6 +1,7 @@
 //! Fault injection tests. They run real nodes on loopback and check the invariants against the
 //! history observed by clients.
 
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![cfg(target_os = "linux")]
 

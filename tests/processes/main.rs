@@ -2,6 +2,7 @@
 //!
 //! `.ci/run` runs them. Tests marked `#[ignore]` are benchmarks or belong to the full CI tier.
 
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod anomalies;

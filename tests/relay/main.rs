@@ -2,6 +2,7 @@
 //!
 //! Run them with `cargo test --all-features --test relay`.
 
+#![allow(clippy::too_many_lines)]
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![cfg_attr(
     not(all(feature = "nats", feature = "rabbitmq", feature = "kafka")),

@@ -1,6 +1,7 @@
 //! Deterministic simulation tests. Complete nodes run the production code with a simulated network,
 //! simulated clocks and in-memory disks.
 
+#![allow(clippy::too_many_lines)]
 // Tests report failures by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 

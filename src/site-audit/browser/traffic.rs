@@ -146,32 +146,12 @@ impl Traffic {
                 }
             }
             "Network.loadingFinished" => self.finish(id, None),
-            "Network.loadingFailed" => {
-                let reason = text(&params["blockedReason"]);
-                let is_policy = !reason.is_empty() || params["corsErrorStatus"].is_object();
-                let failure = LoadFailure::from_error(text(&params["errorText"]));
-                self.finish(id, failure.filter(|_| !is_policy));
-                if let Some(entry) = self.last(id) {
-                    entry.is_ignored |= matches!(reason, "csp" | "mixed-content");
-                }
-            }
+            "Network.loadingFailed" => self.record_failure(id, params),
             "Network.dataReceived" => self.bytes += params["dataLength"].as_u64().unwrap_or(0),
             "Network.responseReceivedExtraInfo" => {
                 // This is the only event with the status of a response that the browser withholds.
                 self.set_status(id, params["statusCode"].as_u64().unwrap_or_default());
-                let Some(entry) = self.last(id) else { return };
-                let source = Source {
-                    initiator: Some(entry.request.url.clone()),
-                    frame: entry.request.source.frame.clone(),
-                };
-                let (navigation, url) = (entry.navigation, entry.request.url.clone());
-                let headers = params["headers"].as_object().into_iter().flatten();
-                let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
-                for line in headers.flat_map(|(_, value)| text(value).lines()) {
-                    if let (name, false) = parse_set_cookie(line) {
-                        self.record_write(name, Some(&url), navigation, source.clone());
-                    }
-                }
+                self.record_header_cookies(id, &params["headers"]);
             }
             "Runtime.bindingCalled" if params["name"] == COOKIE_BINDING => {
                 // The site can call the binding too, so an invalid payload is not an error.
@@ -191,6 +171,33 @@ impl Traffic {
                 self.crashed_scripts.extend(script);
             }
             _ => {}
+        }
+    }
+
+    fn record_failure(&mut self, id: &str, params: &Value) {
+        let reason = text(&params["blockedReason"]);
+        let is_policy = !reason.is_empty() || params["corsErrorStatus"].is_object();
+        let failure = LoadFailure::from_error(text(&params["errorText"]));
+        self.finish(id, failure.filter(|_| !is_policy));
+        if let Some(entry) = self.last(id) {
+            entry.is_ignored |= matches!(reason, "csp" | "mixed-content");
+        }
+    }
+
+    /// Records the cookies that a response sets.
+    fn record_header_cookies(&mut self, id: &str, headers: &Value) {
+        let Some(entry) = self.last(id) else { return };
+        let source = Source {
+            initiator: Some(entry.request.url.clone()),
+            frame: entry.request.source.frame.clone(),
+        };
+        let (navigation, url) = (entry.navigation, entry.request.url.clone());
+        let headers = headers.as_object().into_iter().flatten();
+        let headers = headers.filter(|(name, _)| name.eq_ignore_ascii_case("set-cookie"));
+        for line in headers.flat_map(|(_, value)| text(value).lines()) {
+            if let (name, false) = parse_set_cookie(line) {
+                self.record_write(name, Some(&url), navigation, source.clone());
+            }
         }
     }
 

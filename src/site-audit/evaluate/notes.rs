@@ -20,13 +20,22 @@ pub fn collect(
     sightings: &[Sighting<'_>],
 ) -> Vec<String> {
     let mut notes = Vec::new();
-    let mut note = |text: &str, items: BTreeSet<String>| {
-        if !items.is_empty() {
-            let more = if items.len() > 10 { " and more" } else { "" };
-            let items: Vec<_> = items.into_iter().take(10).collect();
-            notes.push(format!("{text}: {}{more}.", items.join(", ")));
-        }
-    };
+    note_trackers(&mut notes, report, plan, inventory);
+    note_visits(&mut notes, plan, inventory, runs, sightings);
+    note_method(&mut notes, report, plan, runs);
+    notes
+}
+
+/// Adds a note that lists up to ten items, unless there are none.
+fn note(notes: &mut Vec<String>, text: &str, items: BTreeSet<String>) {
+    if !items.is_empty() {
+        let more = if items.len() > 10 { " and more" } else { "" };
+        let items: Vec<_> = items.into_iter().take(10).collect();
+        notes.push(format!("{text}: {}{more}.", items.join(", ")));
+    }
+}
+
+fn note_trackers(notes: &mut Vec<String>, report: &Report, plan: &Plan, inventory: &Inventory) {
     let after_opt_out = |wanted: Status| {
         let trackers = report.trackers.iter().filter(|tracker| {
             let mut statuses = tracker.scenarios.iter();
@@ -39,10 +48,12 @@ pub fn collect(
             .collect()
     };
     note(
+        notes,
         "These ran after an opt-out, for purposes that the audit does not require it to stop",
         after_opt_out(Status::Active),
     );
     note(
+        notes,
         "These cookies were not set again after the opt-out, but were not deleted either",
         after_opt_out(Status::Remained),
     );
@@ -61,6 +72,7 @@ pub fn collect(
         !entry.is_built_in && is_covered && !is_seen(&entry.subject)
     });
     note(
+        notes,
         "These trackers are in the inventory, but did not run in any test",
         unseen
             .map(|entry| entry.subject.name().to_owned())
@@ -71,9 +83,20 @@ pub fn collect(
         .iter()
         .filter(|entry| inventory.has_file && entry.is_built_in && is_seen(&entry.subject));
     note(
+        notes,
         "These known trackers are missing from the inventory",
         new.map(|entry| entry.subject.name().to_owned()).collect(),
     );
+}
+
+fn note_visits(
+    notes: &mut Vec<String>,
+    plan: &Plan,
+    inventory: &Inventory,
+    runs: &[Run],
+    sightings: &[Sighting<'_>],
+) {
+    let covered: Vec<String> = plan.purposes().cloned().collect();
     let visits = || runs.iter().flat_map(|run| &run.visits);
     let missing = visits()
         .flat_map(|visit| &visit.requests)
@@ -85,6 +108,7 @@ pub fn collect(
                     .is_some_and(|failure| !failure.is_transient())
         });
     note(
+        notes,
         "These scripts or frames did not load",
         missing
             .map(|request| plan.redactor.url(&request.url))
@@ -99,6 +123,7 @@ pub fn collect(
             .any(|purpose| purposes::is_denied(purpose, &covered))
     });
     note(
+        notes,
         "These trackers still ran in the two seconds that a site has to apply an opt-out",
         excused
             .map(|entry| entry.subject.name().to_owned())
@@ -109,7 +134,9 @@ pub fn collect(
         request.role == Role::Data && request.failure == Some(LoadFailure::Unfinished)
     });
     note(
-        "These requests had no response when their page closed, so trackers that wait for them were not tested",
+        notes,
+        "These requests had no response when their page closed, so trackers that wait for \
+         them were not tested",
         pending
             .map(|request| plan.redactor.url(&request.url))
             .collect(),
@@ -128,6 +155,7 @@ pub fn collect(
             .any(|sighting| sighting.visit.place == Place::Listed(*page))
     };
     note(
+        notes,
         "These pages had no tracker to stop, so they show nothing about opt-outs",
         (0..plan.pages.len())
             .filter(|page| !has_trackers(page))
@@ -142,7 +170,10 @@ pub fn collect(
             plan.pages[index].path().trim_end_matches('/') != url.path().trim_end_matches('/');
         is_elsewhere.then(|| format!("{} to {}", plan.page_label(index), plan.redactor.url(url)))
     });
-    note("These pages redirected", redirects.collect());
+    note(notes, "These pages redirected", redirects.collect());
+}
+
+fn note_method(notes: &mut Vec<String>, report: &Report, plan: &Plan, runs: &[Run]) {
     let dates = runs.iter().filter_map(|run| {
         Some(format!(
             "{} ({})",
@@ -150,7 +181,7 @@ pub fn collect(
             run.scenario.name()
         ))
     });
-    note("The recordings were made on", dates.collect());
+    note(notes, "The recordings were made on", dates.collect());
     let scenarios = plan
         .scenarios
         .iter()
@@ -158,6 +189,7 @@ pub fn collect(
     let starts =
         scenarios.filter_map(|(_, steps)| Some(steps[Plan::completing_step(steps)?].label.clone()));
     note(
+        notes,
         "The opt-out or sign-in took place in these steps of the audit's configuration",
         starts.collect(),
     );
@@ -166,11 +198,11 @@ pub fn collect(
         notes
             .push("The configured steps do not apply to recordings, and were not used.".to_owned());
     }
-    if report.method.browser.is_none() && visits().all(|visit| visit.cookies.is_empty()) {
+    let mut visits = runs.iter().flat_map(|run| &run.visits);
+    if report.method.browser.is_none() && visits.all(|visit| visit.cookies.is_empty()) {
         notes.push("The recordings contain no cookies, so cookies were not tested.".to_owned());
     }
     if report.tests_only_gpc() {
         notes.push("The site's own opt-out form or banner was not tested.".to_owned());
     }
-    notes
 }

@@ -85,35 +85,9 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             .entry(capitalize(events::violation(tally.kind())))
             .or_default() += tally.count;
     }
-    let rows = services.iter().map(|seen| {
-        let assessed = scores.get(seen.service.as_str());
-        vec![
-            html! {
-                @if seen.service.is_empty() { "Unnamed" } @else {
-                    a href={ (NAV_ITEM.path) "?service=" (seen.service) "#violations" } {
-                        (seen.service)
-                    }
-                }
-            },
-            assessed.map_or_else(
-                || html! { span.soft { "No reports" } },
-                |entry| status(entry),
-            ),
-            assessed.map_or_else(Markup::default, |entry| score(entry)),
-            number(seen.calls),
-            html! {
-                @if seen.schema_version == 0 { span.soft { "Unknown" } }
-                @else { "Version " (seen.schema_version) }
-                @if seen.below_floor > 0 {
-                    " " span.no { (labels::pluralize(seen.below_floor, "outdated call")) }
-                }
-            },
-            html! {
-                @if seen.last_seen.is_none() { span.soft { "Never" } }
-                (time(seen.last_seen.as_ref()))
-            },
-        ]
-    });
+    let rows = services
+        .iter()
+        .map(|seen| service_row(seen, scores.get(seen.service.as_str()).copied()));
     let columns = [
         "Service",
         "Last 7 days",
@@ -156,6 +130,32 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             }
         }
     })
+}
+
+fn service_row(seen: &ServiceSeen, assessed: Option<&ServiceScore>) -> Vec<Markup> {
+    vec![
+        html! {
+            @if seen.service.is_empty() { "Unnamed" } @else {
+                a href={ (NAV_ITEM.path) "?service=" (seen.service) "#violations" } {
+                    (seen.service)
+                }
+            }
+        },
+        assessed.map_or_else(|| html! { span.soft { "No reports" } }, status),
+        assessed.map_or_else(Markup::default, score),
+        number(seen.calls),
+        html! {
+            @if seen.schema_version == 0 { span.soft { "Unknown" } }
+            @else { "Version " (seen.schema_version) }
+            @if seen.below_floor > 0 {
+                " " span.no { (labels::pluralize(seen.below_floor, "outdated call")) }
+            }
+        },
+        html! {
+            @if seen.last_seen.is_none() { span.soft { "Never" } }
+            (time(seen.last_seen.as_ref()))
+        },
+    ]
 }
 
 /// Returns the most recent violations of `service`, or of all services if `service` is empty.

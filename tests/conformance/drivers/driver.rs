@@ -1,5 +1,7 @@
 //! Runs the conformance suite's operations with the Rust client. See `../README.md`.
 
+#![allow(clippy::too_many_lines)]
+
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
