@@ -1,11 +1,15 @@
 //! Runs blocking disk I/O without stalling the async runtime.
 
 use std::{
+    any::Any,
     io,
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    task::JoinHandle,
+};
 
 static ALWAYS_USE_POOL: AtomicBool = AtomicBool::new(false);
 
@@ -32,8 +36,18 @@ pub async fn off_thread<T: Send + 'static>(
         tokio::task::yield_now().await;
         return Ok(work());
     }
-    let result = tokio::task::spawn_blocking(work).await;
-    result.map_err(io::Error::other)
+    let task = spawn_erased(Box::new(|| Box::new(work())));
+    match task.await.map_err(io::Error::other)?.downcast() {
+        Ok(result) => Ok(*result),
+        Err(_) => unreachable!("the task returns the result of `work`"),
+    }
+}
+
+type Erased = Box<dyn Any + Send>;
+
+/// Not generic, because Tokio compiles about 100 functions for each type of task.
+fn spawn_erased(work: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
+    tokio::task::spawn_blocking(work)
 }
 
 #[cfg(test)]

@@ -217,9 +217,7 @@ impl Consensus {
             core.assign_cluster_id()
                 .map_err(|e| StartError::Raft(e.to_string()))?;
         }
-        let mut tasks = JoinSet::new();
-        tasks.spawn(reads::serve(core.clone(), waiting));
-        tasks::spawn(&mut tasks, &core);
+        let tasks = tasks::spawn(&core, waiting);
         Ok(Self {
             core,
             tasks: Arc::new(Mutex::new(tasks)),

@@ -52,10 +52,12 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        match ENTROPY.try_with(Arc::clone) {
-            Ok(entropy) => TokioRuntime::spawn(with_entropy(entropy, future)),
-            Err(_) => TokioRuntime::spawn(future),
-        }
+        // Boxed, so that Tokio's task code is compiled once for each output type.
+        let future = future.boxed();
+        TokioRuntime::spawn(match ENTROPY.try_with(Arc::clone) {
+            Ok(entropy) => ENTROPY.scope(entropy, future).left_future(),
+            Err(_) => future.right_future(),
+        })
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -1,5 +1,5 @@
 //! Background tasks that run for the lifetime of a node. `spawn` also starts the tasks in `gates`,
-//! `keys`, `reports` and `spool`.
+//! `keys`, `reads`, `reports` and `spool`.
 
 mod backfill;
 mod compaction;
@@ -17,32 +17,42 @@ pub mod timer;
 
 use std::sync::Arc;
 
-use tokio::task::JoinSet;
+use futures::FutureExt as _;
+use tokio::{sync::mpsc, task::JoinSet};
 
 use crate::keys::{erasure, maintenance, signing};
-use crate::{core::Core, gates, reports::flush, spool};
+use crate::{
+    core::{Core, read_queue::WaitingRead},
+    gates, reads,
+    reports::flush,
+    spool,
+};
 
-pub fn spawn(tasks: &mut JoinSet<()>, core: &Arc<Core>) {
-    tasks.spawn(health::watch(core.clone()));
-    tasks.spawn(recovery::recover(core.clone()));
-    tasks.spawn(leader::run(core.clone()));
-    tasks.spawn(failover::run(core.clone()));
-    tasks.spawn(handover::hand_over_when_unfit(core.clone()));
-    tasks.spawn(compaction::compact(core.clone()));
-    tasks.spawn(compaction::backfill_journal(core.clone()));
-    tasks.spawn(signing::renew(core.clone(), |core| &core.stamp_keys));
-    tasks.spawn(signing::renew(core.clone(), |core| &core.journal_keys));
-    tasks.spawn(peer_encryption::enforce(core.clone()));
-    tasks.spawn(log_ring::enable(core.clone()));
-    tasks.spawn(erasure::erase(core.clone()));
-    tasks.spawn(removal::run(core.clone()));
-    tasks.spawn(maintenance::maintain(core.clone()));
-    tasks.spawn(spool::replay::replay(core.clone()));
-    tasks.spawn(flush::report_usage(core.clone()));
-    tasks.spawn(flush::commit_violations(core.clone()));
-    tasks.spawn(flush::store_reports(core.clone()));
-    tasks.spawn(backfill::run(core.clone()));
-    tasks.spawn(import_undo::run(core.clone()));
-    tasks.spawn(gates::eviction::evict_silent(core.clone()));
-    tasks.spawn(status_log::run(core.clone()));
+/// Starts the tasks. They are boxed, so that they share one copy of Tokio's task code.
+pub fn spawn(core: &Arc<Core>, reads: mpsc::Receiver<WaitingRead>) -> JoinSet<()> {
+    JoinSet::from_iter([
+        reads::serve(core.clone(), reads).boxed(),
+        health::watch(core.clone()).boxed(),
+        recovery::recover(core.clone()).boxed(),
+        leader::run(core.clone()).boxed(),
+        failover::run(core.clone()).boxed(),
+        handover::hand_over_when_unfit(core.clone()).boxed(),
+        compaction::compact(core.clone()).boxed(),
+        compaction::backfill_journal(core.clone()).boxed(),
+        signing::renew(core.clone(), |core| &core.stamp_keys).boxed(),
+        signing::renew(core.clone(), |core| &core.journal_keys).boxed(),
+        peer_encryption::enforce(core.clone()).boxed(),
+        log_ring::enable(core.clone()).boxed(),
+        erasure::erase(core.clone()).boxed(),
+        removal::run(core.clone()).boxed(),
+        maintenance::maintain(core.clone()).boxed(),
+        spool::replay::replay(core.clone()).boxed(),
+        flush::report_usage(core.clone()).boxed(),
+        flush::commit_violations(core.clone()).boxed(),
+        flush::store_reports(core.clone()).boxed(),
+        backfill::run(core.clone()).boxed(),
+        import_undo::run(core.clone()).boxed(),
+        gates::eviction::evict_silent(core.clone()).boxed(),
+        status_log::run(core.clone()).boxed(),
+    ])
 }
