@@ -305,10 +305,20 @@ impl Authority {
         deadline: Instant,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
-        let needs = needs.into();
-        let authorize = |registry: Option<&Registry>| caller.authorize(&needs, registry);
+        let at = self.prepare_read(caller, &needs.into(), deadline).await?;
+        self.query(at, query)
+    }
+
+    /// Authorizes a read and waits until it is linearizable. All queries share this code.
+    async fn prepare_read(
+        &self,
+        caller: &Caller,
+        needs: &Requirements<'_>,
+        deadline: Instant,
+    ) -> Result<Millis, AccessError> {
+        let authorize = |registry: Option<&Registry>| caller.authorize(needs, registry);
         self.authorize_current(caller, deadline, authorize).await?;
-        self.read_without_authorization(deadline, query).await
+        self.linearize(deadline).await
     }
 
     async fn read_without_authorization<T>(
@@ -316,6 +326,11 @@ impl Authority {
         deadline: Instant,
         query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
     ) -> Result<T, AccessError> {
+        self.query(self.linearize(deadline).await?, query)
+    }
+
+    /// Waits until the local state is current, and returns the time for expiry checks.
+    async fn linearize(&self, deadline: Instant) -> Result<Millis, AccessError> {
         let span = traces::step("authority.read");
         let read = self.consensus.read(deadline);
         let read = read.instrument(span.clone()).await;
@@ -327,6 +342,14 @@ impl Authority {
         if Instant::now() >= deadline {
             return Err(Unavailable::Deadline.into());
         }
+        Ok(at)
+    }
+
+    fn query<T>(
+        &self,
+        at: Millis,
+        query: impl FnOnce(&State, Millis) -> Result<T, Rejection>,
+    ) -> Result<T, AccessError> {
         let query = self.consensus.with_state(|state| query(state, at))?;
         // The state machine may have panicked while this read was waiting for the state lock. If
         // so, the state is invalid, so discard the result.
