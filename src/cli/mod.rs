@@ -31,6 +31,7 @@ use clap::{
     CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind,
     parser::ValueSource,
 };
+use futures::{FutureExt as _, future::LocalBoxFuture};
 use refrain_server as server;
 use serde_json::json;
 use tokio::runtime::Builder;
@@ -181,6 +182,10 @@ enum ClientCommand {
     Bench(bench::BenchArgs),
 }
 
+/// A running command. With a concrete type, each codegen unit that contains a part of Tokio's
+/// `block_on` would compile every command again.
+type CommandFuture<'a> = LocalBoxFuture<'a, CommandResult>;
+
 fn build_cli() -> clap::Command {
     help::apply(Cli::command())
 }
@@ -245,13 +250,14 @@ impl Cli {
                 };
                 let resolved = client.resolve(on_command_line);
                 let result = resolved.and_then(|()| {
-                    block_on_with(runtime, async {
+                    let run = async {
                         let session = Session::new(client, output)?;
                         match command.run(&session).await {
                             Err(failure) => Err(session.advise(failure).await),
                             done => done,
                         }
-                    })
+                    };
+                    block_on_with(runtime, Box::pin(run))
                 });
                 result.map_err(|failure| {
                     if is_check {
@@ -261,10 +267,8 @@ impl Cli {
                     }
                 })
             }
-            Command::Sync(args) => block_on(Box::pin(args.run(client, output, on_command_line))),
-            Command::Audit(command) => {
-                block_on(Box::pin(command.run(client, output, on_command_line)))
-            }
+            Command::Sync(args) => block_on(args.run(client, output, on_command_line)),
+            Command::Audit(command) => block_on(command.run(client, output, on_command_line)),
             Command::Verify(args) => {
                 if args.uses_network() {
                     client.resolve(on_command_line)?;
@@ -293,61 +297,57 @@ impl Cli {
 }
 
 impl ClientCommand {
-    async fn run(self, session: &Session) -> CommandResult {
+    fn run(self, session: &Session) -> CommandFuture<'_> {
         match self {
-            Self::Check(args) => args.run(session).await,
-            Self::OptOut(args) => args.run(session).await,
-            Self::OptIn(args) => args.run(session).await,
-            Self::Preferences(args) => args.run(session).await,
-            Self::History(args) => args.run(session).await,
-            Self::Identifiers(command) => command.run(session).await,
-            Self::Import(args) => args.run(session).await,
-            Self::Scrub(args) => args.run(session).await,
-            Self::Drop(args) => Box::pin(args.run(session)).await,
-            Self::Relay(args) => Box::pin(args.run(session)).await,
-            Self::Gate(args) => Box::pin(args.run(session)).await,
-            Self::Gates(args) => args.run(session).await,
-            Self::Stamp(command) => command.run(session).await,
-            Self::Erase(args) => args.run(session).await,
-            Self::Evidence(command) => command.run(session).await,
-            Self::Link(args) => args.run(session).await,
-            Self::PageLink(args) => args.run(session).await,
-            Self::Imports => import::list::run(session).await,
-            Self::Purpose(command) => command.run(session).await,
-            Self::Namespace(command) => command.run(session).await,
-            Self::Apply(args) => Box::pin(args.run(session)).await,
-            Self::Schema(command) => command.run(session).await,
-            Self::Services => schema::services(session).await,
-            Self::Changes(command) => command.run(session).await,
-            Self::Override(command) => command.run(session).await,
-            Self::Watch(args) => args.run(session).await,
-            Self::Report(args) => args.run(session).await,
-            Self::Processing(args) => args.run(session).await,
-            Self::Violations(args) => args.run(session).await,
-            Self::Score(args) => args.run(session).await,
-            Self::Anomalies(args) => args.run(session).await,
-            Self::Statistics(args) => args.run(session).await,
-            Self::Receipt(args) => args.run(session).await,
-            Self::Journal(command) => command.run(session).await,
-            Self::Cluster(command) => command.run(session).await,
-            Self::Health(args) => args.run(session).await,
-            Self::Doctor(args) => args.run(session).await,
-            // Boxed because the future is large.
-            Self::Probe(args) => Box::pin(args.run(session)).await,
-            Self::Bench(args) => Box::pin(args.run(session)).await,
+            Self::Check(args) => args.run(session).boxed_local(),
+            Self::OptOut(args) => args.run(session).boxed_local(),
+            Self::OptIn(args) => args.run(session).boxed_local(),
+            Self::Preferences(args) => args.run(session).boxed_local(),
+            Self::History(args) => args.run(session).boxed_local(),
+            Self::Identifiers(command) => command.run(session).boxed_local(),
+            Self::Import(args) => args.run(session).boxed_local(),
+            Self::Scrub(args) => args.run(session).boxed_local(),
+            Self::Drop(args) => args.run(session).boxed_local(),
+            Self::Relay(args) => args.run(session).boxed_local(),
+            Self::Gate(args) => args.run(session).boxed_local(),
+            Self::Gates(args) => args.run(session).boxed_local(),
+            Self::Stamp(command) => command.run(session).boxed_local(),
+            Self::Erase(args) => args.run(session).boxed_local(),
+            Self::Evidence(command) => command.run(session).boxed_local(),
+            Self::Link(args) => args.run(session).boxed_local(),
+            Self::PageLink(args) => args.run(session).boxed_local(),
+            Self::Imports => import::list::run(session).boxed_local(),
+            Self::Purpose(command) => command.run(session).boxed_local(),
+            Self::Namespace(command) => command.run(session).boxed_local(),
+            Self::Apply(args) => args.run(session).boxed_local(),
+            Self::Schema(command) => command.run(session).boxed_local(),
+            Self::Services => schema::services(session).boxed_local(),
+            Self::Changes(command) => command.run(session).boxed_local(),
+            Self::Override(command) => command.run(session).boxed_local(),
+            Self::Watch(args) => args.run(session).boxed_local(),
+            Self::Report(args) => args.run(session).boxed_local(),
+            Self::Processing(args) => args.run(session).boxed_local(),
+            Self::Violations(args) => args.run(session).boxed_local(),
+            Self::Score(args) => args.run(session).boxed_local(),
+            Self::Anomalies(args) => args.run(session).boxed_local(),
+            Self::Statistics(args) => args.run(session).boxed_local(),
+            Self::Receipt(args) => args.run(session).boxed_local(),
+            Self::Journal(command) => command.run(session).boxed_local(),
+            Self::Cluster(command) => command.run(session).boxed_local(),
+            Self::Health(args) => args.run(session).boxed_local(),
+            Self::Doctor(args) => args.run(session).boxed_local(),
+            Self::Probe(args) => args.run(session).boxed_local(),
+            Self::Bench(args) => args.run(session).boxed_local(),
         }
     }
 }
 
 /// Runs a command on a single-threaded runtime.
 fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
-    block_on_with(Builder::new_current_thread(), command)
+    block_on_with(Builder::new_current_thread(), Box::pin(command))
 }
 
-fn block_on_with(
-    mut runtime: Builder,
-    command: impl Future<Output = CommandResult>,
-) -> CommandResult {
+fn block_on_with(mut runtime: Builder, command: CommandFuture<'_>) -> CommandResult {
     let runtime = runtime.enable_all().build()?;
     let result = runtime.block_on(command);
     // Do not wait for a thread that is blocked reading standard input.
