@@ -9,10 +9,9 @@ use openraft::async_runtime::WatchReceiver as _;
 use refrain_storage::{
     OpenError,
     journal::Journal,
-    secrets::{EVIDENCE, JOURNAL, STAMPS},
+    secrets::{EVIDENCE, JOURNAL, STAMPS, Secret},
 };
 use tokio::sync::{Semaphore, watch};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::core::{
@@ -26,10 +25,11 @@ use super::raft::{
     replaced::ReplacedStore,
     replica::Replica,
     rollback, runtime, settings,
-    snapshots::{self, Snapshots},
+    snapshots::{self, SnapshotContent, Snapshots},
     state_machine::StateMachine,
+    types::Types,
 };
-use super::{Consensus, reads, restored, tasks};
+use super::{Consensus, restored, tasks};
 use crate::keys::keyring::Keyring;
 use crate::keys::secrets::{SecretKeys, SigningKeys, SigningKind, WrappingKey, new_secret};
 use crate::reports::{store::ReportStore, violations::ViolationBuffer};
@@ -65,11 +65,8 @@ impl Consensus {
     }
 
     async fn open(parts: Parts) -> Result<Self, StartError> {
-        let (log, files, entropy) = (
-            parts.log.clone(),
-            parts.files.clone(),
-            parts.entropy.clone(),
-        );
+        let (log, files) = (parts.log.clone(), parts.files.clone());
+        let entropy = parts.entropy.clone();
         let node_id = parts.identity.node_id;
         tasks::peer_encryption::load_marker(&parts).map_err(open_error("the data directory"))?;
         let (connectors, site_audit_file) = site_audits::load(&*files);
@@ -78,50 +75,16 @@ impl Consensus {
         let journal_keys = JOURNAL.load_or_discard(&*files)?;
         // Fail if the wrapping keys cannot be loaded. Signing keys can simply be regenerated, but
         // new wrapping keys could not decrypt the existing evidence.
-        let mut wrapping_keys = EVIDENCE.load(&*files)?;
+        let wrapping_keys = EVIDENCE.load(&*files)?;
         let ends = log.ends();
-        let purged = ends.purged.map(|(_, index)| index);
-        let mut verification = None;
-        let opened =
-            Snapshots::open_observed(files.clone(), parts.space.clone(), |meta, frontier| {
-                // Opening the journal modifies it, so an outdated snapshot must not get that far.
-                let is_current =
-                    snapshots::check_covers(purged, meta.last_log_id.map(|id| id.index));
-                if is_current.is_ok() && frontier.size() >= PARALLEL_START_EVENTS {
-                    let (files, frontier) = (files.clone(), frontier.clone());
-                    verification = Some(thread::spawn(move || Journal::open(files, &frontier)));
-                }
-            });
-        let journal = verification.map(|verification| {
-            verification
-                .join()
-                .unwrap_or_else(|panic| resume_unwind(panic))
-        });
-        let (snapshots, mut content) = opened.map_err(open_error("snapshots"))?;
-        let snapshots = Arc::new(snapshots);
-        restored::fill_in_addresses(&mut content.meta, node_id, &parts.advertised)
-            .map_err(open_error("snapshots"))?;
+        let (snapshots, content, journal) = open_snapshot(&parts)?;
         let covered = content.meta.last_log_id.map(|id| id.index);
-        snapshots::check_covers(purged, covered)?;
-        rollback::check(&*log, &content.meta, node_id)?;
         let first_start = ends.last.is_none() && ends.purged.is_none() && covered.is_none();
-        if wrapping_keys.is_empty() {
-            if !first_start {
-                let message = "the key file is missing, so this node cannot decrypt the stored \
-                    consent evidence";
-                return Err(OpenError::damaged(EVIDENCE.name, message).into());
-            }
-            wrapping_keys.push(new_secret(&*entropy));
-            let saved = EVIDENCE.save(&*files, &wrapping_keys);
-            saved.map_err(open_error(EVIDENCE.name))?;
-        }
-        let wrapping_keys = SecretKeys::new(EVIDENCE, wrapping_keys, |secret| WrappingKey {
-            sealer: parts.sealing_key.sealer(node_id, secret),
-            since: None,
-        });
+        let wrapping_keys = open_wrapping_keys(&parts, wrapping_keys, first_start)?;
         let keyring = Keyring::open(&*files, &parts.sealing_key)?;
-        let journal = journal.unwrap_or_else(|| Journal::open(files.clone(), &content.frontier));
-        let journal = Arc::new(journal.map_err(|e| open_error("journal")(e.into()))?);
+        let journal =
+            journal.unwrap_or_else(|| Ok(Journal::open(files.clone(), &content.frontier)?));
+        let journal = Arc::new(journal.map_err(open_error("journal"))?);
         let index = covered.unwrap_or(0);
         let replica = Arc::new({
             // Log a warning for any anomaly caused by an entry after the stored commit index,
@@ -153,28 +116,8 @@ impl Consensus {
             loss_detector.clone(),
             parts.meters.clone(),
         );
-        let starting = Raft::new(
-            node_id,
-            Arc::new(settings::settings(&parts.timing)?),
-            Network {
-                peers: peers.clone(),
-            },
-            LogStore::new(log, replaced.clone()),
-            machine,
-        );
-        // Boxed because the future is large.
-        let raft = Box::pin(runtime::with_entropy(entropy.clone(), starting))
-            .await
-            .map_err(|e| StartError::Raft(e.to_string()))?;
-        if !first_start {
-            // Wait until Raft has loaded its log. Until then the membership is empty, and every
-            // peer would appear to have been removed.
-            let mut metrics = raft.metrics();
-            while metrics.borrow_watched().last_log_index.is_none() {
-                let changed = metrics.changed().await;
-                changed.map_err(|_| StartError::Raft("stopped during startup".to_owned()))?;
-            }
-        }
+        let store = LogStore::new(log, replaced.clone());
+        let raft = start_raft(&parts, &peers, store, machine, first_start).await?;
         let (reads, waiting) = ReadQueue::new();
         let mut incarnation = [0; 8];
         entropy.fill(&mut incarnation);
@@ -223,4 +166,91 @@ impl Consensus {
             tasks: Arc::new(Mutex::new(tasks)),
         })
     }
+}
+
+/// The journal, if it was opened while the snapshot was being decoded.
+type EarlyJournal = Option<io::Result<Journal>>;
+
+/// Loads the snapshot, and verifies that it matches the log and the vote.
+fn open_snapshot(
+    parts: &Parts,
+) -> Result<(Arc<Snapshots>, SnapshotContent, EarlyJournal), StartError> {
+    let (log, files, node_id) = (&*parts.log, &parts.files, parts.identity.node_id);
+    let purged = log.ends().purged.map(|(_, index)| index);
+    let mut verification = None;
+    let opened = Snapshots::open_observed(files.clone(), parts.space.clone(), |meta, frontier| {
+        // Opening the journal modifies it, so an outdated snapshot must not get that far.
+        let is_current = snapshots::check_covers(purged, meta.last_log_id.map(|id| id.index));
+        if is_current.is_ok() && frontier.size() >= PARALLEL_START_EVENTS {
+            let (files, frontier) = (files.clone(), frontier.clone());
+            verification = Some(thread::spawn(move || Ok(Journal::open(files, &frontier)?)));
+        }
+    });
+    let journal = verification.map(|verification| {
+        verification
+            .join()
+            .unwrap_or_else(|panic| resume_unwind(panic))
+    });
+    let (snapshots, mut content) = opened.map_err(open_error("snapshots"))?;
+    let snapshots = Arc::new(snapshots);
+    restored::fill_in_addresses(&mut content.meta, node_id, &parts.advertised)
+        .map_err(open_error("snapshots"))?;
+    let covered = content.meta.last_log_id.map(|id| id.index);
+    snapshots::check_covers(purged, covered)?;
+    rollback::check(log, &content.meta, node_id)?;
+    Ok((snapshots, content, journal))
+}
+
+/// Wraps the stored keys, or creates the first one on a node without data.
+fn open_wrapping_keys(
+    parts: &Parts,
+    mut secrets: Vec<Secret>,
+    first_start: bool,
+) -> Result<SecretKeys<WrappingKey>, StartError> {
+    if secrets.is_empty() {
+        if !first_start {
+            let message = "the key file is missing, so this node cannot decrypt the stored \
+                    consent evidence";
+            return Err(OpenError::damaged(EVIDENCE.name, message).into());
+        }
+        secrets.push(new_secret(&*parts.entropy));
+        let saved = EVIDENCE.save(&*parts.files, &secrets);
+        saved.map_err(open_error(EVIDENCE.name))?;
+    }
+    Ok(SecretKeys::new(EVIDENCE, secrets, |secret| WrappingKey {
+        sealer: parts.sealing_key.sealer(parts.identity.node_id, secret),
+        since: None,
+    }))
+}
+
+async fn start_raft(
+    parts: &Parts,
+    peers: &Peers,
+    store: LogStore,
+    machine: StateMachine,
+    first_start: bool,
+) -> Result<Raft<Types, StateMachine>, StartError> {
+    let starting = Raft::new(
+        parts.identity.node_id,
+        Arc::new(settings::settings(&parts.timing)?),
+        Network {
+            peers: peers.clone(),
+        },
+        store,
+        machine,
+    );
+    // Boxed because the future is large.
+    let raft = Box::pin(runtime::with_entropy(parts.entropy.clone(), starting))
+        .await
+        .map_err(|e| StartError::Raft(e.to_string()))?;
+    if !first_start {
+        // Wait until Raft has loaded its log. Until then the membership is empty, and every
+        // peer would appear to have been removed.
+        let mut metrics = raft.metrics();
+        while metrics.borrow_watched().last_log_index.is_none() {
+            let changed = metrics.changed().await;
+            changed.map_err(|_| StartError::Raft("stopped during startup".to_owned()))?;
+        }
+    }
+    Ok(raft)
 }
