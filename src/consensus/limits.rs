@@ -47,9 +47,6 @@ pub const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that the leader delays an `AppendEntries` request that carries only the commit
 /// index. Under load, the next entries carry the index instead.
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(3);
-/// Number of round trips after which a replication stream is restarted. openraft notices that a
-/// busy stream is outdated, for example because its next entry was purged, only between streams.
-pub const MAX_APPENDS_PER_STREAM: u32 = 128;
 /// Round-trip time from which requests to a member are pipelined. Closer members are served with
 /// less CPU time by one large request after another.
 pub const MIN_PIPELINED_ROUND_TRIP: Duration = Duration::from_millis(1);

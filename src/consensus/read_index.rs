@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::errors::Unavailable;
 use super::peers::{Peers, link::PeerLink};
 use super::raft::state_machine::StateMachine;
-use super::raft::types::{LogId, Peer, StoredMembership, Types, Vote, term_and_index};
+use super::raft::types::{Peer, StoredMembership, Types, Vote, term_and_index};
 use crate::limits::CONFIRM_HEDGE_DELAY;
 
 /// Number of rounds between quorum checks in which the leader contacts all voters. In the other
@@ -66,20 +66,9 @@ impl LeaderState {
     /// Also returns `None` until the leader has committed an entry in its own term. Before that
     /// point, the leader's commit index may be out of date.
     pub async fn current(raft: &Raft<Types, StateMachine>) -> Result<Option<Self>, Unavailable> {
-        Self::at_or_after(raft, None).await
-    }
-
-    /// Like [`Self::current`], but the read index is at least `entry`, which need not be committed.
-    ///
-    /// An entry of the leader's own term follows every write of an earlier term, and readers wait
-    /// until it is applied. An entry of any other term has no effect.
-    pub async fn at_or_after(
-        raft: &Raft<Types, StateMachine>,
-        entry: Option<LogId>,
-    ) -> Result<Option<Self>, Unavailable> {
-        let inspect = move |state: &RaftState<Types>| {
+        let inspect = |state: &RaftState<Types>| {
             let vote = *state.vote_ref();
-            let (term, committed) = term_and_index(state.local_committed().max(entry.as_ref())?);
+            let (term, committed) = term_and_index(state.local_committed()?);
             let is_leader = state.server_state.is_leader() && vote.committed;
             (is_leader && term == vote.leader_id.term).then(|| Self {
                 vote,

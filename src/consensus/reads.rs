@@ -21,7 +21,6 @@ use super::core::{
 };
 use super::errors::Unavailable;
 use super::peers::{cadence::Cadence, pipe::Pipe, traced};
-use super::raft::types::LogId;
 use super::read_index::{LeaderState, QuorumCheck};
 use crate::limits::{LEADER_RETRY_DELAY, MAX_PENDING_READS, READ_ROUND_TIMEOUT};
 
@@ -125,39 +124,31 @@ impl Core {
         if self.loss_detector.has_lost_log() {
             return Err(Unavailable::Recovering);
         }
-        let mut leadership = None;
-        if self.supports(Feature::QuorumChecks) {
-            self.peers.allow_pipelined_appends();
-            leadership = LeaderState::current(&self.raft).await?;
-        }
-        if leadership.is_none() {
-            let entry = self.confirm_by_heartbeats().await?;
-            if !self.supports(Feature::QuorumChecks) {
-                return Ok(self.read_point_at(entry.index).await);
-            }
-            // With pipelined appends, openraft can credit the send time of a later request to an
-            // earlier response, so a quorum check is still needed.
-            leadership = LeaderState::at_or_after(&self.raft, Some(entry)).await?;
-        }
-        match leadership {
-            Some(leadership) if quorum.confirm(&leadership).await => {
-                Ok(self.read_point_at(leadership.committed).await)
-            }
-            _ => Err(Unavailable::NoQuorum),
-        }
+        let leadership = if self.supports(Feature::QuorumChecks) {
+            LeaderState::current(&self.raft).await?
+        } else {
+            None
+        };
+        let index = match leadership {
+            Some(leadership) if quorum.confirm(&leadership).await => leadership.committed,
+            Some(_) => return Err(Unavailable::NoQuorum),
+            None => self.confirm_by_heartbeats().await?,
+        };
+        Ok(self.read_point_at(index).await)
     }
 
-    /// Confirms leadership with openraft's heartbeats, and returns the entry at the read index.
+    /// Confirms leadership with openraft's heartbeats, and returns the read index.
     ///
     /// This is the fallback when members run older versions, or when the leader has not yet
-    /// committed an entry in its term. In the latter case, it returns the first entry of that term.
-    async fn confirm_by_heartbeats(&self) -> Result<LogId, Unavailable> {
+    /// committed an entry in its term. In the latter case, the index is that of the term's first
+    /// entry, and readers wait until it is applied.
+    async fn confirm_by_heartbeats(&self) -> Result<u64, Unavailable> {
         // Set the maximum age to zero, so that openraft counts only acknowledgments of heartbeats
         // sent after this call. This disables lease-based reads.
         let fresh =
             LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(READ_ROUND_TIMEOUT);
         match self.raft.get_read_linearizer(fresh).await {
-            Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
+            Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
             Err(RaftError::APIError(_)) => Err(Unavailable::NoQuorum),
             Err(RaftError::Fatal(_)) => Err(Unavailable::StorageFailed),
         }

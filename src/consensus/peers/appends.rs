@@ -17,10 +17,7 @@ use super::{
     pipe::OpenStream,
 };
 use crate::{
-    limits::{
-        APPEND_TIMEOUT, BULK_BYTES, COMMIT_NOTICE_DELAY, MAX_APPENDS_PER_STREAM,
-        REQUESTS_PER_ROUND_TRIP,
-    },
+    limits::{APPEND_TIMEOUT, BULK_BYTES, COMMIT_NOTICE_DELAY},
     raft::{
         types::{LogId, Types, term_and_index},
         wire::AppendResponse,
@@ -145,8 +142,8 @@ pub struct AppendStream<'a, S> {
     requests: Fuse<S>,
     option: RPCOption,
     is_first: bool,
-    /// The number of pipelined requests after which the stream ends.
-    budget: u32,
+    /// Whether requests were discarded, so that the stream must end after the current one.
+    is_broken: bool,
     /// The link's open stream while requests are pipelined. Dropping it discards their replies.
     pipeline: Option<OpenStream>,
     in_flight: VecDeque<Sent>,
@@ -161,7 +158,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
             requests: requests.fuse(),
             option,
             is_first: true,
-            budget: MAX_APPENDS_PER_STREAM * REQUESTS_PER_ROUND_TRIP,
+            is_broken: false,
             pipeline: None,
             in_flight: VecDeque::new(),
             deferred: None,
@@ -198,7 +195,6 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
             if !is_heartbeat
                 && command_bytes(&request) < BULK_BYTES
                 && self.link.cadence.interval().is_some()
-                && self.link.peers.allows_pipelined_appends()
             {
                 self.pipeline = self.link.pipe.idle.take_if(|stream| stream.is_concurrent);
             }
@@ -213,10 +209,9 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
                 }
                 // The stream may have broken while it was idle, so repeat the request on a new one.
                 // openraft repeats any later requests in its next replication stream.
-                (self.pipeline, self.deferred, self.budget) = (None, None, 0);
+                (self.pipeline, self.deferred, self.is_broken) = (None, None, true);
                 self.in_flight.clear();
             }
-            self.budget = self.budget.saturating_sub(REQUESTS_PER_ROUND_TRIP);
             let response = self.link.append(&request, &self.option).await?;
             return Ok(Some((Sent::new(&request), response)));
         }
@@ -225,7 +220,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
 
     async fn next_request(&mut self) -> Option<Request> {
         match self.deferred.take() {
-            None if self.budget > 0 => self.requests.next().await,
+            None if !self.is_broken => self.requests.next().await,
             deferred => deferred,
         }
     }
@@ -242,7 +237,6 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
         if !request.entries.is_empty() {
             self.link.cadence.record_request();
         }
-        self.budget = self.budget.saturating_sub(1);
         self.in_flight.push_back(Sent::new(request));
         Ok(())
     }
@@ -256,7 +250,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
             let time_limit = APPEND_TIMEOUT.saturating_sub(oldest.at.elapsed());
             // On a slow link, more data would delay the heartbeats that share the connection.
             let bytes: usize = self.in_flight.iter().map(|sent| sent.bytes).sum();
-            let has_room = bytes < BULK_BYTES && self.budget > 0 && self.deferred.is_none();
+            let has_room = bytes < BULK_BYTES && self.deferred.is_none();
             let next = async {
                 self.link.cadence.ready(self.in_flight.len()).await;
                 self.requests.next().await

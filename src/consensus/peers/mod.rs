@@ -12,7 +12,6 @@ pub mod pipe;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -52,7 +51,6 @@ struct Inner {
     channels: Mutex<HashMap<String, Channel>>,
     commit_requests: Mutex<HashMap<u64, Arc<Notify>>>,
     log_holds: LogHolds,
-    allows_pipelined_appends: AtomicBool,
     meters: Meters,
 }
 
@@ -72,7 +70,6 @@ impl Peers {
             channels: Mutex::default(),
             commit_requests: Mutex::default(),
             log_holds: LogHolds::default(),
-            allows_pipelined_appends: AtomicBool::new(false),
             meters,
         }))
     }
@@ -93,18 +90,6 @@ impl Peers {
 
     pub fn log_holds(&self) -> &LogHolds {
         &self.0.log_holds
-    }
-
-    /// Enables pipelined appends. Reads must not rely on openraft's heartbeat times afterward,
-    /// because openraft can credit the send time of a later request to an earlier response.
-    pub fn allow_pipelined_appends(&self) {
-        self.0
-            .allows_pipelined_appends
-            .store(true, Ordering::Release);
-    }
-
-    fn allows_pipelined_appends(&self) -> bool {
-        self.0.allows_pipelined_appends.load(Ordering::Acquire)
     }
 
     pub fn count_exchange(&self) {
