@@ -3,11 +3,10 @@
 use crate::workspace::tree;
 
 /// Dependencies of the server and the CLI that a client-only build must not include.
-const SERVER_CRATES: [&str; 28] = [
+const SERVER_CRATES: [&str; 27] = [
     "axum",
     "chacha20poly1305",
     "clap",
-    "comfy-table",
     "crc32c",
     "csv",
     "hdrhistogram",

@@ -2,8 +2,8 @@
 
 use std::{fmt::Display, io::IsTerminal, time::Duration};
 
-use comfy_table::{Attribute, Cell, Color, Table, presets};
 use refrain_domain::escaped;
+use unicode_width::UnicodeWidthStr as _;
 
 /// A text style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,32 +22,25 @@ impl Tone {
         reason = "callers pass both strings and numbers by value"
     )]
     pub fn cell(self, text: impl ToString) -> Cell {
-        let cell = Cell::new(sanitize_line(&text.to_string()));
-        match self {
-            Self::Plain => cell,
-            Self::Good => cell.fg(Color::Green),
-            Self::Bad => cell.fg(Color::Red).add_attribute(Attribute::Bold),
-            Self::Dim => cell.add_attribute(Attribute::Dim),
-            Self::Bold => cell.add_attribute(Attribute::Bold),
+        Cell {
+            tone: self,
+            text: sanitize_line(&text.to_string()),
         }
     }
+}
+
+/// One line of styled text in a table.
+pub struct Cell {
+    tone: Tone,
+    text: String,
 }
 
 /// A table column: its header and a function that renders an item's cell.
 pub type Column<'a, T> = (&'a str, &'a dyn Fn(&T) -> Cell);
 
-/// The ANSI escape sequences that this module and `comfy_table` emit. Any other sequence is escaped
-/// before it is printed.
-const ALLOWED_ESCAPES: &[&str] = &[
-    "\x1b[0m",
-    "\x1b[1m",
-    "\x1b[2m",
-    "\x1b[32m",
-    "\x1b[1;31m",
-    "\x1b[38;5;9m",
-    "\x1b[38;5;10m",
-    "\x1b[39m",
-];
+/// The ANSI escape sequences that this module emits. Any other sequence is escaped before it is
+/// printed.
+const ALLOWED_ESCAPES: &[&str] = &["\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[32m", "\x1b[1;31m"];
 
 #[derive(Debug, Clone, Copy)]
 pub struct Paint(bool);
@@ -104,23 +97,34 @@ impl Paint {
 
     /// Renders a borderless table with one row per item.
     pub fn table<T, const N: usize>(self, items: &[T], columns: [Column<'_, T>; N]) -> String {
-        let mut table = Table::new();
-        table.load_preset(presets::NOTHING);
-        if self.0 {
-            table.enforce_styling();
-        } else {
-            table.force_no_tty();
+        let mut cells = Vec::new();
+        for (title, _) in &columns {
+            cells.push(Tone::Dim.cell(title));
         }
-        table.set_header(columns.map(|(title, _)| Tone::Dim.cell(title)));
-        table.add_rows(
-            items
-                .iter()
-                .map(|item| columns.map(|(_, render)| render(item))),
-        );
-        if let Some(first) = table.column_mut(0) {
-            first.set_padding((0, 1));
+        for item in items {
+            for (_, render) in &columns {
+                cells.push(render(item));
+            }
         }
-        table.trim_fmt()
+        self.align(&cells, N)
+    }
+
+    /// Lays out `cells` in rows, with two spaces between columns.
+    fn align(self, cells: &[Cell], columns: usize) -> String {
+        let mut widths = vec![1; columns];
+        for (index, cell) in cells.iter().enumerate() {
+            let width = &mut widths[index % columns];
+            *width = cell.text.width().max(*width);
+        }
+        let lines = cells.chunks(columns).map(|row| {
+            let mut line = String::new();
+            for (cell, width) in row.iter().zip(&widths) {
+                line += &self.text(cell.tone, &cell.text);
+                line += &" ".repeat(width + 2 - cell.text.width());
+            }
+            line.trim_end().to_owned()
+        });
+        lines.collect::<Vec<_>>().join("\n")
     }
 }
 
@@ -190,6 +194,18 @@ mod tests {
         assert_eq!(table.lines().count(), 2, "{table}");
         let lines = "one\n\ttwo\n";
         assert_eq!(Paint(false).sanitized(lines), lines);
+    }
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let table = Paint(false).table(
+            &[("日本語", "1"), ("é", "")],
+            [
+                ("A", &|row| Tone::Plain.cell(row.0)),
+                ("B", &|row| Tone::Plain.cell(row.1)),
+            ],
+        );
+        assert_eq!(table, "A       B\n日本語  1\né");
     }
 
     #[test]
