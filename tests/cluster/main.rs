@@ -14,4 +14,6 @@ mod golden;
 mod membership;
 mod privacy;
 mod recovery;
+#[cfg(target_os = "linux")]
+mod runtimes;
 mod startup_errors;

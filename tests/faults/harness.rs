@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use refrain::proto::v1::StatusResponse;
 use rustix::process::{Pid, Signal, kill_process};
-use test_support::{eventually, expect, invariants::history::Node, skip, token_key};
+use test_support::{Runtime, eventually, expect, invariants::history::Node, skip, token_key};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -146,7 +146,8 @@ impl Harness {
         if let Links::Namespaces(_) = self.links {
             extra.push("--insecure");
         }
-        let home = self.links.home(slot);
+        let mut home = self.links.home(slot);
+        home.runtime = Runtime::mixed(slot);
         let node = test_support::Node::start_at(home, &data, &key, &extra, env).await;
         self.nodes[slot] = Some(node);
         self.mark_up(slot);

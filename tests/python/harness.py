@@ -6,6 +6,7 @@ The suites run in different virtual environments, so this module uses only the s
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -15,10 +16,11 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Literal, Self, TypeVar
 from urllib.parse import urlsplit
 
 T = TypeVar("T")
+Runtime = Literal["automatic", "current-thread", "multi-thread"]
 ROOT = Path(__file__).resolve().parents[2]
 TIMEOUT = 120
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("REFRAIN_", "CELERY_"))}
@@ -120,12 +122,25 @@ def probe(url: str, *args: Any, **options: Any) -> tuple[int, str]:
         return 0, ""
 
 
+def _runtime_prefix(runtime: Runtime) -> list[str]:
+    """Returns a command prefix that selects a node's Tokio runtime."""
+    if runtime == "automatic":
+        return []
+    if runtime == "multi-thread":
+        return ["env", "TOKIO_WORKER_THREADS=3"]
+    prefix = ["env", "-u", "TOKIO_WORKER_THREADS"]
+    # No setting selects the current-thread runtime, so restrict the node to two cores.
+    if shutil.which("taskset"):
+        prefix += ["taskset", "-c", ",".join(map(str, sorted(os.sched_getaffinity(0))[:2]))]
+    return prefix
+
+
 class Node:
     """A `refrain serve` process that keeps its addresses when it restarts."""
 
-    def __init__(self, directory: Path, *flags: object) -> None:
+    def __init__(self, directory: Path, *flags: object, runtime: Runtime = "automatic") -> None:
         directory.mkdir(exist_ok=True)
-        self.directory, self.flags = directory, flags
+        self.directory, self.flags, self.runtime = directory, flags, runtime
         self.address = self.peer = "127.0.0.1:0"
         self.start()
 
@@ -134,7 +149,8 @@ class Node:
         ready.unlink(missing_ok=True)
         args = ["serve", "--end-with-parent", "--log", "error", "--data", self.directory / "data", *self.flags]
         args += ["--ready-file", ready, "--listen", self.address, "--peer-listen", self.peer]
-        self.process = spawn(binary(), *args, REFRAIN_TOKEN_KEY="5b" * 32)
+        prefix = _runtime_prefix(self.runtime)
+        self.process = spawn(*prefix, binary(), *args, REFRAIN_TOKEN_KEY="5b" * 32)
         wait_until(lambda: (ready.exists() and "}" in ready.read_text()) or self.process.poll() is not None)
         started = json.loads(ready.read_text())
         self.address, self.peer, self.id = started["client"], started["peer"], started["node_id"]
@@ -156,8 +172,18 @@ class Cluster:
     @classmethod
     @contextmanager
     def running(cls, directory: Path, size: int = 3) -> Iterator[Self]:
+        """Starts nodes with alternating runtimes. The directory's name determines the first one.
+
+        A single node, which the benchmarks use, chooses its own runtime.
+        """
+        runtimes: list[Runtime] = ["multi-thread", "current-thread"] if size > 1 else ["automatic"]
+        offset = sum(directory.name.encode())
         with ExitStack() as stack:
-            nodes = [stack.enter_context(Node(directory / f"node{index}", "--join")) for index in range(size)]
+            nodes = []
+            for index in range(size):
+                runtime = runtimes[(offset + index) % len(runtimes)]
+                node = Node(directory / f"node{index}", "--join", runtime=runtime)
+                nodes.append(stack.enter_context(node))
             peers = [f"--with={node.peer}" for node in nodes[1:]]
             run(binary(), "cluster", "init", "--endpoint", nodes[0].address, "--timeout", f"{TIMEOUT}s", *peers)
             yield cls(nodes)

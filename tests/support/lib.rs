@@ -20,9 +20,12 @@ pub mod invariants;
 pub mod issuer;
 mod paths;
 mod process;
+mod runtime;
 pub mod script;
 mod skip;
 mod wait;
 pub mod workload;
 
-pub use self::{child::*, fetch::*, grpc::*, paths::*, process::*, skip::skip, wait::*};
+pub use self::{
+    child::*, fetch::*, grpc::*, paths::*, process::*, runtime::Runtime, skip::skip, wait::*,
+};

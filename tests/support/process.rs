@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::process::{Child, ExitStatus, Output, Stdio};
 
 use refrain_auth::{Permission, TokenHash};
 use refrain_proto::v1::{
@@ -11,6 +11,7 @@ use refrain_proto::v1::{
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::Runtime;
 use crate::binary;
 use crate::channel;
 use crate::check;
@@ -35,6 +36,7 @@ pub struct LaunchOptions {
     pub peer: String,
     /// A command prefix that wraps the binary, for example to run it in another network namespace.
     pub wrapper: Vec<String>,
+    pub runtime: Runtime,
 }
 
 impl Default for LaunchOptions {
@@ -44,6 +46,7 @@ impl Default for LaunchOptions {
             client: "127.0.0.1:0".to_owned(),
             peer: "127.0.0.1:0".to_owned(),
             wrapper: Vec::new(),
+            runtime: Runtime::Automatic,
         }
     }
 }
@@ -60,6 +63,7 @@ pub struct Node {
     /// Environment variables for the next start.
     pub env: Vec<(String, String)>,
     wrapper: Vec<String>,
+    runtime: Runtime,
     /// The binary to run on the next start.
     pub program: PathBuf,
     args: Vec<String>,
@@ -140,6 +144,7 @@ impl Node {
             id: String::new(),
             env,
             wrapper: options.wrapper,
+            runtime: options.runtime,
             program: options.program,
             args,
             child: None,
@@ -180,7 +185,9 @@ impl Node {
             .unwrap();
         let program = self.program.display().to_string();
         let mut command_line = self.wrapper.iter().chain([&program]);
-        let child = Command::new(command_line.next().unwrap())
+        let child = self
+            .runtime
+            .command(command_line.next().unwrap())
             .args(command_line)
             .args(&self.args)
             .envs(self.env.iter().cloned())
@@ -361,6 +368,7 @@ impl Cluster {
         let key = self.dir.path().join("token.key");
         let options = LaunchOptions {
             program: self.program.clone(),
+            runtime: Runtime::mixed(index),
             ..LaunchOptions::default()
         };
         let node = Node::start_at(options, &data, &key, &extra, Vec::new()).await;

@@ -16,8 +16,8 @@ use std::time::Instant;
 use refrain::proto::v1::preference_service_client::PreferenceServiceClient;
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::{
-    LaunchOptions, Node, TEST_TIMEOUT, channel, eventually, expect, retryable_opt_out, skip,
-    token_key, until_ring_is_used,
+    LaunchOptions, Node, Runtime, TEST_TIMEOUT, channel, eventually, expect, retryable_opt_out,
+    skip, token_key, until_ring_is_used,
 };
 
 use self::{
@@ -155,7 +155,10 @@ async fn follower_syncs_before_acknowledging_and_voting() {
     let mut nodes = Vec::new();
     for slot in 0..3 {
         let data = dir.path().join(format!("node{slot}"));
-        let mut home = LaunchOptions::default();
+        let mut home = LaunchOptions {
+            runtime: Runtime::mixed(slot),
+            ..LaunchOptions::default()
+        };
         if slot != 1 {
             home.program = (&previous).into();
         }

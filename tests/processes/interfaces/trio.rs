@@ -14,7 +14,7 @@ use refrain::proto::v1::{
 };
 use tempfile::TempDir;
 use test_support::{
-    Node, binary,
+    LaunchOptions, Node, Runtime, binary,
     builders::{check_request, email, opt_out, request_id},
     channel, eventually, expect, token_key,
 };
@@ -135,12 +135,18 @@ impl Trio {
     /// Starts a node without adding it to the cluster.
     pub async fn spare(&self) -> Node {
         let dir = self.dir.path();
-        let index = (0..100).find(|n| !dir.join(format!("node{n}.log")).exists());
-        let data = dir.join(format!("node{}", index.unwrap()));
+        let index = (0..100)
+            .find(|n| !dir.join(format!("node{n}.log")).exists())
+            .unwrap();
+        let data = dir.join(format!("node{index}"));
         let settings = dir.join("refrain.toml").display().to_string();
         let mut args = vec!["--join", "--config", &settings];
         args.extend(self.extra.iter().map(String::as_str));
-        Node::start(&data, &dir.join("token.key"), &args).await
+        let options = LaunchOptions {
+            runtime: Runtime::mixed(index),
+            ..LaunchOptions::default()
+        };
+        Node::start_at(options, &data, &dir.join("token.key"), &args, Vec::new()).await
     }
 
     pub fn channel(&self, index: usize, principal: &'static str) -> AuthChannel {
