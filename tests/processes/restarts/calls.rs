@@ -18,6 +18,7 @@ const CALLS_PER_STEP: usize = 50;
 pub struct Calls {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
+    max_in_flight: Option<usize>,
 }
 
 #[derive(Default)]
@@ -28,6 +29,14 @@ struct Shared {
 }
 
 impl Calls {
+    /// Limits the concurrent calls of each kind, so that the load cannot saturate a slow machine.
+    pub fn bounded(max_in_flight: usize) -> Self {
+        Self {
+            max_in_flight: Some(max_in_flight),
+            ..Self::default()
+        }
+    }
+
     /// Invokes `call` with increasing sequence numbers until `end` is called.
     pub fn start<F>(&mut self, call: impl Fn(usize) -> F + Send + 'static)
     where
@@ -35,6 +44,7 @@ impl Calls {
     {
         let shared = Arc::clone(&self.shared);
         let per_tick = std::env::var("CALLS").map_or(1, |calls| calls.parse().unwrap());
+        let max_in_flight = self.max_in_flight;
         self.tasks.spawn(async move {
             let mut in_flight = JoinSet::new();
             let mut ticks = interval(PAUSE);
@@ -54,6 +64,9 @@ impl Calls {
                     }
                 });
                 while in_flight.try_join_next().is_some() {}
+                if Some(in_flight.len()) == max_in_flight {
+                    in_flight.join_next().await.unwrap().unwrap();
+                }
             }
             in_flight.join_all().await;
         });

@@ -7,6 +7,7 @@
 mod clients;
 mod evidence;
 mod speed;
+mod transfer;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
