@@ -7,7 +7,7 @@ from fakes import specs
 
 
 def pytest_terminal_summary(terminalreporter):
-    if not specs.DIRECTORY.is_dir():
+    if not specs.DIRECTORY:
         terminalreporter.write_line(f"NOTICE: {specs.NOTICE}", yellow=True)
 
 

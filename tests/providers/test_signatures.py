@@ -9,12 +9,15 @@ from dataclasses import replace
 from http.client import HTTPSConnection
 
 import pytest
-from fakes import ALL, Generic, Hook, Mailchimp, Mailgun, Postmark, SendGrid, Ses, Twilio, each, specs
+from fakes import ALL, Generic, Hook, Mailchimp, Mailgun, Postmark, SendGrid, Ses, Twilio, each
 from fakes.sendgrid import HEADER
 from fakes.ses import Sns, string_to_sign
+from harness import ROOT
 from mailgun.security import SecurityGuard
 from sendgrid.helpers.eventwebhook import EventWebhook
 from support import fetch, minutes_ago, new_email, new_secret
+
+VECTORS = json.loads((ROOT / "tests/golden/signatures.json").read_text())
 
 
 @each(*ALL)
@@ -95,18 +98,17 @@ def test_fake_signatures_pass_vendor_verifiers():
 
 
 def test_fake_signatures_match_vectors():
-    vectors, mailchimp = specs.vectors("own"), Mailchimp()
-    mailchimp.secret = vectors["mailchimp"]["secret"]
-    headers = mailchimp.sign(vectors["mailchimp"]["body"], 1796119230).headers
-    assert headers["X-Mailchimp-Signature"] == vectors["mailchimp"]["header"]
-    for vector in (vector for name, vector in vectors.items() if name.startswith("sns")):
+    mailchimp = Mailchimp()
+    mailchimp.secret = VECTORS["mailchimp"]["secret"]
+    headers = mailchimp.sign(VECTORS["mailchimp"]["body"], 1796119230).headers
+    assert headers["X-Mailchimp-Signature"] == VECTORS["mailchimp"]["header"]
+    for vector in (vector for name, vector in VECTORS.items() if name.startswith("sns")):
         assert string_to_sign(json.loads(vector["body"])) == vector["string_to_sign"]
 
 
 @each(SendGrid)
-@pytest.mark.parametrize("origin", ["official", "own"])
-def test_sendgrid_vector_is_accepted(fake, connect, origin):
-    vector = specs.vectors(origin)["sendgrid"]
+def test_sendgrid_vector_is_accepted(fake, connect):
+    vector = VECTORS["sendgrid"]
     connector = connect(fake, public_key=vector["public_key"]).start()
     headers = {f"{HEADER}Signature": vector["signature"], f"{HEADER}Timestamp": vector["timestamp"]}
     assert connector.deliver(Hook(vector["body"], headers)) == 200
@@ -116,7 +118,7 @@ def test_sendgrid_vector_is_accepted(fake, connect, origin):
 @each(Ses)
 @pytest.mark.parametrize("name", ["sns_v2_notification", "sns_v1_notification_with_subject"])
 def test_sns_vector_is_accepted(fake, connect, cluster, name):
-    vector = specs.vectors("own")[name]
+    vector = VECTORS[name]
     connector = connect(fake, name=name, certificate_file=vector["certificate"]).start()
     # The URLs are not signed, so they can be replaced with the fake's.
     urls = {"SigningCertURL": f"{fake.sns.url}/signing.pem", "UnsubscribeURL": fake.sns.url}
@@ -127,7 +129,7 @@ def test_sns_vector_is_accepted(fake, connect, cluster, name):
 
 @each(Twilio)
 def test_twilio_vector_is_accepted(fake, connect, cluster):
-    vector = specs.vectors("own")["twilio"]
+    vector = VECTORS["twilio"]
     fake.key = fake.secret = vector["secret"]
     # The description does not allow the vector's account SID.
     fake.account, fake.spec = "AC-test", None

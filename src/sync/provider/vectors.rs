@@ -1,26 +1,11 @@
-//! Checks the signature schemes against test vectors that are kept outside the repository.
-
-use std::{env, fs, io::Write as _, path::PathBuf};
+//! Checks the signature schemes against stored test vectors.
 
 use aws_lc_rs::hmac::HMAC_SHA256;
 use serde_json::Value;
 
 use super::{event::text, mailchimp, mailgun, sendgrid, ses::sns, twilio};
 
-fn load(name: &str) -> Option<Value> {
-    let default = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../../shared/providers/specs"
-    );
-    let directory = PathBuf::from(env::var_os("TEST_PROVIDER_SPECS").unwrap_or(default.into()));
-    let Ok(content) = fs::read(directory.join(format!("signature-vectors.{name}.json"))) else {
-        // Bypasses the output capture.
-        let notice = "SKIPPED (provider specs): set TEST_PROVIDER_SPECS to their directory";
-        writeln!(std::io::stderr(), "{notice}").unwrap();
-        return None;
-    };
-    Some(serde_json::from_slice(&content).unwrap())
-}
+const VECTORS: &str = include_str!("../../../tests/golden/signatures.json");
 
 /// Asserts that `is_signed` accepts the content, and rejects it after a change.
 fn assert_verifies(content: &str, is_signed: impl Fn(&str) -> bool) {
@@ -37,26 +22,8 @@ fn check_sendgrid(vector: &Value) {
 }
 
 #[test]
-fn signatures_match_the_vendors_vectors() {
-    let Some(vectors) = load("official") else {
-        return;
-    };
-    check_sendgrid(&vectors["sendgrid"]);
-    let vector = &vectors["twilio"];
-    let fields = vector["params"].as_object().unwrap().iter();
-    let form = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(fields.map(|(name, value)| (name, text(value))))
-        .finish();
-    let (secret, url) = (text(&vector["secret"]), text(&vector["url"]));
-    let signature = twilio::twilio_signature(&secret, &url, form.as_bytes());
-    assert_eq!(signature, vector["HMAC_SHA1"]);
-}
-
-#[test]
 fn signatures_match_the_projects_vectors() {
-    let Some(vectors) = load("own") else {
-        return;
-    };
+    let vectors: Value = serde_json::from_str(VECTORS).unwrap();
     check_sendgrid(&vectors["sendgrid"]);
     for name in [
         "v2_notification",

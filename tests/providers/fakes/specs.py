@@ -1,4 +1,4 @@
-"""Validation against the providers' API descriptions, which are stored outside the repository."""
+"""Optional validation against the providers' API descriptions in `TEST_PROVIDER_SPECS`."""
 
 import json
 import os
@@ -6,13 +6,12 @@ import re
 from functools import cache
 from pathlib import Path
 
-import pytest
 from botocore.model import ServiceModel
 from botocore.validate import ParamValidator
 from jsonschema import Draft202012Validator
 
-DIRECTORY = Path(os.environ.get("TEST_PROVIDER_SPECS") or Path(__file__).parents[4] / "shared/providers/specs")
-NOTICE = "API descriptions and signature vectors not found; set TEST_PROVIDER_SPECS to validate against them"
+DIRECTORY = os.environ.get("TEST_PROVIDER_SPECS")
+NOTICE = "calls were not validated against the providers' API descriptions; set TEST_PROVIDER_SPECS"
 
 
 def _convert_nullable(schema):
@@ -23,7 +22,7 @@ def _convert_nullable(schema):
 
 @cache
 def load(name):
-    document = json.loads((DIRECTORY / name).read_text(), object_hook=_convert_nullable)
+    document = json.loads(Path(DIRECTORY, name).read_text(), object_hook=_convert_nullable)
     if name.startswith("mailgun"):
         # The description types times as objects, but its examples and the API use strings.
         for key, schema in document["components"]["schemas"].items():
@@ -34,18 +33,12 @@ def load(name):
     return document
 
 
-def vectors(origin):
-    if not DIRECTORY.is_dir():
-        pytest.skip(NOTICE)
-    return load(f"signature-vectors.{origin}.json")
-
-
 def _matches(template, path):
     return re.fullmatch(re.sub(r"\{\w+\}", "[^/]+", template), path)
 
 
 def validate(name, request, status, response):
-    if name and DIRECTORY.is_dir():
+    if name and DIRECTORY:
         document = load(name)
         (_validate_openapi if "openapi" in document else _validate_aws)(document, request, status, response)
 
