@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The sections of `.ci/run full`, one function each. Sourced by `.ci/run`.
 
-sections=(rules cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds mutations-gates mutations-scenarios mutations-seeds mutations-processes install features rustdoc)
+sections=(rules cluster connectors browser site-audit upgrade image clients kubernetes release relay alerts valgrind faults seeds fuzz mutations-model mutations-gates mutations-scenarios mutations-seeds mutations-processes install features msrv advisories rustdoc)
 
 # Selects the ignored tests, except measurements and tools.
 slow=(--ignored --skip speed:: --skip seeds::one_seed --skip generate_fixture_for)
@@ -13,7 +13,7 @@ cluster_tests=(backup:: damage:: encryption:: power_cuts:: restarts::)
 full_tier_tests=("${cluster_tests[@]}" sync:: console:: site_audit:: rest_api_conforms_to_openapi_document)
 
 # Releases whose data and wire formats every later version supports. The first does not encrypt peer traffic.
-baselines=(50119b6 d311e2d 8638c31e)
+baselines=(50119b6 d311e2d 8638c31e 4f7330b5)
 
 # Builds the binary of an earlier commit, unless it is cached, and exports its path as TEST_PREVIOUS_BIN.
 use_previous() {
@@ -40,8 +40,12 @@ ignored() {
     grep -q "^test result: ok\. $# passed" "$scratch/tests.txt"
 }
 
+new_seed() { echo $((RANDOM << 15 | RANDOM)); }
+
 # The decision rules and the list parsers.
 full_rules() {
+    export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(new_seed)}
+    echo "to replay: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED .ci/run full rules"
     step "all property cases" env TEST_ALL_CASES=1 cargo test --locked --tests -p refrain-domain -p refrain-lists
 }
 
@@ -84,6 +88,7 @@ full_upgrade() {
         step "upgrade from $commit" ignored processes \
             upgrade::rolling_upgrade_and_downgrade_lose_no_writes \
             upgrade::evidence::upgrade_replicates_evidence_and_continues_backup \
+            upgrade::transfer::transfers_between_versions_fail_no_call \
             restarts::client_survives_rolling_upgrade_and_downgrade
     done
     use_previous "${baselines[0]}"
@@ -141,6 +146,8 @@ full_relay() {
     local relay=(cargo test --locked --features nats,rabbitmq,kafka --test relay)
     step "relay" "${relay[@]}" -- --test-threads 2
     step "relay guide" "${relay[@]}" -- --ignored guide::
+    step "long delivery timeout" "${relay[@]}" -- --ignored \
+        long_delivery_timeout_does_not_forward_on_stale_decision
 }
 
 full_alerts() {
@@ -166,7 +173,14 @@ full_faults() {
 }
 
 full_seeds() {
-    SEEDS=${SEEDS:-200} cargo test --locked --test simulation -- --exact seeds::many_seeds_hold_every_invariant --nocapture
+    export FROM=${FROM:-$(new_seed)} SEEDS=${SEEDS:-200}
+    echo "to replay: FROM=$FROM SEEDS=$SEEDS .ci/run full seeds"
+    cargo test --locked --test simulation -- --exact seeds::many_seeds_hold_every_invariant --nocapture
+}
+
+full_fuzz() {
+    require fuzzer
+    tests/fuzz/run "${FUZZ_SECONDS:-30}"
 }
 
 # Runs one group of mutations. Every patch is in exactly one group, by its name or by the slowest test that detects it.
@@ -175,6 +189,8 @@ mutations() {
     for patch in tests/mutations/*.patch; do
         if [[ $patch == */gate-* ]]; then
             group=gates
+        elif [[ $patch == */model-* ]]; then
+            group=model
         elif grep '^Noticed by' "$patch" | grep -qv -- '--test simulation'; then
             group=processes
         elif grep -q '^Noticed by.* seeds::' "$patch"; then
@@ -184,8 +200,12 @@ mutations() {
         fi
         [[ $group != "$1" ]] || names+=("$(basename "$patch" .patch)")
     done
+    # Without names, the script would run every mutation.
+    ((${#names[@]})) || { echo "no patch belongs to the group '$1'" && return 1; }
     tests/mutations/run "${names[@]}"
 }
+
+full_mutations-model() { mutations model; }
 
 full_mutations-gates() { mutations gates; }
 
@@ -235,6 +255,24 @@ full_features() {
     printf '[source.checkout]\ngit = "file://%s"\nreplace-with = "vendor"\n[source.crates-io]\nreplace-with = "vendor"\n[source.vendor]\ndirectory = "vendor"\n' \
         "$source" >.cargo/config.toml
     step "vendored git dependency" cargo check --offline
+}
+
+full_msrv() {
+    apt_install pkg-config libssl-dev zlib1g-dev
+    require msrv
+    export CARGO_TARGET_DIR=$target/msrv CARGO_INCREMENTAL=0
+    step "check all features" cargo check "${lint_flags[@]}" --package refrain
+    step "build and run" cargo run --locked --package refrain -- --version
+}
+
+# A cached database may be outdated, so the scan runs only after a successful fetch.
+full_advisories() {
+    require linters
+    if cargo deny fetch db; then
+        cargo deny --locked check advisories
+    else
+        not_run advisories "cannot fetch the RustSec database"
+    fi
 }
 
 full_rustdoc() {

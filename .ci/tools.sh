@@ -51,6 +51,8 @@ have_python() {
 
 have_cc() { cc -shared -fPIC -o "$target/fail_sync.so" tests/faults/fail_sync.c -ldl; }
 
+have_taskset() { taskset -c 0,1 true; }
+
 have_docker() { docker info >/dev/null 2>&1 && { docker compose version || docker-compose version; } 2>/dev/null; }
 
 have_valgrind() { apt_install valgrind && valgrind --version; }
@@ -87,6 +89,26 @@ have_traefik() { conda_install traefik traefik && traefik version >/dev/null; }
 have_linters() {
     conda_install linters actionlint=1.7 cargo-deny=0.19 shellcheck=0.11
     actionlint -version >/dev/null && cargo-deny --version && shellcheck --version >/dev/null
+}
+
+# Puts the oldest supported Rust toolchain first in PATH.
+have_msrv() {
+    local version
+    version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+    if rustup toolchain install "$version" --profile minimal --no-self-update; then
+        PATH=$(dirname "$(rustup which --toolchain "$version" rustc)"):$PATH
+    else
+        conda_install "rust-$version" "rust=$version"
+    fi
+    rustc --version | grep "^rustc ${version}[. ]" && cargo --version | grep "^cargo ${version}[. ]"
+}
+
+have_fuzzer() {
+    apt_install g++
+    PATH=$target/cargo-fuzz/bin:$PATH
+    command -v cargo-fuzz >/dev/null ||
+        cargo install --locked --debug --root "$target/cargo-fuzz" --version '^0.13' cargo-fuzz
+    cargo-fuzz --version && c++ --version >/dev/null
 }
 
 have_mdbook() { conda_install mdbook mdbook=0.5 lychee=0.23 && mdbook --version && lychee --version; }

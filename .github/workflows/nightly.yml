@@ -41,3 +41,12 @@ jobs:
       - run: as-root .ci/run full "$SECTION"
         env:
           SECTION: ${{ matrix.section }}
+          # A scan that did not run must not appear as a successful job.
+          TEST_REQUIRE: advisories,taskset
+      - if: failure() && matrix.section == 'fuzz'
+        uses: actions/upload-artifact@v7
+        with:
+          name: fuzz-findings
+          path: |
+            target/fuzz/found
+            target/fuzz/logs

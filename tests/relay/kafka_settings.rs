@@ -93,7 +93,7 @@ async fn unusable_properties_are_rejected_at_startup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: cargo test --features kafka --test relay -- --ignored long_delivery_timeout"]
+#[ignore = "slow: .ci/run full relay"]
 async fn long_delivery_timeout_does_not_forward_on_stale_decision() {
     let (_serial, dir) = (TEST_LOCK.lock().await, tempfile::tempdir().unwrap());
     let kafka = Kafka::start(dir.path()).await.unwrap();
