@@ -92,8 +92,7 @@ impl Consensus {
 
     /// Waits for a fatal error that requires the node to stop, and returns its message.
     pub async fn failed(&self) -> String {
-        // Watch only the server metrics, because the full metrics change with every log entry.
-        let mut raft = self.core.raft.server_metrics();
+        let mut raft = self.core.leader_changes.clone();
         let mut log_conflict = self.core.log_conflict.subscribe();
         loop {
             if let Some(message) = *log_conflict.borrow_and_update() {
@@ -116,7 +115,7 @@ impl Consensus {
 
     pub async fn shutdown(&self) {
         self.core.stopped.cancel();
-        if let Err(error) = self.core.raft.shutdown().await {
+        if let Err(error) = self.core.raft.try_shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
         let mut tasks = {

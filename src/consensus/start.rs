@@ -119,6 +119,7 @@ impl Consensus {
         let store = LogStore::new(log, replaced.clone());
         let raft = start_raft(&parts, &peers, store, machine, first_start).await?;
         let (reads, waiting) = ReadQueue::new();
+        let (leader_changed, leader_changes) = watch::channel(());
         let mut incarnation = [0; 8];
         entropy.fill(&mut incarnation);
         let incarnation = u64::from_be_bytes(incarnation);
@@ -135,6 +136,7 @@ impl Consensus {
             log_conflict: watch::Sender::new(None),
             reads,
             leader_contact: LeaderContact::default(),
+            leader_changes,
             clocks: Clocks::default(),
             peer_table: PeerTable::default(),
             health: watch::Sender::new(Err(Unavailable::Starting).into()),
@@ -160,7 +162,7 @@ impl Consensus {
             core.assign_cluster_id()
                 .map_err(|e| StartError::Raft(e.to_string()))?;
         }
-        let tasks = tasks::spawn(&core, waiting);
+        let tasks = tasks::spawn(&core, waiting, leader_changed);
         Ok(Self {
             core,
             tasks: Arc::new(Mutex::new(tasks)),

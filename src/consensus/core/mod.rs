@@ -116,6 +116,8 @@ pub struct Core {
     /// Updated only while the state lock is held.
     pub(super) leases: watch::Sender<Leases>,
     pub(super) leader_contact: LeaderContact,
+    /// Notified when the leader changes, and closed when Raft stops.
+    pub(super) leader_changes: watch::Receiver<()>,
     pub(super) clocks: Clocks,
     pub(super) peer_table: PeerTable,
     pub(super) connectors: connectors::ConnectorTable,
@@ -183,13 +185,13 @@ impl Core {
         // handles requests locally and never pays for this allocation.
         let response = Box::pin(response);
         let replaced = async move {
-            let mut metrics = self.raft.server_metrics();
+            let (metrics, mut changes) = (self.raft.server_metrics(), self.leader_changes.clone());
             while metrics
                 .borrow_watched()
                 .current_leader
                 .is_none_or(|current| current == leader)
             {
-                metrics.changed().await.ok()?;
+                changes.changed().await.ok()?;
             }
             sleep(grace).await;
             Some(())

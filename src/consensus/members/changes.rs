@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, RaftError};
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use refrain_domain::{FEATURE_LEVEL, Feature, NodeId, Revision, State};
 use refrain_proto::peer::{DescribeReply, InviteRequest};
 use tokio::time::timeout;
@@ -34,7 +34,11 @@ async fn change(
 ) -> Result<(), AdminError> {
     match core.raft.change_membership(change, retain).await {
         Ok(_) => Ok(()),
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(not_leader()),
+        // A new leader accepts changes once it has committed an entry.
+        Err(RaftError::APIError(
+            ClientWriteError::ForwardToLeader(_)
+            | ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)),
+        )) => Err(not_leader()),
         Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
             tracing::info!(why = %error, "Raft rejected a membership change");
             Err(AdminError::ChangeInProgress)

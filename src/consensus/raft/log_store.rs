@@ -75,8 +75,8 @@ impl RaftLogReader<Types> for LogStore {
         self.read(range, usize::MAX)
     }
 
-    /// Streams entries in bounded batches, because after a restart the range may span the entire
-    /// log.
+    /// Lets other tasks run between batches. After a restart, the range may span the entire log,
+    /// and openraft reads all of it before it applies an entry.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -90,6 +90,9 @@ impl RaftLogReader<Types> for LogStore {
                 start = last.log_id.index + 1;
                 for entry in entries {
                     yield entry;
+                }
+                if start < end {
+                    tokio::task::yield_now().await;
                 }
             }
         }
@@ -189,7 +192,7 @@ mod tests {
     use std::pin::pin;
 
     use bytes::Bytes;
-    use futures::StreamExt as _;
+    use futures::{FutureExt as _, StreamExt as _};
     use openraft::EntryPayload;
     use refrain_storage::{
         files::Files,
@@ -247,6 +250,9 @@ mod tests {
         };
         let all = store.entries_stream(3..=190).await.collect().await;
         assert_eq!(indices(all), (3..=190).collect::<Vec<_>>());
+
+        let unfinished = store.entries_stream(3..=190).await.count().now_or_never();
+        assert_eq!(unfinished, None, "the stream must yield between batches");
 
         // Truncating the log ends the stream early, which shows that the stream loads only one
         // batch at a time.

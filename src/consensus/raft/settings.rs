@@ -42,7 +42,7 @@ pub fn settings(timing: &Timing) -> Result<openraft::Config, openraft::ConfigErr
         // A restarted leader would start an election at once, before it has verified that its log
         // is complete.
         enable_leader_restore: Some(false),
-        // Make a leader that has lost its quorum pause its heartbeats periodically. Otherwise, a
+        // Make a leader that has lost its quorum pause its requests periodically. Otherwise, a
         // leader that can send but not receive would keep the followers from electing a new one.
         // The pause must cover three steps: the leader lease expires on the followers, the longest
         // election timeout passes, and the election completes.

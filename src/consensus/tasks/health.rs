@@ -16,7 +16,7 @@ use crate::{
 
 /// Updates the node's health periodically, and immediately when the leader changes.
 pub async fn watch(core: Arc<Core>) {
-    let mut metrics = core.raft.server_metrics();
+    let (metrics, mut leader_changes) = (core.raft.server_metrics(), core.leader_changes.clone());
     let space = core.snapshots.space();
     loop {
         let health = match probe(&core).await {
@@ -62,12 +62,12 @@ pub async fn watch(core: Arc<Core>) {
             HEALTH_INTERVAL / 10
         };
         let _ = timeout(interval, async {
-            while metrics.changed().await.is_ok() {
+            while leader_changes.changed().await.is_ok() {
                 if metrics.borrow_watched().current_leader != leader {
                     return;
                 }
             }
-            // The metrics channel is closed because the node is shutting down.
+            // The channel is closed because the node is shutting down.
             sleep(interval).await;
         })
         .await;

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver as _;
 use refrain_domain::{
     Body, Create, Member, NodeId, PeerAddress, Proposal, RecordMembership, State,
 };
@@ -25,15 +24,14 @@ use crate::{
 };
 
 pub async fn run(core: Arc<Core>) {
-    let mut metrics = core.raft.server_metrics();
+    let mut leader_changes = core.leader_changes.clone();
     let mut retries = RetryState::default();
     let (mut stuck_joint, mut unrecorded) = (Debounce::default(), Debounce::default());
     let mut next_record = Instant::now();
     let mut next_retirement = Instant::now() + KEY_RETIREMENT_INTERVAL;
     loop {
-        // The request that starts a membership change normally also takes the cluster out of joint
-        // consensus. If the leader crashed or the request timed out before that step, finish the
-        // change here.
+        // Older versions use joint consensus for every change of the voters. If such a leader
+        // stopped before it left the joint configuration, finish the change here.
         let joint = changes::joint_config_index(&core).filter(|_| core.is_leader());
         if stuck_joint.stayed_stable(joint, JOINT_CONSENSUS_TIMEOUT) {
             finish_change(&core).await;
@@ -60,7 +58,7 @@ pub async fn run(core: Arc<Core>) {
                 }
             }
         }
-        if let Ok(Err(_)) = timeout(TASK_INTERVAL, metrics.changed()).await {
+        if let Ok(Err(_)) = timeout(TASK_INTERVAL, leader_changes.changed()).await {
             return;
         }
     }

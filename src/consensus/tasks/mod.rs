@@ -8,6 +8,7 @@ mod handover;
 mod health;
 mod import_undo;
 mod leader;
+mod leader_changes;
 mod log_ring;
 pub mod peer_encryption;
 pub mod recovery;
@@ -18,7 +19,10 @@ pub mod timer;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::{
+    sync::{mpsc, watch},
+    task::JoinSet,
+};
 
 use crate::keys::{erasure, maintenance, signing};
 use crate::{
@@ -29,8 +33,13 @@ use crate::{
 };
 
 /// Starts the tasks. They are boxed, so that they share one copy of Tokio's task code.
-pub fn spawn(core: &Arc<Core>, reads: mpsc::Receiver<WaitingRead>) -> JoinSet<()> {
+pub fn spawn(
+    core: &Arc<Core>,
+    reads: mpsc::Receiver<WaitingRead>,
+    leader_changed: watch::Sender<()>,
+) -> JoinSet<()> {
     JoinSet::from_iter([
+        leader_changes::publish(core.clone(), leader_changed).boxed(),
         reads::serve(core.clone(), reads).boxed(),
         health::watch(core.clone()).boxed(),
         recovery::recover(core.clone()).boxed(),

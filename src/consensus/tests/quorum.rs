@@ -51,8 +51,9 @@ async fn interrupted_removal_is_completed() {
     let (leader, _) = nodes[0].consensus.leader().unwrap();
     let is_leader = |node: &&super::cluster::Node| node.consensus.node_id() == leader;
     let core = &nodes.iter().find(is_leader).unwrap().consensus.core;
-    let removed = nodes.iter().find(|node| !is_leader(node)).unwrap();
-    let removed = removed.consensus.node_id();
+    // Removing a single voter needs no joint configuration, unless an older version leads.
+    let followers = nodes.iter().filter(|node| !is_leader(node));
+    let removed: BTreeSet<_> = followers.map(|node| node.consensus.node_id()).collect();
     // Watches the effective membership, which changes before the entry is committed.
     let until = |joint: bool| async move {
         let mut metrics = core.raft.metrics();
@@ -64,7 +65,7 @@ async fn interrupted_removal_is_completed() {
             metrics.changed().await.unwrap();
         }
     };
-    let removal = ChangeMembers::RemoveVoters(BTreeSet::from([removed]));
+    let removal = ChangeMembers::RemoveVoters(removed);
     // Cancel the request once the joint configuration is in effect, as if the caller had
     // disconnected.
     tokio::select! {
@@ -76,8 +77,5 @@ async fn interrupted_removal_is_completed() {
     let ended = timeout(TIMEOUT, until(false)).await;
     ended.expect("the cluster did not leave the joint configuration");
     let remaining: Vec<u64> = core.members().into_iter().map(|(id, ..)| id).collect();
-    assert!(
-        remaining.len() == 2 && !remaining.contains(&removed),
-        "{remaining:?}"
-    );
+    assert_eq!(remaining, [leader]);
 }
