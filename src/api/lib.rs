@@ -17,6 +17,7 @@ pub mod calls;
 mod connections;
 pub mod convert;
 mod grpc;
+pub mod handler;
 mod health;
 mod ingress;
 mod limits;

@@ -6,17 +6,15 @@ use std::sync::Arc;
 use axum::{
     Router,
     extract::Request,
-    handler::Handler,
-    response::{IntoResponse, Response},
+    response::IntoResponse,
     routing::{MethodFilter, on},
 };
-use futures::future::BoxFuture;
 use prost::Name;
 use prost_reflect::MessageDescriptor;
 use refrain_proto::{Rpc, descriptors};
 
 use super::{
-    super::{Api, Call, access::CallPolicy, status::Failure},
+    super::{Api, Call, access::CallPolicy, handler::ErasedHandler, status::Failure},
     builder::MessageBuilder,
     request,
     route_spec::RouteSpec,
@@ -38,20 +36,6 @@ pub(super) struct Route {
 pub(super) struct Routes {
     pub(super) router: Router<Api>,
     pub(super) described: Vec<Arc<Route>>,
-}
-
-type Respond = dyn Fn(Api, Request) -> BoxFuture<'static, Response> + Send + Sync;
-
-/// The one handler type of all routes, because axum compiles its routing for each handler type.
-#[derive(Clone)]
-struct RouteHandler(Arc<Respond>);
-
-impl Handler<(), Api> for RouteHandler {
-    type Future = BoxFuture<'static, Response>;
-
-    fn call(self, request: Request, api: Api) -> Self::Future {
-        (self.0)(api, request)
-    }
 }
 
 impl Route {
@@ -86,7 +70,7 @@ impl Routes {
             message: descriptors::descriptor::<Q>(),
         });
         let described = Arc::clone(&route);
-        let handler = RouteHandler(Arc::new(move |api, request| {
+        let handler = ErasedHandler(Arc::new(move |api, request| {
             let route = Arc::clone(&route);
             Box::pin(async move {
                 let read = route.read(&api, request).await;
@@ -99,7 +83,7 @@ impl Routes {
         self.add(described, policy, handler)
     }
 
-    fn add(mut self, route: Arc<Route>, policy: CallPolicy, handler: RouteHandler) -> Self {
+    fn add(mut self, route: Arc<Route>, policy: CallPolicy, handler: ErasedHandler<Api>) -> Self {
         let method = match route.spec.method {
             "DELETE" => MethodFilter::DELETE,
             "PATCH" => MethodFilter::PATCH,

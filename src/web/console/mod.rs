@@ -40,6 +40,7 @@ use axum::{
     response::Redirect,
     routing::{get, post},
 };
+use refrain_api::handler::erased;
 
 use refrain_api::EXPORT_PATH;
 use refrain_auth::OIDC_CALLBACK_PATH;
@@ -88,48 +89,60 @@ const MENU: [(&str, &[(&NavItem, Icon)]); 4] = [
 pub fn routes() -> Router<WebState> {
     Router::new()
         .route("/", get(async || Redirect::to(home::NAV_ITEM.path)))
-        .route(home::NAV_ITEM.path, get(home::show))
-        .route("/console/", get(home::show))
+        .route(home::NAV_ITEM.path, get(erased(home::show)))
+        .route("/console/", get(erased(home::show)))
         .merge(person::routes())
         .merge(reports::routes())
-        .route(lists::NAV_ITEM.path, get(lists::show).post(lists::undo))
+        .route(
+            lists::NAV_ITEM.path,
+            get(erased(lists::show)).post(erased(lists::undo)),
+        )
         .route(
             lists::import::PATH,
-            get(lists::show).post(lists::import::handle),
+            get(erased(lists::show)).post(erased(lists::import::handle)),
         )
         .route(
             lists::scrub::PATH,
-            get(lists::show).post(lists::scrub::handle),
+            get(erased(lists::show)).post(erased(lists::scrub::handle)),
         )
         .route(
             namespaces::NAV_ITEM.path,
-            get(namespaces::show).post(namespaces::submit),
+            get(erased(namespaces::show)).post(erased(namespaces::submit)),
         )
-        .route(namespaces::PREVIEW_PATH, get(namespaces::preview))
-        .route("/console/receipts/{revision}", get(receipts::download))
+        .route(namespaces::PREVIEW_PATH, get(erased(namespaces::preview)))
+        .route(
+            "/console/receipts/{revision}",
+            get(erased(receipts::download)),
+        )
         .route(
             approvals::NAV_ITEM.path,
-            get(approvals::show).post(approvals::decide),
+            get(erased(approvals::show)).post(erased(approvals::decide)),
         )
         .route(
             overrides::NAV_ITEM.path,
-            get(overrides::show).post(overrides::submit),
+            get(erased(overrides::show)).post(erased(overrides::submit)),
         )
         .route(
             purposes::NAV_ITEM.path,
-            get(purposes::show).post(purposes::submit),
+            get(erased(purposes::show)).post(erased(purposes::submit)),
         )
-        .route(services::NAV_ITEM.path, get(services::show))
-        .route(connectors::NAV_ITEM.path, get(connectors::show))
-        .route(anomalies::NAV_ITEM.path, get(anomalies::show))
-        .route(audit::NAV_ITEM.path, get(audit::show))
-        .route(EXPORT_PATH, get(audit::export).post(audit::export))
-        .route(cluster::NAV_ITEM.path, get(cluster::show))
-        .route("/console/revision", get(revision))
-        .route("/console/sign-in", get(home::show).post(sign_in::submit))
-        .route("/console/sign-out", post(sign_in::sign_out))
-        .route(sign_in::SSO_PATH, get(sso::begin))
-        .route(OIDC_CALLBACK_PATH, get(sso::callback))
+        .route(services::NAV_ITEM.path, get(erased(services::show)))
+        .route(connectors::NAV_ITEM.path, get(erased(connectors::show)))
+        .route(anomalies::NAV_ITEM.path, get(erased(anomalies::show)))
+        .route(audit::NAV_ITEM.path, get(erased(audit::show)))
+        .route(
+            EXPORT_PATH,
+            get(erased(audit::export)).post(erased(audit::export)),
+        )
+        .route(cluster::NAV_ITEM.path, get(erased(cluster::show)))
+        .route("/console/revision", get(erased(revision)))
+        .route(
+            "/console/sign-in",
+            get(erased(home::show)).post(erased(sign_in::submit)),
+        )
+        .route("/console/sign-out", post(erased(sign_in::sign_out)))
+        .route(sign_in::SSO_PATH, get(erased(sso::begin)))
+        .route(OIDC_CALLBACK_PATH, get(erased(sso::callback)))
         .layer(from_fn(visitor::require_same_origin))
 }
 

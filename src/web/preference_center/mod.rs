@@ -31,6 +31,7 @@ use axum::{
     routing::get,
 };
 use maud::html;
+use refrain_api::handler::erased;
 use refrain_base::limits;
 use tokio::sync::Semaphore;
 
@@ -60,13 +61,31 @@ impl PublicLimits {
 /// Returns the preference center's routes. Trailing characters that mail clients append to links,
 /// such as `/`, `.` or `>`, are ignored.
 pub fn routes() -> Router<WebState> {
-    let visit = || get(visit).post(visit).fallback(other_method);
+    let visit = || {
+        get(erased(visit))
+            .post(erased(visit))
+            .fallback(other_method)
+    };
     Router::new()
-        .route("/u/", get(home).post(self::visit).fallback(other_method))
-        .route("/u/refrain.js", get(site::script::serve))
-        .route("/u/defaults/{namespace}", get(site::defaults::serve))
-        .route("/u/verify", get(receipts::visit).post(receipts::visit))
-        .route("/u/form/{name}", get(form::visit).post(form::visit))
+        .route(
+            "/u/",
+            get(erased(home))
+                .post(erased(self::visit))
+                .fallback(other_method),
+        )
+        .route("/u/refrain.js", get(erased(site::script::serve)))
+        .route(
+            "/u/defaults/{namespace}",
+            get(erased(site::defaults::serve)),
+        )
+        .route(
+            "/u/verify",
+            get(erased(receipts::visit)).post(erased(receipts::visit)),
+        )
+        .route(
+            "/u/form/{name}",
+            get(erased(form::visit)).post(erased(form::visit)),
+        )
         .route("/u/{link}", visit())
         .route("/u/{link}/", visit())
         .route("/u/{link}/{*rest}", visit())

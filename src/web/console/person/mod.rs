@@ -20,6 +20,7 @@ use maud::{Markup, html};
 pub use self::lookup::PersonQuery;
 use refrain_api::{
     convert::{self, responses},
+    handler::erased,
     middleware::access::CallPolicy,
     status::Failure,
 };
@@ -71,30 +72,39 @@ const PURPOSES: CallPolicy = CallPolicy::of("RegistryService/ListPurposes");
 /// Returns the page's routes. A GET request to an action URL shows the lookup page.
 pub fn routes() -> Router<WebState> {
     Router::new()
-        .route(NAV_ITEM.path, get(show).post(show))
+        .route(NAV_ITEM.path, get(erased(show)).post(erased(show)))
         .route(
             "/console/person/opt-out",
-            get(show).post(actions::submit_opt_out),
+            get(erased(show)).post(erased(actions::submit_opt_out)),
         )
         .route(
             "/console/person/opt-in",
-            get(show).post(actions::submit_opt_in),
+            get(erased(show)).post(erased(actions::submit_opt_in)),
         )
         .route(
             "/console/person/evidence",
-            get(show).post(actions::read_evidence),
+            get(erased(show)).post(erased(actions::read_evidence)),
         )
         .route(
             "/console/person/erase",
-            get(show).post(actions::erase_evidence),
+            get(erased(show)).post(erased(actions::erase_evidence)),
         )
         .route(
             documents::CONFIRMATION_PATH,
-            get(show).post(documents::confirmation),
+            get(erased(show)).post(erased(documents::confirmation)),
         )
-        .route(address::PATH, get(show).post(address::submit))
-        .route(erasure::PATH, get(show).post(erasure::submit))
-        .route(documents::DOSSIER_PATH, get(show).post(documents::dossier))
+        .route(
+            address::PATH,
+            get(erased(show)).post(erased(address::submit)),
+        )
+        .route(
+            erasure::PATH,
+            get(erased(show)).post(erased(erasure::submit)),
+        )
+        .route(
+            documents::DOSSIER_PATH,
+            get(erased(show)).post(erased(documents::dossier)),
+        )
 }
 
 pub async fn show(visitor: Visitor, fields: Fields) -> Response {

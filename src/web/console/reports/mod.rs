@@ -5,7 +5,7 @@ mod period;
 
 use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
-use refrain_api::{middleware::access::CallPolicy, status::Failure};
+use refrain_api::{handler::erased, middleware::access::CallPolicy, status::Failure};
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels::{self, day, group_digits};
 use refrain_proto::v1::{GetStatisticsRequest, GetStatisticsResponse, RequestCounts, Signal};
@@ -39,9 +39,9 @@ const FILTERS: [&str; 3] = ["purpose", "source", "namespace"];
 
 pub fn routes() -> Router<WebState> {
     Router::new()
-        .route(NAV_ITEM.path, get(show))
-        .route(compliance::PATH, get(compliance::show))
-        .route(compliance::CSV_PATH, get(compliance::download))
+        .route(NAV_ITEM.path, get(erased(show)))
+        .route(compliance::PATH, get(erased(compliance::show)))
+        .route(compliance::CSV_PATH, get(erased(compliance::download)))
 }
 
 pub async fn statistics(
