@@ -83,11 +83,13 @@ impl Deref for Consensus {
 }
 
 impl Consensus {
-    /// Returns the gRPC service to serve on the peer listener.
-    pub fn peer_service(&self) -> PeerServer<service::PeerService> {
-        PeerServer::new(service::PeerService(self.core.clone()))
+    /// Returns the gRPC service to serve on the peer listener. Its type is erased, so that the
+    /// calling crate does not compile the handlers again.
+    pub fn peer_service(&self) -> tonic::service::Routes {
+        let service = PeerServer::new(service::PeerService(self.core.clone()))
             .max_decoding_message_size(MAX_PEER_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_PEER_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_PEER_MESSAGE_BYTES);
+        tonic::service::Routes::new(service)
     }
 
     /// Waits for a fatal error that requires the node to stop, and returns its message.

@@ -345,7 +345,7 @@ impl Node {
                 // Use a large connection window so that a slow snapshot transfer does not delay
                 // heartbeats.
                 .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
-                .add_service(self.consensus.peer_service())
+                .add_routes(self.consensus.peer_service())
                 .serve_with_incoming_shutdown(self.peers, stop_peers.clone().cancelled_owned()),
         ));
         if self.bootstrap && self.consensus.cluster_id().is_none() {

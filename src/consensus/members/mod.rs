@@ -80,37 +80,41 @@ impl Core {
 
     /// Executes `act` on the leader on behalf of `principal`. Returns the affected node ID or the
     /// new feature level.
-    async fn administer(
-        self: &Arc<Self>,
+    ///
+    /// Boxed, so that calling crates do not compile every membership change again.
+    fn administer<'a>(
+        self: &'a Arc<Self>,
         act: Act,
-        principal: &Principal,
+        principal: &'a Principal,
         deadline: Instant,
-    ) -> Result<u64, AdminError> {
-        loop {
-            self.ensure_joined()?;
-            let result = async {
-                match self.leader() {
-                    None => Err(not_leader()),
-                    Some((leader, _)) if leader == self.node_id() => {
-                        self.administer_as_leader(act.clone(), principal).await
+    ) -> BoxFuture<'a, Result<u64, AdminError>> {
+        Box::pin(async move {
+            loop {
+                self.ensure_joined()?;
+                let result = async {
+                    match self.leader() {
+                        None => Err(not_leader()),
+                        Some((leader, _)) if leader == self.node_id() => {
+                            self.administer_as_leader(act.clone(), principal).await
+                        }
+                        Some((leader, peer)) => {
+                            forward(self, leader, &peer, act.clone(), principal).await
+                        }
                     }
-                    Some((leader, peer)) => {
-                        forward(self, leader, &peer, act.clone(), principal).await
-                    }
+                };
+                let result = timeout_at(deadline, result).await;
+                let result = result.unwrap_or_else(|_| Err(unknown(Unavailable::Deadline)));
+                if result != Err(not_leader()) {
+                    return result;
                 }
-            };
-            let result = timeout_at(deadline, result).await;
-            let result = result.unwrap_or_else(|_| Err(unknown(Unavailable::Deadline)));
-            if result != Err(not_leader()) {
-                return result;
+                if timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
+                    .await
+                    .is_err()
+                {
+                    return Err(Unavailable::NoQuorum.into());
+                }
             }
-            if timeout_at(deadline, sleep(LEADER_RETRY_DELAY))
-                .await
-                .is_err()
-            {
-                return Err(Unavailable::NoQuorum.into());
-            }
-        }
+        })
     }
 
     /// Executes `act` on this node, which must be the leader. Any membership change is recorded as

@@ -169,7 +169,7 @@ impl Node {
                 ..parts
             })
             .await?;
-            let server = Server::builder().add_service(consensus.peer_service());
+            let server = Server::builder().add_routes(consensus.peer_service());
             tokio::spawn(server.serve_with_incoming(listener.incoming()));
             Ok::<_, StartError>(consensus)
         };
