@@ -11,6 +11,7 @@ mod persons;
 mod preferences;
 mod proof;
 mod registry;
+mod rules;
 
 use std::fmt::Debug;
 use std::fs;
