@@ -40,9 +40,9 @@ pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub const APPEND_BYTES: usize = 256 << 10;
 /// Maximum number of log entries per `AppendEntries` request.
 pub const APPEND_ENTRIES: u64 = 1_024;
-/// Timeout for a non-empty `AppendEntries` request, including the follower's disk write. This is
-/// much longer than the heartbeat interval. With a short timeout, a large request on a slow link
-/// would time out on every retry.
+/// Timeout for an `AppendEntries` request or a heartbeat, including the follower's disk write. It
+/// is much longer than the heartbeat interval, because requests on a slow or long link would
+/// otherwise time out on every retry. Keepalive pings detect a broken connection sooner.
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that the leader delays an `AppendEntries` request that carries only the commit
 /// index. Under load, the next entries carry the index instead.

@@ -6,7 +6,6 @@ use futures::{Stream, StreamExt as _, stream::Fuse};
 use openraft::{
     EntryPayload,
     errors::RPCError,
-    network::RPCOption,
     raft::{AppendEntriesRequest, AppendResult},
 };
 use refrain_proto::peer::{LogPosition, RaftKind};
@@ -62,20 +61,9 @@ fn command_bytes(request: &Request) -> usize {
 
 impl PeerLink {
     /// Sends one request and waits for its response.
-    pub(super) async fn append(
-        &mut self,
-        request: &Request,
-        option: &RPCOption,
-    ) -> Result<Response, RPCError<Types>> {
-        // openraft uses the heartbeat interval as the timeout for every append. That timeout is too
-        // short for requests that carry entries.
-        let time_limit = if request.entries.is_empty() {
-            option.hard_ttl()
-        } else {
-            option.hard_ttl().max(APPEND_TIMEOUT)
-        };
+    pub(super) async fn append(&mut self, request: &Request) -> Result<Response, RPCError<Types>> {
         let (sent, acknowledged) = (Sent::new(request), self.acknowledged(request));
-        let response = self.call(RaftKind::Append, request, time_limit, acknowledged);
+        let response = self.call(RaftKind::Append, request, APPEND_TIMEOUT, acknowledged);
         let response = response.await;
         self.record_response(&sent, &response);
         response
@@ -140,7 +128,6 @@ impl PeerLink {
 pub struct AppendStream<'a, S> {
     link: &'a mut PeerLink,
     requests: Fuse<S>,
-    option: RPCOption,
     is_first: bool,
     /// Whether requests were discarded, so that the stream must end after the current one.
     is_broken: bool,
@@ -152,11 +139,10 @@ pub struct AppendStream<'a, S> {
 }
 
 impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
-    pub fn new(link: &'a mut PeerLink, requests: S, option: RPCOption) -> Self {
+    pub fn new(link: &'a mut PeerLink, requests: S) -> Self {
         Self {
             link,
             requests: requests.fuse(),
-            option,
             is_first: true,
             is_broken: false,
             pipeline: None,
@@ -212,7 +198,7 @@ impl<'a, S: Stream<Item = Request> + Unpin + 'a> AppendStream<'a, S> {
                 (self.pipeline, self.deferred, self.is_broken) = (None, None, true);
                 self.in_flight.clear();
             }
-            let response = self.link.append(&request, &self.option).await?;
+            let response = self.link.append(&request).await?;
             return Ok(Some((Sent::new(&request), response)));
         }
         self.next_pipelined_response().await

@@ -84,9 +84,9 @@ impl RaftNetworkV2<Types> for PeerLink {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let response = self.append(&rpc, &option).await?;
+        let response = self.append(&rpc).await?;
         response
             .into_result(rpc.prev_log_id, rpc.last_log_id())
             .map_err(network)
@@ -95,7 +95,7 @@ impl RaftNetworkV2<Types> for PeerLink {
     fn stream_append<S>(
         &mut self,
         requests: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<
         '_,
         Result<BoxStream<'_, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
@@ -103,7 +103,7 @@ impl RaftNetworkV2<Types> for PeerLink {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        let results = AppendStream::new(self, requests, option).results();
+        let results = AppendStream::new(self, requests).results();
         Box::pin(async { Ok(results.boxed()) })
     }
 

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use refrain::proto::v1::Decision;
 use test_support::{invariants::history::Change, workload::calls};
 use tokio::time::{Instant, sleep};
 
-use super::harness::{find_leader, id, leader_term, opt_out, others, run_scenario};
+use super::harness::{check, find_leader, id, leader_term, opt_out, others, run_scenario, set};
 use crate::operator::form;
 use crate::world::{channel, name};
 
@@ -60,6 +61,33 @@ fn overlapping_checks_and_writes_take_one_round_trip() {
         write(100).await;
         let took = slowest(write).await;
         assert!(took < limit, "a write took {took:?}");
+        assert_eq!(leader_term(leader).await, Some(term));
+    });
+}
+
+/// Between writes, only heartbeats renew the leader's lease, and each reply arrives after the next
+/// heartbeat was due.
+#[test]
+fn round_trip_above_heartbeat_interval_causes_no_election() {
+    run_scenario(632, 3, None, |control| async move {
+        form(3).await;
+        let leader = find_leader(0).await;
+        let term = leader_term(leader).await.unwrap();
+        for round_trip in [130, 250, 2].map(Duration::from_millis) {
+            control
+                .with_sim(move |sim, _| {
+                    for node in 0..3 {
+                        sim.set_link_latency(name(node), name((node + 1) % 3), round_trip / 2);
+                    }
+                })
+                .await;
+            sleep(Duration::from_secs(5)).await;
+            let subject = format!("s{}", round_trip.as_millis());
+            set(leader, &id(&subject), Change::OptOut, &subject)
+                .await
+                .unwrap();
+            assert_eq!(check(leader, &subject).await.unwrap(), Decision::Deny);
+        }
         assert_eq!(leader_term(leader).await, Some(term));
     });
 }
