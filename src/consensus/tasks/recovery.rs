@@ -38,6 +38,12 @@ pub async fn recover(core: Arc<Core>) {
     let poll_timeout = Duration::from_millis(core.parts.timing.election_timeout_ms.1);
     let _ = timeout(poll_timeout, core.poll_peers()).await;
     core.loss_detector.mark_polled();
+    if core.member_ids() == [core.node_id()] {
+        // The data may be a copy from before the cluster had other members. There is then no peer
+        // to poll, so give a running leader time to contact this node before it elects itself.
+        let heartbeats = Duration::from_millis(2 * core.parts.timing.heartbeat_ms);
+        sleep(heartbeats.min(TASK_INTERVAL)).await;
+    }
     let mut lost = core.loss_detector.lost();
     loop {
         let has_lost = *lost.borrow_and_update();
