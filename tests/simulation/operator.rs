@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use refrain::proto::v1::{
-    AddRequest, GetTokensRequest, InitRequest, ListPurposesRequest, Member, RemoveRequest,
-    StatusRequest, StatusResponse, TransferLeaderRequest,
+    AddRequest, GetTokensRequest, InitRequest, ListJournalKeysRequest, ListPurposesRequest, Member,
+    RemoveRequest, StatusRequest, StatusResponse, TransferLeaderRequest,
     cluster_service_client::ClusterServiceClient, identifier::Form,
+    journal_service_client::JournalServiceClient,
     preference_service_client::PreferenceServiceClient,
     registry_service_client::RegistryServiceClient,
 };
@@ -98,6 +99,15 @@ pub async fn form(members: usize) {
     }
     for node in 0..members {
         wait_until("a node serves requests", minute, || serves(node)).await;
+    }
+    // Each member of a larger cluster registers a key on its own, which adds log entries.
+    for node in (0..members).filter(|_| members > 1) {
+        wait_until("every member has a journal key", minute, || async {
+            let mut journal = JournalServiceClient::new(channel(node));
+            let listed = journal.list_journal_keys(ListJournalKeysRequest {}).await;
+            (listed.ok()?.into_inner().keys.len() >= members).then_some(())
+        })
+        .await;
     }
 }
 

@@ -35,6 +35,8 @@ fn retried_opt_in_does_not_undo_newer_opt_out() {
         for subject in 100..120 {
             opt_out(up, &format!("s{subject}")).await;
         }
+        // Advance the simulated time until the log has been purged.
+        sleep(Duration::from_secs(1)).await;
         control.restart(behind).await;
         assert_eq!(wait_for_decision(behind, "s1").await, Decision::Deny);
         assert!(
