@@ -7,6 +7,7 @@ mod determinism;
 mod encodings;
 mod erasure;
 mod gates;
+mod history;
 mod model;
 mod never_lost;
 mod player;
