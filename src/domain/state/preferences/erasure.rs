@@ -65,7 +65,7 @@ impl State {
             return Ok(());
         }
         Err(Rejection::FeatureLevelNeeded {
-            needed: Feature::Erasure as u32,
+            needed: Feature::Erasure.level(),
         })
     }
 

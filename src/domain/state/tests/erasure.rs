@@ -194,3 +194,12 @@ fn evidence_is_destroyed_with_its_last_device() {
         assert_eq!(driven.state.evidence_key(revision).is_some(), is_kept);
     }
 }
+
+#[test]
+fn unsupported_erasure_names_its_feature_level() {
+    let rejected = crate::State::default().check_erasure_support();
+    assert_eq!(
+        rejected,
+        Err(crate::Rejection::FeatureLevelNeeded { needed: 15 })
+    );
+}
