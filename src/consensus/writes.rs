@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::errors::{ClientWriteError, RaftError};
 use refrain_domain::{
     Body, CommandOutcome, EncodedProposal, Proposal, RegisteredGate, Rejection, decode_reply,
@@ -103,13 +104,15 @@ impl Core {
     }
 
     /// Writes an internal command under the cluster principal.
-    pub(super) async fn write_internal(
+    pub(super) fn write_internal(
         &self,
         body: Body,
         timeout: Duration,
-    ) -> Result<CommandOutcome, WriteError> {
-        let deadline = Instant::now() + timeout;
-        self.write(Proposal::internal(body), deadline).await
+    ) -> BoxFuture<'_, Result<CommandOutcome, WriteError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + timeout;
+            self.write(Proposal::internal(body), deadline).await
+        })
     }
 
     async fn try_write(
@@ -132,7 +135,7 @@ impl Core {
             Some(None) => self.propose_until(ack_level, proposal).await,
             Some(Some((leader, address))) => {
                 // Boxed to keep the future of a write on the leader small.
-                let response = Box::pin(self.forward(ack_level, leader, &address, proposal));
+                let response = self.forward(ack_level, leader, &address, proposal);
                 let response = self
                     .unless_leader_changes(leader, self.handover_grace(), response)
                     .await;
@@ -236,59 +239,61 @@ impl Core {
         }))
     }
 
-    async fn forward(
-        &self,
+    fn forward<'a>(
+        &'a self,
         ack_level: AckLevel,
         leader: u64,
-        address: &str,
-        proposal: &EncodedProposal,
-    ) -> Result<CommandOutcome, WriteError> {
-        let not_sent = |_| WriteError::not_applied(Unavailable::NoQuorum);
-        let mut client = self.peers.client(address).map_err(not_sent)?;
-        let request = ProposeRequest {
-            envelope: self.peers.envelope(leader),
-            proposal: proposal.bytes(),
-            return_at_commit: ack_level == AckLevel::Committed,
-        };
-        self.peers.count_exchange();
-        let (request, span) = traced(request, "Propose");
-        let result = client.propose(request).instrument(span.clone()).await;
-        if result.is_err() {
-            traces::fail(&span);
-        }
-        let reply = match result {
-            Ok(reply) => reply.into_inner(),
-            // `FailedPrecondition` always comes from the leader's peer service, before the command
-            // is proposed, so the write had no effect. Any other status could come from a broken
-            // connection, which leaves the outcome unknown.
-            Err(status) if status.code() == Code::FailedPrecondition => {
-                let cause = Unavailable::from_reason(status.message()).unwrap_or_else(|| {
-                    tracing::warn!(
-                        why = status.message(),
-                        "the leader rejected a forwarded write"
-                    );
-                    Unavailable::NoQuorum
-                });
-                return Err(WriteError::not_applied(cause));
+        address: &'a str,
+        proposal: &'a EncodedProposal,
+    ) -> BoxFuture<'a, Result<CommandOutcome, WriteError>> {
+        Box::pin(async move {
+            let not_sent = |_| WriteError::not_applied(Unavailable::NoQuorum);
+            let mut client = self.peers.client(address).map_err(not_sent)?;
+            let request = ProposeRequest {
+                envelope: self.peers.envelope(leader),
+                proposal: proposal.bytes(),
+                return_at_commit: ack_level == AckLevel::Committed,
+            };
+            self.peers.count_exchange();
+            let (request, span) = traced(request, "Propose");
+            let result = client.propose(request).instrument(span.clone()).await;
+            if result.is_err() {
+                traces::fail(&span);
             }
-            Err(_) => return Err(WriteError::unknown(Unavailable::LeaderLost)),
-        };
-        match reply.outcome {
-            Some(propose_reply::Outcome::Reply(reply)) => decode_outcome(&reply),
-            Some(propose_reply::Outcome::NotApplied(reason)) => {
-                let cause = Unavailable::from_reason(&reason);
-                Err(WriteError::not_applied(
-                    cause.unwrap_or(Unavailable::NoQuorum),
-                ))
+            let reply = match result {
+                Ok(reply) => reply.into_inner(),
+                // `FailedPrecondition` always comes from the leader's peer service, before the
+                // command is proposed, so the write had no effect. Any other status could come from
+                // a broken connection, which leaves the outcome unknown.
+                Err(status) if status.code() == Code::FailedPrecondition => {
+                    let cause = Unavailable::from_reason(status.message()).unwrap_or_else(|| {
+                        tracing::warn!(
+                            why = status.message(),
+                            "the leader rejected a forwarded write"
+                        );
+                        Unavailable::NoQuorum
+                    });
+                    return Err(WriteError::not_applied(cause));
+                }
+                Err(_) => return Err(WriteError::unknown(Unavailable::LeaderLost)),
+            };
+            match reply.outcome {
+                Some(propose_reply::Outcome::Reply(reply)) => decode_outcome(&reply),
+                Some(propose_reply::Outcome::NotApplied(reason)) => {
+                    let cause = Unavailable::from_reason(&reason);
+                    Err(WriteError::not_applied(
+                        cause.unwrap_or(Unavailable::NoQuorum),
+                    ))
+                }
+                Some(propose_reply::Outcome::Unknown(reason)) => {
+                    let cause = Unavailable::from_reason(&reason);
+                    Err(WriteError::unknown(
+                        cause.unwrap_or(Unavailable::LeaderLost),
+                    ))
+                }
+                None => Err(WriteError::unknown(Unavailable::LeaderLost)),
             }
-            Some(propose_reply::Outcome::Unknown(reason)) => {
-                let cause = Unavailable::from_reason(&reason);
-                Err(WriteError::unknown(
-                    cause.unwrap_or(Unavailable::LeaderLost),
-                ))
-            }
-            None => Err(WriteError::unknown(Unavailable::LeaderLost)),
-        }
+        })
     }
 }
 

@@ -3,7 +3,7 @@
 //! Each reply contains the member's clock and settings, and the member's most recent record of this
 //! node's state. This node uses that record to detect whether it has lost log entries.
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use refrain_base::off_thread;
 use refrain_domain::Millis;
 use refrain_proto::peer::{DescribeReply, DescribeRequest, Envelope};
@@ -17,25 +17,27 @@ use crate::{limits::DESCRIBE_TIMEOUT, raft::types::Peer};
 impl Core {
     /// Sends `Describe` to a member. The request and the reply both carry the records used for
     /// log-loss detection.
-    pub(crate) async fn describe_member(
-        &self,
+    pub(crate) fn describe_member<'a>(
+        &'a self,
         id: u64,
-        peer: &Peer,
-    ) -> Result<DescribeReply, Status> {
-        let envelope = self.peers.envelope(id);
-        let node = self.describe_at(&peer.peer_address, envelope).await?;
-        // `observe_peer` fails if the member's data has been rolled back to an older copy. The
-        // error can be ignored here, because the member detects the rollback itself when it
-        // processes our request.
-        if self.is_from(id, &node)
-            && self
-                .loss_detector
-                .observe_peer(id, node.start, node.heard)
-                .is_ok()
-        {
-            self.loss_detector.record_applied(id, node.durable_index);
-        }
-        Ok(node)
+        peer: &'a Peer,
+    ) -> BoxFuture<'a, Result<DescribeReply, Status>> {
+        Box::pin(async move {
+            let envelope = self.peers.envelope(id);
+            let node = self.describe_at(&peer.peer_address, envelope).await?;
+            // `observe_peer` fails if the member's data has been rolled back to an older copy. The
+            // error can be ignored here, because the member detects the rollback itself when it
+            // processes our request.
+            if self.is_from(id, &node)
+                && self
+                    .loss_detector
+                    .observe_peer(id, node.start, node.heard)
+                    .is_ok()
+            {
+                self.loss_detector.record_applied(id, node.durable_index);
+            }
+            Ok(node)
+        })
     }
 
     /// Sends `Describe` to the node at a peer address.

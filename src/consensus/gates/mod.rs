@@ -9,6 +9,7 @@ pub mod leases;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use refrain_domain::{
     Body, ChangeGates, ChangeLog, NodeId, Principal, Proposal, RegisteredGate, State, Subscription,
 };
@@ -33,43 +34,45 @@ const WAIT_MAX: Duration = Duration::from_millis(250);
 
 impl Core {
     /// Handles a gate's lease renewal, forwarding it to the leader if necessary.
-    pub async fn renew_lease(
-        &self,
-        principal: &Principal,
+    pub fn renew_lease<'a>(
+        &'a self,
+        principal: &'a Principal,
         request: RenewLeaseRequest,
         deadline: Instant,
-    ) -> Result<RenewLeaseResponse, Unavailable> {
-        self.ensure_joined()?;
-        let (leader, peer) = self.leader().ok_or(Unavailable::NoQuorum)?;
-        let renewed = async {
-            if leader == self.node_id() {
-                return self
-                    .renew_lease_as_leader(principal.as_str(), &request)
-                    .await;
-            }
-            let mut client = self
-                .peers
-                .client(&peer.peer_address)
-                .map_err(|_| Unavailable::NoQuorum)?;
-            let request = LeaseRequest {
-                envelope: self.peers.envelope(leader),
-                principal: principal.to_string(),
-                request: Some(request),
-            };
-            let response = client.renew_lease(request);
-            let response = self
-                .unless_leader_changes(leader, Duration::ZERO, response)
-                .await;
-            match response.ok_or(Unavailable::NoQuorum)? {
-                Ok(response) => Ok(response.into_inner()),
-                Err(status) => {
-                    Err(Unavailable::from_reason(status.message()).unwrap_or(Unavailable::NoQuorum))
-                }
-            }
-        };
-        timeout_at(deadline, renewed)
-            .await
-            .unwrap_or(Err(Unavailable::Deadline))
+    ) -> BoxFuture<'a, Result<RenewLeaseResponse, Unavailable>> {
+        Box::pin(async move {
+            self.ensure_joined()?;
+            let (leader, peer) = self.leader().ok_or(Unavailable::NoQuorum)?;
+            let renewed =
+                async {
+                    if leader == self.node_id() {
+                        return self
+                            .renew_lease_as_leader(principal.as_str(), &request)
+                            .await;
+                    }
+                    let mut client = self
+                        .peers
+                        .client(&peer.peer_address)
+                        .map_err(|_| Unavailable::NoQuorum)?;
+                    let request = LeaseRequest {
+                        envelope: self.peers.envelope(leader),
+                        principal: principal.to_string(),
+                        request: Some(request),
+                    };
+                    let response = client.renew_lease(request);
+                    let response = self
+                        .unless_leader_changes(leader, Duration::ZERO, response)
+                        .await;
+                    match response.ok_or(Unavailable::NoQuorum)? {
+                        Ok(response) => Ok(response.into_inner()),
+                        Err(status) => Err(Unavailable::from_reason(status.message())
+                            .unwrap_or(Unavailable::NoQuorum)),
+                    }
+                };
+            timeout_at(deadline, renewed)
+                .await
+                .unwrap_or(Err(Unavailable::Deadline))
+        })
     }
 
     /// Handles a gate's lease renewal on the leader.
@@ -207,27 +210,29 @@ impl Core {
     }
 
     /// Returns the leader's view of each gate, by gate ID.
-    pub async fn gate_statuses(
+    pub fn gate_statuses(
         &self,
         deadline: Instant,
-    ) -> Result<HashMap<u64, GateStatus>, Unavailable> {
-        let (leader, peer) = self.leader().ok_or(Unavailable::NoQuorum)?;
-        let statuses = async {
-            if leader == self.node_id() {
-                return self.local_gate_statuses().await;
-            }
-            let client = self.peers.client(&peer.peer_address);
-            let mut client = client.map_err(|_| Unavailable::NoQuorum)?;
-            let envelope = self.peers.envelope(leader);
-            let reply = client.gate_statuses(GateStatusesRequest { envelope }).await;
-            Ok(reply
-                .map_err(|_| Unavailable::LeaderLost)?
-                .into_inner()
-                .gates)
-        };
-        timeout_at(deadline.min(Instant::now() + DESCRIBE_TIMEOUT), statuses)
-            .await
-            .unwrap_or(Err(Unavailable::Deadline))
+    ) -> BoxFuture<'_, Result<HashMap<u64, GateStatus>, Unavailable>> {
+        Box::pin(async move {
+            let (leader, peer) = self.leader().ok_or(Unavailable::NoQuorum)?;
+            let statuses = async {
+                if leader == self.node_id() {
+                    return self.local_gate_statuses().await;
+                }
+                let client = self.peers.client(&peer.peer_address);
+                let mut client = client.map_err(|_| Unavailable::NoQuorum)?;
+                let envelope = self.peers.envelope(leader);
+                let reply = client.gate_statuses(GateStatusesRequest { envelope }).await;
+                Ok(reply
+                    .map_err(|_| Unavailable::LeaderLost)?
+                    .into_inner()
+                    .gates)
+            };
+            timeout_at(deadline.min(Instant::now() + DESCRIBE_TIMEOUT), statuses)
+                .await
+                .unwrap_or(Err(Unavailable::Deadline))
+        })
     }
 
     pub(crate) async fn local_gate_statuses(

@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use refrain_base::off_thread;
 use refrain_domain::{
     Body, CommandOutcome, DataKey, Detail, Event, EventKind, Evidence, ExportEvidenceKeys,
@@ -33,36 +34,38 @@ impl Core {
     /// Returns `None` if the evidence has since been erased.
     ///
     /// If this node does not have the wrapping key, the request is forwarded to the other members.
-    pub async fn open_evidence(
+    pub fn open_evidence(
         &self,
         read_at: Revision,
         deadline: Instant,
-    ) -> Result<Option<Evidence>, Unavailable> {
-        let local = self.open_own_evidence(read_at, deadline).await;
-        if !matches!(
-            local,
-            Err(Unavailable::EvidenceKeyUnavailable | Unavailable::Replaying)
-        ) {
-            return local;
-        }
-        for (id, peer, _) in self.other_members() {
-            let Ok(mut client) = self.peers.client(&peer.peer_address) else {
-                continue;
-            };
-            let request = OpenEvidenceRequest {
-                envelope: self.peers.envelope(id),
-                read_at,
-            };
-            let until = deadline.min(Instant::now() + DESCRIBE_TIMEOUT);
-            if let Ok(Ok(reply)) = timeout_at(until, client.open_evidence(request)).await {
-                let opened = reply.into_inner().evidence;
-                let opened = opened.map(|bytes| Evidence::decode(&bytes));
-                return opened
-                    .transpose()
-                    .map_err(|_| Unavailable::EvidenceKeyUnavailable);
+    ) -> BoxFuture<'_, Result<Option<Evidence>, Unavailable>> {
+        Box::pin(async move {
+            let local = self.open_own_evidence(read_at, deadline).await;
+            if !matches!(
+                local,
+                Err(Unavailable::EvidenceKeyUnavailable | Unavailable::Replaying)
+            ) {
+                return local;
             }
-        }
-        local
+            for (id, peer, _) in self.other_members() {
+                let Ok(mut client) = self.peers.client(&peer.peer_address) else {
+                    continue;
+                };
+                let request = OpenEvidenceRequest {
+                    envelope: self.peers.envelope(id),
+                    read_at,
+                };
+                let until = deadline.min(Instant::now() + DESCRIBE_TIMEOUT);
+                if let Ok(Ok(reply)) = timeout_at(until, client.open_evidence(request)).await {
+                    let opened = reply.into_inner().evidence;
+                    let opened = opened.map(|bytes| Evidence::decode(&bytes));
+                    return opened
+                        .transpose()
+                        .map_err(|_| Unavailable::EvidenceKeyUnavailable);
+                }
+            }
+            local
+        })
     }
 
     /// Like [`Self::open_evidence`], but uses only this node's keys.

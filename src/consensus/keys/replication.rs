@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use openraft::async_runtime::WatchReceiver as _;
 use refrain_base::off_thread;
 use refrain_domain::{Feature, Sealer, State, WrappedKey, WrappingId};
@@ -36,28 +36,30 @@ impl Core {
     /// Below feature level 9, keys are not replicated and this method does not wait. At those
     /// levels, a node can still be downgraded to a version that would never delete its copies of
     /// the keys.
-    pub async fn sealer(&self, deadline: Instant) -> Result<Sealer, Unavailable> {
-        self.ensure_joined()?;
-        let replicated = async {
-            loop {
-                let key = self.own_key().ok_or(Unavailable::StorageFailed)?;
-                let legacy = |state: &State| {
-                    state.feature_level() > 0 && !state.supports(Feature::KeyReplication)
-                };
-                if self.with_state(legacy) || self.is_on_majority(key.id()) {
-                    return Ok(key);
+    pub fn sealer(&self, deadline: Instant) -> BoxFuture<'_, Result<Sealer, Unavailable>> {
+        Box::pin(async move {
+            self.ensure_joined()?;
+            let replicated = async {
+                loop {
+                    let key = self.own_key().ok_or(Unavailable::StorageFailed)?;
+                    let legacy = |state: &State| {
+                        state.feature_level() > 0 && !state.supports(Feature::KeyReplication)
+                    };
+                    if self.with_state(legacy) || self.is_on_majority(key.id()) {
+                        return Ok(key);
+                    }
+                    let _replicating = self.keyring.replicating.lock().await;
+                    if self.supports(Feature::KeyReplication) {
+                        self.send_key(&key, || self.is_on_majority(key.id())).await;
+                    }
+                    if !self.is_on_majority(key.id()) {
+                        sleep(LEADER_RETRY_DELAY).await;
+                    }
                 }
-                let _replicating = self.keyring.replicating.lock().await;
-                if self.supports(Feature::KeyReplication) {
-                    self.send_key(&key, || self.is_on_majority(key.id())).await;
-                }
-                if !self.is_on_majority(key.id()) {
-                    sleep(LEADER_RETRY_DELAY).await;
-                }
-            }
-        };
-        let replicated = timeout_at(deadline, Box::pin(replicated)).await;
-        replicated.unwrap_or(Err(Unavailable::NoQuorum))
+            };
+            let replicated = timeout_at(deadline, Box::pin(replicated)).await;
+            replicated.unwrap_or(Err(Unavailable::NoQuorum))
+        })
     }
 
     /// Returns this node's newest wrapping key.
@@ -127,34 +129,36 @@ impl Core {
 
     /// Asks the other members for the wrapping keys that this node is missing. Unreachable members
     /// are skipped.
-    pub(crate) async fn fetch_keys(self: &Arc<Self>) -> io::Result<()> {
-        let missing = self.missing_keys();
-        if missing.is_empty() || !self.supports(Feature::KeyReplication) {
-            return Ok(());
-        }
-        let ids: Vec<_> = missing.iter().map(|id| id.0.to_vec().into()).collect();
-        let members = self.other_members();
-        let calls = members.iter().map(|(id, peer, _)| async {
-            let mut client = self.peers.client(&peer.peer_address).ok()?;
-            let request = FetchWrappingKeysRequest {
-                envelope: self.peers.envelope(*id),
-                ids: ids.clone(),
-            };
-            let found = timeout(DESCRIBE_TIMEOUT, client.fetch_wrapping_keys(request));
-            Some(found.await.ok()?.ok()?.into_inner().keys)
-        });
-        let mut calls: FuturesUnordered<_> = calls.collect();
-        while !self.missing_keys().is_empty()
-            && let Some(found) = calls.next().await
-        {
-            let found = found.unwrap_or_default();
-            for key in found.iter().filter_map(from_wire) {
-                if missing.contains(&key.id()) {
-                    self.store_key(key).await?;
+    pub(crate) fn fetch_keys(self: &Arc<Self>) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let missing = self.missing_keys();
+            if missing.is_empty() || !self.supports(Feature::KeyReplication) {
+                return Ok(());
+            }
+            let ids: Vec<_> = missing.iter().map(|id| id.0.to_vec().into()).collect();
+            let members = self.other_members();
+            let calls = members.iter().map(|(id, peer, _)| async {
+                let mut client = self.peers.client(&peer.peer_address).ok()?;
+                let request = FetchWrappingKeysRequest {
+                    envelope: self.peers.envelope(*id),
+                    ids: ids.clone(),
+                };
+                let found = timeout(DESCRIBE_TIMEOUT, client.fetch_wrapping_keys(request));
+                Some(found.await.ok()?.ok()?.into_inner().keys)
+            });
+            let mut calls: FuturesUnordered<_> = calls.collect();
+            while !self.missing_keys().is_empty()
+                && let Some(found) = calls.next().await
+            {
+                let found = found.unwrap_or_default();
+                for key in found.iter().filter_map(from_wire) {
+                    if missing.contains(&key.id()) {
+                        self.store_key(key).await?;
+                    }
                 }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Stores a copy of a wrapping key durably.

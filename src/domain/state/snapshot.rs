@@ -66,7 +66,12 @@ impl<E> From<DecodeError> for RestoreError<E> {
 
 impl State {
     /// Encodes the state as chunks of at most 1 MiB, to be decoded by [`State::from_chunks`].
-    pub fn chunks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
+    pub fn chunks(&self) -> Box<dyn Iterator<Item = Vec<u8>> + Send + '_> {
+        // Boxed, so that calling crates do not compile the encoders of all tables again.
+        Box::new(self.encode_chunks())
+    }
+
+    fn encode_chunks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
         let rules = self
             .floor_sections()
             .chain(self.settings_sections())
