@@ -183,7 +183,7 @@ impl Model {
             Action::Import(list, purpose, ago) => self.import(request, list, purpose, ago),
             Action::Append(list, purpose, ago) => self.append(request, list, purpose, ago, false),
             Action::AppendIfNew(list, purpose, ago) => {
-                self.append(request, list, purpose, ago, true)
+                self.append(request, list, purpose, ago, true);
             }
             Action::LeaveList(list, purpose) => self.leave_list(request, list, purpose)?,
             Action::Erase { linked, related } => self.erase(request, linked, related),
