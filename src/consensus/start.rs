@@ -119,7 +119,7 @@ impl Consensus {
         let store = LogStore::new(log, replaced.clone());
         let raft = start_raft(&parts, &peers, store, machine, first_start).await?;
         let (reads, waiting) = ReadQueue::new();
-        let (leader_changed, leader_changes) = watch::channel(());
+        let (leader_notifier, leader_changes) = watch::channel(());
         let mut incarnation = [0; 8];
         entropy.fill(&mut incarnation);
         let incarnation = u64::from_be_bytes(incarnation);
@@ -162,7 +162,7 @@ impl Consensus {
             core.assign_cluster_id()
                 .map_err(|e| StartError::Raft(e.to_string()))?;
         }
-        let tasks = tasks::spawn(&core, waiting, leader_changed);
+        let tasks = tasks::spawn(&core, waiting, leader_notifier);
         Ok(Self {
             core,
             tasks: Arc::new(Mutex::new(tasks)),

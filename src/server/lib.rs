@@ -130,7 +130,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let client_address = deps.client_listener.address;
     let peer_address = deps.peer_listener.address;
     let meters = Meters::with(deps.disk.log_sync, traces::spans());
-    let own_id = deps.disk.identity.node_id;
+    let node_id = deps.disk.identity.node_id;
     let active_config = ActiveConfig::new(&config, Arc::clone(&deps.clock), meters.clone());
     let pages = Arc::new(pages.unwrap_or_default());
     active_config.pages().replace(pages);
@@ -154,7 +154,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         report_retention: report_retention(&config),
     })
     .await
-    .map_err(|error| with_location(error, &config, own_id))?;
+    .map_err(|error| with_location(error, &config, node_id))?;
     let drain = CancellationToken::new();
     let peer_key = peer_keys.first().context("no peer key is configured")?;
     let feed = Feed::new(consensus.journal(), consensus.committed(), drain.clone());
@@ -183,7 +183,6 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let edge = ApiServer::new(parts, config.max_calls, config.reflection, |api| {
         refrain_web::routes(api, peer_key)
     })?;
-    let node_id = consensus.node_id();
     let acceptor = Door::for_clients(certificate.clone(), config.insecure);
     let accept = |listener| accept_public(listener, certificate.clone(), config.insecure);
     let public = deps.public_listener.map(accept);

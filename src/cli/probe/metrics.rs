@@ -24,7 +24,8 @@ pub struct ProbeMetrics {
 
 impl ProbeMetrics {
     pub fn page(&self) -> MetricsPage {
-        render(&*ignore_poison(self.passes.lock()))
+        let passes = ignore_poison(self.passes.lock());
+        render(&passes)
     }
 
     pub fn record(&self, pass: PassResult) {

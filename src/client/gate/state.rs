@@ -112,7 +112,9 @@ impl Shared {
     }
 
     pub fn update<T>(&self, update: impl FnOnce(&mut LeasedReplica) -> T) -> T {
-        let result = update(&mut *ignore_poison(self.state.write()));
+        let mut state = ignore_poison(self.state.write());
+        let result = update(&mut state);
+        drop(state);
         lock(&self.observers).retain(|observer| observer());
         result
     }

@@ -67,7 +67,8 @@ impl Replica {
     pub fn with_state<T>(&self, f: impl FnOnce(&State) -> T) -> T {
         // A poisoned lock means that `apply` panicked midway. The poison can be ignored here,
         // because the node checks `poisoned` separately and stops serving requests.
-        f(&*ignore_poison(self.state.read()))
+        let state = ignore_poison(self.state.read());
+        f(&state)
     }
 
     /// Like `with_state`, but also passes the log of recent changes.
