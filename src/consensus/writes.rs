@@ -134,7 +134,6 @@ impl Core {
             None => Err(WriteError::not_applied(Unavailable::NoQuorum)),
             Some(None) => self.propose_until(ack_level, proposal).await,
             Some(Some((leader, address))) => {
-                // Boxed to keep the future of a write on the leader small.
                 let response = self.forward(ack_level, leader, &address, proposal);
                 let response = self
                     .unless_leader_changes(leader, self.handover_grace(), response)
@@ -239,6 +238,7 @@ impl Core {
         }))
     }
 
+    /// Boxed to keep the future of a write on the leader small.
     fn forward<'a>(
         &'a self,
         ack_level: AckLevel,

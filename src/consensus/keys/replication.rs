@@ -57,7 +57,7 @@ impl Core {
                     }
                 }
             };
-            let replicated = timeout_at(deadline, Box::pin(replicated)).await;
+            let replicated = timeout_at(deadline, replicated).await;
             replicated.unwrap_or(Err(Unavailable::NoQuorum))
         })
     }

@@ -39,8 +39,8 @@ pub fn settings(timing: &Timing) -> Result<openraft::Config, openraft::ConfigErr
         // snapshot in transit.
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: APPEND_ENTRIES,
-        // A restarted leader would start an election at once, before it has verified that its log
-        // is complete.
+        // By default, a restarted leader starts an election at once, before it has verified that
+        // its log is complete.
         enable_leader_restore: Some(false),
         // Make a leader that has lost its quorum pause its requests periodically. Otherwise, a
         // leader that can send but not receive would keep the followers from electing a new one.
