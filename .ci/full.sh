@@ -147,7 +147,8 @@ full_relay() {
     step "relay" "${relay[@]}" -- --test-threads 2
     step "relay guide" "${relay[@]}" -- --ignored guide::
     step "long delivery timeout" "${relay[@]}" -- --ignored \
-        long_delivery_timeout_does_not_forward_on_stale_decision
+        long_delivery_timeout_does_not_forward_on_stale_decision | tee "$scratch/tests.txt"
+    grep -q '^test result: ok\. [1-9]' "$scratch/tests.txt"
 }
 
 full_alerts() {

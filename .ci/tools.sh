@@ -22,8 +22,8 @@ available() { [[ ,$TEST_REQUIRE, == *",$1,"* ]]; }
 
 # Like `need`, for a tool without which a section would test nothing.
 require() {
-    need "$1"
-    available "$1" || { echo "this section requires $1" && return 1; }
+    "have_${1// /_}" || { echo "this section requires $1" && return 1; }
+    TEST_REQUIRE+=${TEST_REQUIRE:+,}$1
 }
 
 # Installs the Debian packages that are missing. Does nothing without root or apt.
