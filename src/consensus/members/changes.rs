@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -247,11 +247,15 @@ pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
     if to == Some(core.node_id()) {
         return Ok(core.node_id());
     }
-    let target = match to {
-        Some(id) if !find(core, id)?.1 => return Err(AdminError::NotAVoter { id: format_id(id) }),
-        Some(id) => id,
-        None => most_caught_up(core, |_| true).ok_or(AdminError::NoOtherVoter)?,
-    };
+    if let Some(id) = to
+        && !find(core, id)?.1
+    {
+        return Err(AdminError::NotAVoter { id: format_id(id) });
+    }
+    let target = choose_successor(core, to).await?;
+    if !core.is_leader() {
+        return Err(not_leader());
+    }
     let mut metrics = core.raft.metrics();
     let result = core.raft.trigger().transfer_leader(target).await;
     result.map_err(|_| Unavailable::StorageFailed)?;
@@ -269,6 +273,37 @@ pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
     new_leader.ok_or_else(|| AdminError::TransferFailed {
         id: format_id(target),
     })
+}
+
+/// Returns `to`, or by default the most up-to-date voter, provided that it responds. A transfer to
+/// a voter that is down would stop writes until an election.
+async fn choose_successor(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
+    let mut voters = core.other_members();
+    voters.retain(|(id, _, is_voter)| *is_voter && to.is_none_or(|to| to == *id));
+    let mut probes = FuturesUnordered::new();
+    for (id, peer, _) in &voters {
+        probes.push(async move {
+            let status = match core.describe_member(*id, peer).await {
+                Ok(node) if core.is_from(*id, &node) => return Ok(*id),
+                Ok(_) => Status::not_found("another node uses this address"),
+                Err(status) => status,
+            };
+            Err(AdminError::unreachable(&peer.peer_address, &status))
+        });
+    }
+    let (mut responding, mut error) = (Vec::new(), AdminError::NoOtherVoter);
+    let mut wait = Duration::MAX;
+    while let Ok(Some(probe)) = timeout(wait, probes.next()).await {
+        match probe {
+            Ok(id) => {
+                responding.push(id);
+                // Each probe has a timeout, but a paused voter must not delay a shutdown that long.
+                wait = Duration::from_millis(core.parts.timing.heartbeat_ms);
+            }
+            Err(unreachable) => error = unreachable,
+        }
+    }
+    most_caught_up(core, |id| responding.contains(&id)).ok_or(error)
 }
 
 /// Returns the voter with the highest match index among the other voters that are `eligible`.

@@ -9,7 +9,7 @@ use refrain_domain::{AddNamespace, Body, Decision, Millis, Namespace, RequestId}
 use super::cluster::{Node, cluster, default_deadline};
 use super::disk_space::wait_for_health;
 use super::proposals::proposal;
-use crate::{Unavailable, WriteError, peers::link::PeerLink};
+use crate::{AdminError, Unavailable, WriteError, peers::link::PeerLink};
 
 /// Free space that is too low to accept writes.
 const FULL: Option<u64> = Some(10 << 20);
@@ -164,4 +164,28 @@ async fn leader_never_reports_itself_as_silent() {
         .probe_leader_silence(vote, Duration::from_millis(100))
         .await;
     assert_eq!(last, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transfer_avoids_a_stopped_voter() {
+    let mut nodes = cluster(3).await;
+    let leader = current_leader(&nodes).consensus.clone();
+    // Among equally current voters, the highest ID is the default successor.
+    nodes.sort_by_key(|node| (!node.consensus.is_leader(), node.consensus.node_id()));
+    let stopped = nodes.pop().unwrap();
+    let stopped_id = stopped.consensus.node_id();
+    stopped.stop().await;
+    let term = || leader.raft.metrics().borrow_watched().current_term;
+    let before = term();
+
+    let named = leader.transfer_leader(Some(stopped_id), default_deadline());
+    let named = named.await;
+    assert!(
+        matches!(named, Err(AdminError::Unreachable { .. })),
+        "{named:?}"
+    );
+    assert_eq!(term(), before);
+
+    let chosen = leader.transfer_leader(None, default_deadline()).await;
+    assert_eq!(chosen, Ok(nodes[1].consensus.node_id()));
 }
