@@ -28,7 +28,10 @@ impl Core {
             // `observe_peer` fails if the member's data has been rolled back to an older copy. The
             // error can be ignored here, because the member detects the rollback itself when it
             // processes our request.
-            if self.is_from(id, &node)
+            //
+            // With a record of its own progress, this node would reject leadership transfers.
+            if id != self.node_id()
+                && self.is_from(id, &node)
                 && self
                     .loss_detector
                     .observe_peer(id, node.start, node.heard)

@@ -189,3 +189,14 @@ async fn transfer_avoids_a_stopped_voter() {
     let chosen = leader.transfer_leader(None, default_deadline()).await;
     assert_eq!(chosen, Ok(nodes[1].consensus.node_id()));
 }
+
+/// A removal polls every remaining voter, including the leader that runs it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_described_itself_accepts_a_transfer() {
+    let nodes = cluster(1).await;
+    nodes[0].write(1).await.unwrap();
+    let core = &nodes[0].consensus.core;
+    let (id, peer, _) = core.members().remove(0);
+    core.describe_member(id, &peer).await.unwrap();
+    assert_eq!(core.loss_detector.ensure_can_vote(id, None), Ok(()));
+}
