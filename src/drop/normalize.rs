@@ -18,13 +18,14 @@ pub enum DateOrder {
     Day,
 }
 
-/// Trims and lowercases an email address, which may contain non-ASCII letters.
+/// Trims and lowercases an email address, which may contain non-ASCII letters. Replaces a
+/// typographic apostrophe with a plain one.
 ///
 /// DROP strips all whitespace before hashing. This function rejects whitespace inside the value
 /// instead, because the value may be a display name followed by an address.
 pub fn email(text: &str) -> Option<String> {
-    let letters = text.trim().chars();
-    let address: String = letters.flat_map(char::to_lowercase).collect();
+    let plain = text.trim().replace('\u{2019}', "'");
+    let address: String = plain.chars().flat_map(char::to_lowercase).collect();
     let (name, host) = address.split_once('@')?;
     let is_name = |c: char| c.is_alphanumeric() || "!#$%&'*+-/=?^_`{|}~.".contains(c);
     let is_host = |c: char| c.is_alphanumeric() || "-.".contains(c);
@@ -177,6 +178,7 @@ mod tests {
             );
         }
         assert_eq!(email(" A.b+c@d.e ").unwrap(), "a.b+c@d.e");
+        assert_eq!(email("O’Hara@d.e").unwrap(), "o'hara@d.e");
         assert_eq!(phone("555-93").unwrap(), "55593");
         assert_eq!(
             (device("ab").unwrap(), ctv("abc").unwrap()),

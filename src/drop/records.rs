@@ -1,10 +1,11 @@
 //! Reads the data broker's consumer records. For each consumer, computes the digests that would
 //! identify the consumer on a DROP list.
 
-use std::{fs::File, path::PathBuf};
+use std::{fs::File, path::PathBuf, sync::LazyLock};
 
 use refrain_cli_support::Failure;
 use refrain_client::identifier;
+use refrain_domain::value_sha256;
 use refrain_lists::{
     columns::{is_placeholder, simplified},
     records::{Record, Records},
@@ -215,6 +216,7 @@ impl<'a> ConsumerReader<'a> {
         // shared by two consumers.
         consumer.digests.sort_unstable();
         consumer.digests.dedup();
+        ignore_zero_ids(&mut consumer.digests);
         consumer.status = cells(ConsumerField::Status).next().and_then(|cell| {
             let status = Status::parse(cell);
             let status =
@@ -223,6 +225,14 @@ impl<'a> ConsumerReader<'a> {
         });
         consumer.id = cells(ConsumerField::Consumer).next().map(str::to_owned);
         consumer
+    }
+}
+
+/// Removes the all-zero advertising ID, which many devices share, if there is another identifier.
+fn ignore_zero_ids(digests: &mut Vec<(List, [u8; 32])>) {
+    static ZEROS: LazyLock<[u8; 32]> = LazyLock::new(|| value_sha256(&"0".repeat(32)));
+    if digests.iter().any(|(_, digest)| *digest != *ZEROS) {
+        digests.retain(|(_, digest)| *digest != *ZEROS);
     }
 }
 

@@ -1,15 +1,18 @@
 //! Parses the identifiers in a cell. Importing and scrubbing share these rules.
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
+use std::num::NonZeroU64;
+
 use refrain_base::limits::MAX_IDENTIFIERS;
-use refrain_domain::{Region, is_plain_address, national_suffix, value_sha256};
+use refrain_domain::{
+    Placeholder, Region, is_plain_address, national_suffix, parse_sha256, value_sha256,
+};
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{
     cell::{UNCALCULATED, unescape_separators},
     columns::{ColumnKind, is_placeholder},
     fillers::{Filler, address_filler, phone_filler},
-    normalize::normalized,
+    normalize::{normalized, spellings},
     phones::{self, Countries},
 };
 
@@ -68,7 +71,15 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
             };
             parts.into_iter().map(parse).collect()
         }
-        ColumnKind::Value(kind) => vec![parse_value(kind, text.to_owned(), countries)],
+        ColumnKind::Value(kind) => {
+            let parse = |text: &str| parse_value(kind, text.to_owned(), countries);
+            // The integer is a guess, so an import must not link it.
+            let integer = whole_number(text).map(|digits| Parsed {
+                filler: Filler::Possibly,
+                ..parse(digits)
+            });
+            [parse(text)].into_iter().chain(integer).collect()
+        }
         ColumnKind::Sha256(kind) => vec![unsplit(text, parse_hash(kind, text))],
         ColumnKind::Id => vec![match text.split_once(':') {
             Some((kind, value)) => parse_value(kind, value.to_owned(), countries),
@@ -76,6 +87,12 @@ pub fn parse_cell(kind: &ColumnKind, text: &str, countries: Countries) -> Vec<Pa
         }],
         ColumnKind::Purposes | ColumnKind::Ignored => Vec::new(),
     }
+}
+
+/// Returns `42` for `42.0`, which is how pandas exports an ID column that has missing values.
+fn whole_number(text: &str) -> Option<&str> {
+    let digits = text.strip_suffix(".0").or(text.strip_suffix(".00"))?;
+    digits.parse::<NonZeroU64>().is_ok().then_some(digits)
 }
 
 fn unsplit(text: &str, result: Result<Identifier, &'static str>) -> Parsed {
@@ -89,9 +106,7 @@ fn unsplit(text: &str, result: Result<Identifier, &'static str>) -> Parsed {
 }
 
 fn parse_hash(kind: &str, text: &str) -> Result<Identifier, &'static str> {
-    let hash = hex::decode(text).ok();
-    let hash = hash.or_else(|| BASE64_STANDARD.decode(text).ok());
-    let hash = hash.and_then(|bytes| bytes.try_into().ok());
+    let hash = parse_sha256(text);
     let hash = hash.ok_or("a SHA-256 hash must be 64 hex digits or 44 Base64 characters")?;
     Ok(by_hash(kind, hash))
 }
@@ -122,6 +137,8 @@ pub fn parse_value(kind: &str, text: String, countries: Countries) -> Parsed {
                 value,
                 if is_zero || is_placeholder(&text) {
                     Filler::Yes
+                } else if Placeholder::of(&text).is_some() {
+                    Filler::Possibly
                 } else {
                     Filler::No
                 },
@@ -241,13 +258,14 @@ pub fn is_md5(text: &str) -> bool {
     text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Adds an identifier unless an equivalent one is already present. The cluster would reject a row
-/// with duplicate identifiers. Beyond the limit for one row, duplicates are not searched for.
+/// Adds an identifier unless the cluster would reject it as a duplicate. A value replaces its hash,
+/// because it also matches other spellings. Beyond the limit for one row, duplicates are not
+/// searched for.
 pub fn push_unique(identifiers: &mut Vec<Identifier>, new: Identifier) {
     let hash = |identifier: &Identifier| match &identifier.form {
         Some(Form::Value(value)) => {
-            let normalized = normalized(&identifier.r#type, value, None).ok();
-            let hashed = normalized.or_else(|| national_suffix(value))?;
+            let primary = spellings(&identifier.r#type, value).next();
+            let hashed = primary.or_else(|| national_suffix(value))?;
             Some(value_sha256(&hashed).to_vec())
         }
         Some(Form::Sha256(hash)) => Some(hash.clone()),
@@ -255,9 +273,15 @@ pub fn push_unique(identifiers: &mut Vec<Identifier>, new: Identifier) {
     };
     let is_same = |existing: &Identifier| {
         existing.r#type == new.r#type
-            && hash(existing).is_some_and(|known| hash(&new) == Some(known))
+            && (*existing == new || hash(existing).is_some_and(|known| hash(&new) == Some(known)))
     };
-    if identifiers.len() > MAX_IDENTIFIERS || !identifiers.iter().any(is_same) {
+    if identifiers.len() <= MAX_IDENTIFIERS
+        && let Some(index) = identifiers.iter().position(is_same)
+    {
+        if matches!(identifiers[index].form, Some(Form::Sha256(_))) {
+            identifiers[index] = new;
+        }
+    } else {
         identifiers.push(new);
     }
 }

@@ -35,6 +35,7 @@ mod suppress;
 mod tally;
 mod time;
 mod utf16;
+mod warnings;
 
 use prost_types::Timestamp;
 use refrain_base::clock::{Clock as _, SystemClock};
@@ -50,11 +51,12 @@ pub use self::{
     import::{Line, Remark, Table},
     mapping::{Effect, Mapping, Rule, Words, parse_condition, words::opt_out_statuses},
     question::{Cause, Part, Question, ValueCount},
-    scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow},
+    scrub::{Person, RawRow, RowFormat, ScrubReader, ScrubRow, UncheckedColumn},
     source::{Cancellation, Input},
     suppress::SuppressionList,
     tally::Tally,
     time::DateOrder,
+    warnings::Warnings,
 };
 
 /// A row that was rejected by the parser or by the cluster.

@@ -11,3 +11,13 @@ pub fn normalized(kind: &str, text: &str, country: Option<Region>) -> Result<Str
         Err(_) => Err("invalid identifier"),
     }
 }
+
+/// Returns the forms of `text` that the cluster hashes, starting with that of the primary token.
+/// An invalid value has none.
+pub fn spellings(kind: &str, text: &str) -> impl Iterator<Item = String> + use<> {
+    let kind = IdentifierType::parse(kind);
+    let all = kind.and_then(|kind| refrain_domain::spellings(&kind, text, None));
+    all.into_iter()
+        .flat_map(|all| std::iter::once(all.value).chain(all.alternates))
+        .map(|mut spelling| std::mem::take(&mut *spelling))
+}

@@ -1,6 +1,7 @@
 //! Partitions the rows of a list into allowed, denied and rejected rows, based on check results.
 
 use prost_types::Timestamp;
+use refrain_domain::MistakeKind;
 use refrain_formats::labels::{pluralize, short_enum_name};
 use refrain_proto::v1::CheckResponse;
 
@@ -9,6 +10,8 @@ use super::{Person, RawRow, RejectedRow, RowFormat, ScrubRow, phones::NO_COUNTRY
 /// Number of rows per check batch. Even with 16 identifiers of 512 bytes per row, a batch stays
 /// below a node's 4 MiB request limit.
 pub const ROWS_PER_BATCH: usize = 400;
+
+const UNDECLARED: &str = "IDENTIFIER_TYPE_UNDECLARED";
 
 /// The result of scrubbing a batch of rows.
 #[derive(Default)]
@@ -20,6 +23,40 @@ pub struct PartitionedRows {
     /// Rows that could not be checked, which appear in neither output.
     pub rejected: Vec<(RejectedRow, RawRow)>,
     pub counts: Counts,
+    /// The first row with a wrong identifier type. If it is set, the scrub must stop and discard
+    /// the batch, because the mistake affects a whole column.
+    pub wrong_type: Option<WrongType>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum WrongType {
+    #[error(
+        "line {line} has an email address with the identifier type `{name}`, but the namespace \
+         has records under `email` and none under that type (TYPE_NOT_EMAIL)"
+    )]
+    NotEmail { line: u64, name: String },
+    #[error("line {line}: {message} ({UNDECLARED})")]
+    Undeclared { line: u64, message: String },
+}
+
+impl WrongType {
+    fn of(line: u64, decision: &RowDecision<&CheckResponse>) -> Option<Self> {
+        match decision {
+            Ok((_, response)) => {
+                let reason = MistakeKind::TypeNotEmail.reason();
+                let warning = response
+                    .warnings
+                    .iter()
+                    .find(|warning| warning.reason == reason)?;
+                let name = warning.identifier_type.clone();
+                Some(Self::NotEmail { line, name })
+            }
+            Err((reason, message)) => (reason == UNDECLARED).then(|| Self::Undeclared {
+                line,
+                message: message.clone(),
+            }),
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -85,12 +122,15 @@ impl PartitionedRows {
         decision: RowDecision<&CheckResponse>,
         row_format: RowFormat,
     ) {
-        match (self.next_person(rows), decision) {
-            (Some(person), Ok((allowed, response))) => {
-                self.add_decision(person, allowed, response, row_format);
-            }
-            (Some(person), Err((reason, message))) => self.reject_person(person, reason, message),
-            (None, _) => {}
+        let Some(person) = self.next_person(rows) else {
+            return;
+        };
+        if self.wrong_type.is_none() {
+            self.wrong_type = WrongType::of(person.line, &decision);
+        }
+        match decision {
+            Ok((allowed, response)) => self.add_decision(person, allowed, response, row_format),
+            Err((reason, message)) => self.reject_person(person, reason, message),
         }
     }
 

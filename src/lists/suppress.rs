@@ -12,7 +12,7 @@ use super::{
     Input, TableError,
     cell::{is_comment, unwrap_cell},
     identifiers::{is_domain, may_be_identifier, parse_value},
-    normalize::normalized,
+    normalize::{normalized, spellings},
     phones::{self, Countries},
     records::{Record, Records},
     source::{Source, SourceFormat},
@@ -234,6 +234,7 @@ impl SuppressionList {
             [mailbox, alias, dotless.unwrap_or_default()]
                 .into_iter()
                 .chain(cases)
+                .chain(address_spellings(value))
                 .collect()
         } else {
             let digits = phones::digits(&canonical);
@@ -287,7 +288,12 @@ fn parse_line(record: &Record, region: Option<Region>, entries: &mut Vec<Entry>)
             let address = address.or_else(|| normalized("email", text, None).ok());
             let address = address.filter(|address| !address.contains(['*', ' ']));
             is_malformed |= address.is_none();
-            entries.extend(address.map(Entry::Value));
+            if let Some(address) = address {
+                // Hashed rows may have another spelling.
+                let others = address_spellings(text).filter(|other| *other != address);
+                entries.extend(others.map(Entry::Value));
+                entries.push(Entry::Value(address));
+            }
         } else if may_be_identifier(text) || phones::leading_number(text).is_some() {
             let found = parse_number(text, region);
             let is_number =
@@ -375,6 +381,12 @@ fn canonical(kind: &str, value: &str) -> String {
         return value.to_ascii_lowercase();
     }
     normalized(kind, value, None).unwrap_or_else(|_| value.to_owned())
+}
+
+/// Returns the spellings of an address that may have several, as one with an apostrophe does.
+fn address_spellings(text: &str) -> impl Iterator<Item = String> {
+    let all = (!is_plain_address(text)).then(|| spellings("email", text));
+    all.into_iter().flatten()
 }
 
 /// Returns a Gmail address as Google normalizes it before hashing: without dots and a `+` suffix.

@@ -239,3 +239,19 @@ fn records_file_without_identifier_columns_is_rejected() {
     assert_success(&broker.run(&format!("{answer} --not-held Email --not-held Phone")));
     assert!(answers(&broker, EMAIL).ends_with(",5\n"));
 }
+
+#[test]
+fn zero_advertising_id_matches_only_alone() {
+    let name = "20260312_4821_MAID.csv";
+    for (email, expected) in [("a@x.org", "Maid00000001,5"), ("", "Maid00000001,3")] {
+        let (broker, zeros) = (Broker::new(), "0".repeat(32));
+        broker
+            .agency
+            .lists(&[(name, &list(&[("Maid00000001", &zeros)]))]);
+        assert_success(&broker.run_with_agency("download"));
+        let records = format!("email,idfa\n{email},{zeros}\nb@x.org,{}\n", "1".repeat(32));
+        fs::write(broker.path("records.csv"), records).unwrap();
+        assert_success(&broker.run("answer --records records.csv --matched deleted"));
+        assert_contains(&answers(&broker, name), &[expected]);
+    }
+}

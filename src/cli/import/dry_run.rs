@@ -1,11 +1,16 @@
 //! `refrain import --dry-run`: previews an import without sending anything.
 
+use std::time::Duration;
+
 use refrain::proto::v1::{Identifier, ImportRow, identifier::Form};
-use refrain_lists::{Question, Table, TableError};
+use refrain_domain::TypeRules;
+use refrain_lists::{Question, Table, TableError, Warnings};
 use serde_json::json;
 
 use super::report::RowReport;
-use crate::cli::shared::{CommandResult, Output, group_digits, pluralize};
+use crate::cli::shared::{
+    CommandResult, Failure, Output, Session, group_digits, pluralize, print_warning,
+};
 
 const MAX_SAMPLE_ROWS: usize = 5;
 
@@ -15,13 +20,45 @@ pub struct ImportPreview {
     /// The complete mapping, as TOML.
     mapping: String,
     usable: u64,
+    warnings: Warnings,
     pub questions: Vec<Question>,
     date_question: Option<Question>,
     /// The first few valid rows, each as a tuple of line number, masked identifiers and purposes.
     samples: Vec<(u64, Vec<String>, String)>,
 }
 
-pub fn read(mut table: Table, report: &mut RowReport) -> Result<ImportPreview, TableError> {
+/// Reads the namespace's identifier types, as far as the cluster is reachable and permits it.
+pub async fn type_rules(session: &Session) -> Result<TypeRules, Failure> {
+    let client = session
+        .flags
+        .builder()?
+        .connect_patience(Duration::ZERO)
+        .build()?;
+    let (namespaces, services) = tokio::join!(client.namespaces(), client.services());
+    if let Some(error) = namespaces.as_ref().err().or(services.as_ref().err()) {
+        session.output.note(format_args!(
+            "cannot read the namespace's identifier types ({}), so a wrong type may be reported \
+             only by the import itself",
+            error.reason()
+        ));
+    }
+    let namespace = session
+        .flags
+        .namespace
+        .as_deref()
+        .filter(|name| !name.is_empty());
+    Ok(TypeRules::listed(
+        namespace.unwrap_or("default"),
+        &namespaces.unwrap_or_default(),
+        &services.unwrap_or_default().written_types,
+    ))
+}
+
+pub fn read(
+    mut table: Table,
+    types: &TypeRules,
+    report: &mut RowReport,
+) -> Result<ImportPreview, TableError> {
     let mut preview = ImportPreview {
         mapping: table.mapping().to_string(),
         ..ImportPreview::default()
@@ -39,6 +76,9 @@ pub fn read(mut table: Table, report: &mut RowReport) -> Result<ImportPreview, T
             Err(error) => return Err(error),
         };
         if let Some((line, row)) = report.record_line(line) {
+            preview
+                .warnings
+                .predict(&row, types, table.mapping().region);
             // A line can produce several rows.
             preview.usable += u64::from(std::mem::replace(&mut previous, line) != line);
             if preview.samples.len() < MAX_SAMPLE_ROWS {
@@ -54,6 +94,9 @@ pub fn read(mut table: Table, report: &mut RowReport) -> Result<ImportPreview, T
 }
 
 pub fn show(preview: &ImportPreview, report: &RowReport, output: &Output) -> CommandResult {
+    for warning in preview.warnings.as_slice() {
+        print_warning(output.format, warning);
+    }
     let samples = preview.samples.iter();
     let samples = samples.map(|(line, identifiers, purposes)| {
         json!({

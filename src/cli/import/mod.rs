@@ -18,7 +18,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use indicatif::ProgressDrawTarget;
+use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::{client::Import, proto::v1::ImportHeader};
 use refrain_cli_support::target::is_same_file;
 use refrain_domain::Region;
@@ -150,13 +150,7 @@ impl ImportArgs {
         }
         bar.reset_eta();
         if self.dry_run {
-            bar.set_draw_target(ProgressDrawTarget::stderr());
-            let preview = dry_run::read(table, &mut report);
-            bar.finish_and_clear();
-            report.finish()?;
-            let preview = preview.map_err(|error| self.list_failure(&error))?;
-            let status = dry_run::show(&preview, &report, output)?;
-            self.check_answered(preview.questions)?;
+            let status = self.preview(table, report, &bar, session).await?;
             self.mapping.save(&saved)?;
             return Ok(status);
         }
@@ -223,6 +217,24 @@ impl ImportArgs {
         })?;
         self.mapping.save(&saved)?;
         Ok(report.exit_status())
+    }
+
+    async fn preview(
+        &self,
+        table: Table,
+        mut report: RowReport,
+        bar: &ProgressBar,
+        session: &Session,
+    ) -> CommandResult {
+        let types = dry_run::type_rules(session).await?;
+        bar.set_draw_target(ProgressDrawTarget::stderr());
+        let preview = dry_run::read(table, &types, &mut report);
+        bar.finish_and_clear();
+        report.finish()?;
+        let preview = preview.map_err(|error| self.list_failure(&error))?;
+        let status = dry_run::show(&preview, &report, &session.output)?;
+        self.check_answered(preview.questions)?;
+        Ok(status)
     }
 
     fn check_answered(&self, questions: Vec<Question>) -> Result<(), Failure> {

@@ -192,7 +192,10 @@ impl RowReport {
         let untimed = untimed.into_iter().chain(self.untimed.lines());
         let unusable = unusable.into_iter().chain(self.unusable.lines());
         let unlinked = counted(self.unlinked, "identifier").map(|identifiers| {
-            format!("imported {identifiers} separately, because of a possible placeholder or an uncertain country")
+            format!(
+                "imported {identifiers} separately, because of a possible placeholder or an \
+                 uncertain country or number format"
+            )
         });
         let skipped = subscribed
             .into_iter()

@@ -4,7 +4,7 @@ use std::{io, mem, time::Duration};
 
 use refrain::client::{Client, EncodedBatch, Error};
 use refrain_lists::{
-    RowFormat, ScrubReader, ScrubRow, SuppressionList,
+    RowFormat, ScrubReader, ScrubRow, SuppressionList, UncheckedColumn,
     partition::{PartitionedRows, ROWS_PER_BATCH, is_row_error},
 };
 use tokio::{
@@ -74,6 +74,8 @@ pub struct Reader {
     pub suppressed: Option<SuppressionList>,
     /// Whether the input can be idle for a long time, so that rows must not wait for a full batch.
     pub is_stream: bool,
+    /// Called once for each unchecked column, before the first row that has it is checked.
+    pub on_unchecked: Box<dyn Fn(&UncheckedColumn) + Send>,
 }
 
 impl Reader {
@@ -83,7 +85,10 @@ impl Reader {
         self,
         first: Vec<ScrubRow>,
         empty: EncodedBatch,
-    ) -> (mpsc::Receiver<Batch>, JoinHandle<io::Result<()>>) {
+    ) -> (
+        mpsc::Receiver<Batch>,
+        JoinHandle<io::Result<Vec<UncheckedColumn>>>,
+    ) {
         let (sender, batches) = mpsc::channel(1);
         let new_batch = move || Batch::new(empty.clone());
         if self.is_stream {
@@ -117,17 +122,21 @@ impl Reader {
         (batches, spawn_blocking(read))
     }
 
-    /// Calls `accept` with each row, until it returns `false`.
+    /// Calls `accept` with each row, until it returns `false`. Returns the unchecked columns.
     fn read(
         mut self,
         first: Vec<ScrubRow>,
         mut accept: impl FnMut(ScrubRow) -> bool,
-    ) -> io::Result<()> {
-        let mut first = first.into_iter();
+    ) -> io::Result<Vec<UncheckedColumn>> {
+        let (mut first, mut reported) = (first.into_iter(), 0);
         while let Some(mut row) = first
             .next()
             .map_or_else(|| self.people.next(), |row| Ok(Some(row)))?
         {
+            for column in &self.people.unchecked_columns()[reported..] {
+                (self.on_unchecked)(column);
+                reported += 1;
+            }
             if let (ScrubRow::Person(person), Some(list)) = (&mut row, &self.suppressed) {
                 person.look_up(list);
             }
@@ -135,6 +144,6 @@ impl Reader {
                 break;
             }
         }
-        Ok(())
+        Ok(self.people.unchecked_columns().to_vec())
     }
 }

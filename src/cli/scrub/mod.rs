@@ -18,16 +18,16 @@ use indicatif::{ProgressBar, ProgressDrawTarget};
 use refrain::proto::v1::CheckRequest;
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
-    Mapping, ScrubReader, SuppressionList, TableError,
-    partition::{Counts, PartitionedRows},
+    Mapping, ScrubReader, SuppressionList, TableError, UncheckedColumn,
+    partition::{Counts, PartitionedRows, WrongType},
 };
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
 use super::{
     import::report::RowReport,
     shared::{
-        CallerArgs, CommandResult, Failure, PhoneCountry, Session, TableArgs, exit, group_digits,
-        list_failure, open_list, pluralize, shutdown_signal,
+        CallerArgs, CommandResult, Failure, Format, Output, PhoneCountry, Session, TableArgs, exit,
+        group_digits, list_failure, open_list, pluralize, shutdown_signal,
     },
 };
 
@@ -141,6 +141,7 @@ impl ScrubArgs {
             people,
             suppressed,
             is_stream: mode.is_none(),
+            on_unchecked: Box::new(unchecked_printer(output.format, bar.clone())),
         };
         let sorted = tokio::select! {
             sorted = self.scrub_rows(
@@ -154,17 +155,17 @@ impl ScrubArgs {
         } else {
             exit::DATA
         };
-        match sorted {
-            Ok(true) => {}
-            Ok(false) if !targets.has_file() => return Ok(status),
-            Ok(false) => {
+        let unchecked = match sorted {
+            Ok(Some(unchecked)) => unchecked,
+            Ok(None) if !targets.has_file() => return Ok(status),
+            Ok(None) => {
                 let message = "standard output was closed before all rows were written";
                 return Err(targets.explain_incomplete(Failure::other(message)));
             }
             Err(failure) => return Err(targets.explain_incomplete(failure)),
-        }
+        };
         report.finish()?;
-        let summary = ScrubSummary::new(&counts, &report, &targets, output.paint);
+        let summary = ScrubSummary::new(&counts, &report, &unchecked, &targets, output.paint);
         let rows_on_stdout = targets.has_stdout();
         targets.finish()?;
         summary.show(output, rows_on_stdout)?;
@@ -210,8 +211,8 @@ impl ScrubArgs {
         }
     }
 
-    /// Checks all rows and writes them in input order. Returns `false` if the output pipe was
-    /// closed.
+    /// Checks all rows and writes them in input order. Returns the unchecked columns, or `None` if
+    /// the output pipe was closed.
     async fn scrub_rows(
         &self,
         session: &Session,
@@ -220,7 +221,7 @@ impl ScrubArgs {
         report: &mut RowReport,
         counts: &mut Counts,
         bar: &ProgressBar,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Option<Vec<UncheckedColumn>>, Failure> {
         let template = CheckRequest {
             purpose: self.purpose.clone(),
             service: self.caller.service.clone(),
@@ -256,7 +257,7 @@ impl ScrubArgs {
                 report.add(rejected);
             }
             match targets.write(next).await {
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(false),
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(None),
                 written => written
                     .map_err(|error| Failure::other(format!("cannot write the rows: {error}")))?,
             }
@@ -265,14 +266,42 @@ impl ScrubArgs {
                 break;
             };
             next = batch.map_err(io::Error::from)??;
+            if let Some(mistake) = &next.wrong_type {
+                return Err(self.type_failure(mistake));
+            }
         }
         let read_result = reader.await.map_err(io::Error::from)?;
-        read_result.map_err(|error| {
+        read_result.map(Some).map_err(|error| {
             Failure::data(format!(
                 "cannot read the rest of {}: {error}",
                 self.input_name()
             ))
-        })?;
-        Ok(true)
+        })
+    }
+
+    fn type_failure(&self, mistake: &WrongType) -> Failure {
+        Failure::data(format!("{}: {mistake}", self.input_name()))
+            .advise(match mistake {
+                WrongType::NotEmail { .. } => "read the column with --column email=NAME instead",
+                WrongType::Undeclared { .. } => {
+                    "give the column a declared type with --column TYPE=NAME, or skip it with \
+                     --column ignore=NAME"
+                }
+            })
+            .advise(
+                "if the type is correct, declare it with `refrain namespace configure \
+                 --identifier-types`, along with every other type in use",
+            )
+    }
+}
+
+fn unchecked_printer(format: Format, bar: ProgressBar) -> impl Fn(&UncheckedColumn) {
+    move |column| {
+        let (check, ignore) = (column.flag(column.kind), column.flag("ignore"));
+        let text = format!(
+            "warning: {column}\n  pass {check} (or your own type) to check them, or {ignore} to \
+             skip the column"
+        );
+        bar.suspend(|| Output::new(format).note(text));
     }
 }

@@ -1,6 +1,6 @@
 //! The summary that `refrain scrub` prints when it finishes.
 
-use refrain_lists::partition::Counts;
+use refrain_lists::{UncheckedColumn, partition::Counts};
 use serde_json::{Value, json};
 
 use super::targets::ScrubOutputs;
@@ -18,11 +18,20 @@ pub struct ScrubSummary {
 }
 
 impl ScrubSummary {
-    pub fn new(counts: &Counts, report: &RowReport, targets: &ScrubOutputs, paint: Paint) -> Self {
+    pub fn new(
+        counts: &Counts,
+        report: &RowReport,
+        unchecked: &[UncheckedColumn],
+        targets: &ScrubOutputs,
+        paint: Paint,
+    ) -> Self {
         let (revision, time) = match &counts.oldest {
             Some((revision, time)) => (Some(revision), Some(rfc3339(Some(time)))),
             None => (None, None),
         };
+        let unchecked = unchecked
+            .iter()
+            .map(|column| json!({ "name": column.name, "flag": column.flag(column.kind) }));
         let json = json!({
             "rows": counts.rows(),
             "allowed": counts.allowed,
@@ -32,6 +41,7 @@ impl ScrubSummary {
             "refused": counts.rejected,
             "refusals": report.json(),
             "comments": counts.comments,
+            "unchecked_columns": unchecked.collect::<Vec<_>>(),
             "revision": revision,
             "time": time,
         });

@@ -6,7 +6,10 @@ use refrain_base::limits::MAX_MAPPING_ENTRIES;
 use refrain_formats::json::unique_keys::{DUPLICATE_KEY, UniqueKeys};
 use serde_json::Value;
 
-use super::row::{RawRow, RowLayout, ScrubRow, parse_row};
+use super::{
+    row::{RawRow, RowLayout, ScrubRow, parse_row},
+    unchecked::UncheckedColumns,
+};
 use crate::{
     Mapping, ROW_TOO_LONG, RejectedRow, RowError,
     columns::{ColumnKind, is_phone_name, position},
@@ -46,18 +49,18 @@ impl JsonLinesReader {
     }
 
     /// Returns the next non-empty line as a row, or `None` at the end of the input.
-    pub fn next(&mut self) -> io::Result<Option<ScrubRow>> {
+    pub fn next(&mut self, unchecked: &mut UncheckedColumns) -> io::Result<Option<ScrubRow>> {
         let mut raw = Vec::new();
         while next_line(&mut self.reader, &mut raw)? {
             self.lines += 1;
             if !raw.trim_ascii().is_empty() {
-                return self.row(raw).map(Some);
+                return self.row(raw, unchecked).map(Some);
             }
         }
         Ok(None)
     }
 
-    fn row(&mut self, raw: Vec<u8>) -> io::Result<ScrubRow> {
+    fn row(&mut self, raw: Vec<u8>, unchecked: &mut UncheckedColumns) -> io::Result<ScrubRow> {
         let line = self.lines;
         let rejected = |error| {
             let bytes = raw.clone();
@@ -114,24 +117,8 @@ impl JsonLinesReader {
         if columns.len() > MAX_MAPPING_ENTRIES {
             return Ok(rejected(TOO_MANY_FIELDS));
         }
-        // Without a field that is named as one, any address or number is the person's identifier.
-        let types: Vec<&str> = columns
-            .iter()
-            .filter_map(|column| column.1.identifier_type())
-            .collect();
-        let found = fields.iter().enumerate().filter_map(|(index, text)| {
-            if types.contains(&"email")
-                || columns
-                    .iter()
-                    .any(|column| column.0 == index && column.1 != ColumnKind::Id)
-            {
-                return None;
-            }
-            let kind = detect_type(text).filter(|kind| *kind == "email" || types.is_empty())?;
-            Some((index, ColumnKind::Value(kind.to_owned())))
-        });
-        let found: Vec<_> = found.collect();
-        columns.extend(found);
+        type_by_content(&mut columns, &fields);
+        unchecked.add(&names, &columns);
         let layout = RowLayout::new(&names, columns, &self.mapping);
         let record = &mut Record {
             line: self.lines,
@@ -157,6 +144,27 @@ impl JsonLinesReader {
         }
         Ok(row)
     }
+}
+
+/// Treats any address or number as the person's identifier, unless a field is named as one.
+fn type_by_content(columns: &mut Vec<(usize, ColumnKind)>, fields: &[String]) {
+    let types: Vec<&str> = columns
+        .iter()
+        .filter_map(|column| column.1.identifier_type())
+        .collect();
+    let found = fields.iter().enumerate().filter_map(|(index, text)| {
+        if types.contains(&"email")
+            || columns
+                .iter()
+                .any(|column| column.0 == index && column.1 != ColumnKind::Id)
+        {
+            return None;
+        }
+        let kind = detect_type(text).filter(|kind| *kind == "email" || types.is_empty())?;
+        Some((index, ColumnKind::Value(kind.to_owned())))
+    });
+    let found: Vec<_> = found.collect();
+    columns.extend(found);
 }
 
 /// Reads the next line into `line`, and returns `false` at the end of the input. An overlong line

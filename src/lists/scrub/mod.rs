@@ -4,6 +4,7 @@
 mod json_lines;
 mod row;
 mod row_format;
+mod unchecked;
 
 use std::io::{self, Cursor, Read as _};
 
@@ -13,10 +14,12 @@ use self::{
     json_lines::JsonLinesReader,
     row::{RowLayout, parse_row},
     row_format::{DENIED_COLUMNS, REJECTED_COLUMNS},
+    unchecked::UncheckedColumns,
 };
 pub use self::{
     row::{Person, RawRow, ScrubRow},
     row_format::RowFormat,
+    unchecked::UncheckedColumn,
 };
 use super::{
     Input, Mapping, ROW_ABOVE_FIRST, TableError,
@@ -36,6 +39,7 @@ pub struct ScrubReader {
     row_format: RowFormat,
     preamble: Preamble,
     notes: Vec<String>,
+    unchecked: UncheckedColumns,
     extension: Option<&'static str>,
     cancellation: Cancellation,
 }
@@ -87,6 +91,7 @@ impl ScrubReader {
             row_format: RowFormat::JsonLines,
             preamble: Preamble::new(&bom),
             notes: std::mem::take(&mut source.notes),
+            unchecked: UncheckedColumns::default(),
             extension: source.was_packed.then_some("jsonl"),
             cancellation: source.cancellation(),
         })
@@ -98,6 +103,8 @@ impl ScrubReader {
         layout.check_names(mapping)?;
         let leading = layout.take_preamble(&mut records, source.format);
         let row_layout = locate_identifiers(&layout, &records, mapping)?;
+        let mut unchecked = UncheckedColumns::default();
+        unchecked.add(&layout.names, &row_layout.columns);
         let row_format = RowFormat::Delimited {
             separator: layout.separator,
             width: layout.names.len(),
@@ -122,6 +129,7 @@ impl ScrubReader {
             row_format,
             preamble,
             notes,
+            unchecked,
             extension: (is_workbook || source.was_packed).then_some("csv"),
             cancellation: source.cancellation(),
         })
@@ -131,7 +139,7 @@ impl ScrubReader {
     pub fn next(&mut self) -> io::Result<Option<ScrubRow>> {
         self.cancellation.check()?;
         match &mut self.rows {
-            Rows::JsonLines(objects) => objects.next(),
+            Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
             Rows::Delimited(records, layout) => Ok(records.next()?.map(|mut record| {
                 let row = parse_row(layout, &mut record);
                 records.spare_fields = record.fields;
@@ -143,6 +151,12 @@ impl ScrubReader {
     /// Returns messages for the user that describe how the list is read and written.
     pub fn notes(&self) -> &[String] {
         &self.notes
+    }
+
+    /// Returns the columns that seem to identify people but are not checked. For JSON Lines, the
+    /// list grows as rows are read.
+    pub fn unchecked_columns(&self) -> &[UncheckedColumn] {
+        &self.unchecked.found
     }
 
     pub fn row_format(&self) -> RowFormat {
@@ -203,7 +217,10 @@ fn describe(layout: &RowLayout, names: &[String]) -> String {
         .columns
         .iter()
         .filter(|column| column.1.is_identifier());
-    let used = identifiers.map(|(index, kind)| (*index, kind.to_string()));
+    let used = identifiers.map(|(index, kind)| match kind {
+        ColumnKind::Id => (*index, "only IDs of the form TYPE:VALUE".to_owned()),
+        _ => (*index, kind.to_string()),
+    });
     let used = used.chain(
         layout
             .country_column

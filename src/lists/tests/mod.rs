@@ -6,6 +6,7 @@ mod guards;
 mod identifiers;
 mod limits;
 mod losses;
+mod mistakes;
 mod packed;
 mod properties;
 mod selection;

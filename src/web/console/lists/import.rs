@@ -8,10 +8,11 @@ use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_auth::{Permission, Requirements};
 use refrain_base::limits;
-use refrain_domain::PurposeName;
+use refrain_domain::{PurposeName, TypeRules};
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_lists::{
-    Line, Mapping, Question, RejectedRow, Remark, Table, TableError, Tally, csv_line, list_name,
+    Line, Mapping, Question, RejectedRow, Remark, Table, TableError, Tally, Warnings, csv_line,
+    list_name,
 };
 use refrain_proto::v1::{
     ImportHeader, ImportOptOutsResponse, ImportRefusal, ImportRow, ImportRows, identifier::Form,
@@ -57,6 +58,7 @@ struct ImportSummary {
     /// occurrences.
     remarks: BTreeMap<String, (u64, u64)>,
     rejections: RejectedRows,
+    warnings: Warnings,
 }
 
 async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
@@ -69,7 +71,13 @@ async fn process(mut upload: Upload) -> Result<Markup, UploadError> {
     let summary = upload.blocking(|form| {
         let mapping = form.mapping()?;
         let table = form.open(Table::open, &mapping)?;
-        summarize(table, mapping, form.requests_import(), authorize)
+        summarize(
+            table,
+            mapping,
+            &form.types,
+            form.requests_import(),
+            authorize,
+        )
     });
     let summary = summary.await?;
     if upload.form.requests_import() {
@@ -106,6 +114,7 @@ fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
 
 fn render(outcome: &Markup, summary: &ImportSummary) -> Markup {
     html! {
+        (upload::warning_notices(&summary.warnings))
         (outcome)
         (summary.columns)
         @for (remark, (line, count)) in &summary.remarks {
@@ -134,6 +143,7 @@ fn identifiers_cell(row: &ImportRow) -> Markup {
 fn summarize(
     mut table: Table,
     mapping: Mapping,
+    types: &TypeRules,
     is_import: bool,
     authorize: impl Fn(&PurposeName) -> Result<(), Failure>,
 ) -> Result<ImportSummary, UploadError> {
@@ -156,6 +166,7 @@ fn summarize(
         preview: Vec::new(),
         remarks: BTreeMap::new(),
         rejections: RejectedRows::new("refused.csv".to_owned(), header.into_bytes()),
+        warnings: Warnings::default(),
     };
     let mut authorized = HashSet::new();
     let mut questions = loop {
@@ -183,6 +194,9 @@ fn summarize(
                         }
                     }
                 }
+                summary
+                    .warnings
+                    .predict(&row, types, table.mapping().region);
                 summary.rows += 1;
                 summary.usable += u64::from(remarks != [Remark::Unlinked]);
                 if summary.preview.len() < PREVIEW_ROWS {
@@ -263,6 +277,7 @@ struct Batches {
 impl Batches {
     /// Records the cluster's response to the current batch, and reads the next one.
     fn advance(mut self, response: ImportOptOutsResponse) -> Result<Self, UploadError> {
+        self.summary.warnings.add(&response.warnings);
         let mut rejections = response.refusals.into_iter().peekable();
         let mut results = response.results.into_iter().peekable();
         for (line, cells) in self.lines.drain(..) {

@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 use refrain_formats::labels::pluralize;
-use refrain_lists::{Cause, DateOrder, Effect, Mapping, Part, Question, Rule, parse_condition};
+use refrain_lists::{
+    Cause, DateOrder, Effect, Mapping, Part, Question, Rule, UncheckedColumn, parse_condition,
+};
 
 use crate::{
     console::components::{capitalize, with_code_spans},
@@ -33,6 +35,19 @@ pub fn inputs(questions: &[Question], mapping: &Mapping) -> Markup {
         }
         div.acts { button type="submit" name="what" value="preview" { "Continue" } }
         noscript { p { "Without JavaScript, go back and enter your answer under Options." } }
+    }
+}
+
+/// Warns about the columns that a scrub did not check, and offers to check them.
+pub fn unchecked_columns(columns: &[UncheckedColumn]) -> Markup {
+    html! {
+        @for column in columns {
+            div.notice.warning role="status" {
+                p { (with_code_spans(&capitalize(&column.to_string()))) "." }
+                (typed(column.kind, &column.name, &html! { "Check as " code { (column.kind) } }))
+            }
+        }
+        @if !columns.is_empty() { p { button type="submit" { "Scrub again" } } }
     }
 }
 

@@ -10,7 +10,7 @@ use refrain_auth::Permission;
 use refrain_base::limits;
 use refrain_formats::labels::{group_digits, pluralize};
 use refrain_lists::{
-    Mapping, Question, ScrubReader, ScrubRow,
+    Mapping, Question, ScrubReader, ScrubRow, Warnings,
     partition::{PartitionedRows, ROWS_PER_BATCH, RowDecision, is_row_error},
 };
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision};
@@ -70,6 +70,7 @@ struct Scrub {
     rows: Vec<ScrubRow>,
     sorted: PartitionedRows,
     rejections: RejectedRows,
+    warnings: Warnings,
 }
 
 impl Scrub {
@@ -89,6 +90,7 @@ impl Scrub {
                 ..PartitionedRows::default()
             },
             rejections: RejectedRows::new(name, above.with_rejection_columns),
+            warnings: Warnings::default(),
         };
         scrub.read_batch()
     }
@@ -110,10 +112,19 @@ impl Scrub {
         let (sorted, mut rows) = (&mut self.sorted, self.rows.drain(..));
         let format = self.people.row_format();
         for decision in decisions {
+            if let Ok((_, response)) = decision {
+                self.warnings.add(&response.warnings);
+            }
             let decision = decision.as_ref().map(|(allowed, one)| (*allowed, one));
             sorted.add_next(&mut rows, decision.map_err(Clone::clone), format);
         }
         sorted.add_rest(rows);
+        if let Some(mistake) = &sorted.wrong_type {
+            return Err(invalid_file(format!(
+                "{mistake}. Change the column's type under Options, or declare the type in the \
+                 namespace's settings"
+            )));
+        }
         for (rejected, row) in sorted.rejected.drain(..) {
             let line = rejected.line;
             self.rejections
@@ -158,6 +169,7 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
         template,
         sorted,
         rejections,
+        warnings,
         ..
     } = scrub;
     let counts = sorted.counts;
@@ -170,6 +182,8 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
         ("Invalid", counts.rejected),
     ];
     html! {
+        (upload::warning_notices(&warnings))
+        (question::unchecked_columns(people.unchecked_columns()))
         div.notice.good {
             p {
                 (group_digits(counts.allowed)) " of " (pluralize(counts.rows(), "row"))

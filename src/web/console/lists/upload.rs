@@ -24,9 +24,9 @@ use refrain_api::{
 use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_base::limits;
-use refrain_domain::{Namespace, Region};
+use refrain_domain::{Namespace, Region, TypeRules};
 use refrain_formats::labels::pluralize;
-use refrain_lists::{Cancellation, Input, Mapping, TableError};
+use refrain_lists::{Cancellation, Input, Mapping, TableError, Warnings};
 use tokio::{
     select,
     sync::mpsc,
@@ -37,7 +37,7 @@ use tokio::{
 use super::{NAV_ITEM, question, slots::Slot};
 use crate::{
     console::{
-        components::{Notice, error_notice, with_code_spans},
+        components::{Notice, capitalize, error_notice, with_code_spans},
         visitor::Visitor,
     },
     fields::{Fields, UploadedFile},
@@ -77,6 +77,7 @@ pub struct Form {
     pub file: UploadedFile,
     /// The namespace's phone country, read once so that it is the same for every row.
     phone_country: Option<Region>,
+    pub types: TypeRules,
     cancellation: Cancellation,
     is_writing: AtomicBool,
     /// Held until the last thread has released the file.
@@ -101,6 +102,17 @@ pub fn invalid_file(reason: impl Display) -> UploadError {
             }
         }
     })
+}
+
+pub fn warning_notices(warnings: &Warnings) -> Markup {
+    html! {
+        @for warning in warnings.as_slice() {
+            p.notice.warning role="status" {
+                (with_code_spans(&capitalize(&warning.message)))
+                @if !warning.message.ends_with('?') { "." }
+            }
+        }
+    }
 }
 
 pub fn unfinished_import() -> Markup {
@@ -198,13 +210,15 @@ async fn receive(
     let settings = visitor
         .web
         .read_with_deadline(call, deadline, needs, |state, _| {
-            state.namespace_settings(&namespace)
+            let country = state.namespace_settings(&namespace)?.phone_country;
+            Ok((country, state.read_settings(&namespace).types))
         });
-    let phone_country = settings.await?.phone_country;
+    let (phone_country, types) = settings.await?;
     let form = Form {
         fields,
         file,
         phone_country,
+        types,
         cancellation: Cancellation::default(),
         is_writing: AtomicBool::new(false),
         _slot: slot,
