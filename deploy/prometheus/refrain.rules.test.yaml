@@ -365,3 +365,23 @@ tests:
         eval_time: 620m
         exp_samples:
           - {labels: '{alertname="RefrainDropDue",instance="c"}', value: 1}
+
+  - name: a mistaken identifier type alerts once, for an hour after its last use
+    interval: 1m
+    input_series:
+      - {series: 'refrain_ready{job="refrain",instance="a"}', values: '1x70'}
+      - {series: 'refrain_ready{job="refrain",instance="b"}', values: '1x70'}
+      - {series: 'refrain_ready{job="refrain",instance="c"}', values: '0x70'}
+      - {series: 'refrain_identifier_mistake_age_seconds{job="refrain",instance="a",namespace="default",service="mailer",type="emial",nearest_type="email",reason="TYPE_UNKNOWN"}', values: '0+60x70'}
+      - {series: 'refrain_identifier_mistake_age_seconds{job="refrain",instance="b",namespace="default",service="mailer",type="emial",nearest_type="email",reason="TYPE_UNKNOWN"}', values: '0+60x70'}
+      - {series: 'refrain_identifier_mistake_age_seconds{job="refrain",instance="c",namespace="default",service="repaired",type="mail",reason="TYPE_UNKNOWN"}', values: '0+60x70'}
+      - {series: 'refrain_identifier_mistake_age_seconds{job="refrain",instance="a",namespace="default",service="ads",type="device",reason="VALUE_PLACEHOLDER"}', values: '0x70'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: RefrainIdentifierTypeMistake
+        exp_alerts:
+          - exp_labels: {job: refrain, namespace: default, service: mailer, type: emial, nearest_type: email, reason: TYPE_UNKNOWN, severity: warning}
+            exp_annotations:
+              summary: mailer uses the unexpected identifier type emial
+              description: Checks may fail or miss opt-outs. Run `refrain doctor` for the fix.
+      - {eval_time: 65m, alertname: RefrainIdentifierTypeMistake, exp_alerts: []}

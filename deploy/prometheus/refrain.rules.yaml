@@ -305,6 +305,20 @@ groups:
           summary: '{{ $value }} anomalies ({{ $labels.kind }}) in the last 15 minutes'
           description: Run `refrain anomalies` for details.
 
+      - alert: RefrainIdentifierTypeMistake
+        # A node that is cut off does not learn of a repair, so ignore the nodes that are not ready.
+        expr: >-
+          min by (job, namespace, exported_namespace, service, exported_service, type, nearest_type,
+          reason) (refrain_identifier_mistake_age_seconds{job="refrain",reason=~"TYPE_.*"}
+          and on (instance) refrain_ready{job="refrain"} == 1) < 3600
+        labels: {severity: warning}
+        annotations:
+          # In Kubernetes, the target's own labels displace `namespace` and `service`.
+          summary: >-
+            {{ or $labels.exported_service $labels.service }} uses the unexpected identifier type
+            {{ $labels.type }}
+          description: Checks may fail or miss opt-outs. Run `refrain doctor` for the fix.
+
       - alert: RefrainProbeFailed
         # Node outages and cluster alarms have their own alerts.
         expr: min by (job, instance) (refrain_probe_step_ok{job="refrain-probe",step!="members"}) == 0

@@ -1,6 +1,7 @@
 //! Cluster diagnostics for the CLI and the console. Detects unhealthy nodes, differences between
 //! nodes, and deviations from a configuration template, and suggests fixes.
 
+mod identifiers;
 mod serving;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,10 @@ use refrain_formats::labels::size;
 use refrain_proto::v1::{Member, StatusResponse};
 use refrain_storage::space::ACCEPT_FROM;
 
-pub use self::serving::{TrialCheck, unready};
+pub use self::{
+    identifiers::TypeReport,
+    serving::{TrialCheck, unready},
+};
 
 /// Clock skew above this many milliseconds is reported, because IDs and expiry times depend on the
 /// clock.

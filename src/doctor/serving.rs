@@ -23,7 +23,8 @@ impl TrialCheck {
         Ok(CheckRequest {
             identifiers: vec![Identifier {
                 r#type: "email".to_owned(),
-                form: Some(Form::Value("trial-check@example.com".to_owned())),
+                // This hash is accepted even if the namespace declares other types.
+                form: Some(Form::Sha256(vec![0; 32])),
             }],
             purpose: purposes.purposes.first().ok_or_else(none)?.name.clone(),
             schema_version: purposes.schema_version,

@@ -465,6 +465,8 @@ pub fn settings(settings: &NamespaceSettings) -> String {
         ask_again_after_days,
         parent,
         phone_country,
+        identifier_types,
+        type_aliases,
     } = settings;
     let clauses = [
         (!gpc_purposes.is_empty()).then(|| {
@@ -492,6 +494,18 @@ pub fn settings(settings: &NamespaceSettings) -> String {
         },
         (!phone_country.is_empty())
             .then(|| format!("the default country for phone numbers is {phone_country}")),
+        match &*identifier_types.join(", ") {
+            "" => None,
+            "any" => Some("any identifier type is accepted".to_owned()),
+            types => Some(format!(
+                "checks and opt-ins accept only the identifier types {types}"
+            )),
+        },
+        match &*type_aliases.join(", ") {
+            "" => None,
+            "none" => Some("the namespace has no type aliases".to_owned()),
+            aliases => Some(format!("the type aliases are {aliases}")),
+        },
     ];
     let clauses = clauses.into_iter().flatten();
     clauses.collect::<Vec<_>>().join("; ")

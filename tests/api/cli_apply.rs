@@ -30,14 +30,14 @@ gpc_purposes = ["sharing", "sale", "advertising", "marketing.web"]
 ask_again_after_days = 400
 "#;
 
-async fn run_as(node: &Node, principal: &str, line: &str, code: i32) -> String {
+pub async fn run_as(node: &Node, principal: &str, line: &str, code: i32) -> String {
     let mut command = command_for(node, line);
     let (status, stdout, stderr) = run(command.env("REFRAIN_TOKEN", principal)).await;
     assert_eq!(status, code, "{line}: {stdout}{stderr}");
     stdout + &stderr
 }
 
-async fn apply(node: &Node, text: &str, flags: &str, code: i32) -> String {
+pub async fn apply(node: &Node, text: &str, flags: &str, code: i32) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
     let line = format!("apply -f {} {flags}", file.path().display());
@@ -49,7 +49,7 @@ async fn export(node: &Node) -> String {
 }
 
 /// Approves all pending changes and returns their number.
-async fn approve_all(node: &Node) -> usize {
+pub async fn approve_all(node: &Node) -> usize {
     let listed = run_as(node, "grace", "changes list -o json", 0).await;
     let listed: Value = serde_json::from_str(&listed).unwrap();
     let changes = listed["changes"].as_array().unwrap();

@@ -146,6 +146,54 @@ async fn parent_switch_reflects_and_controls_child_purposes() {
     }
 }
 
+#[tokio::test]
+async fn uuid_account_can_opt_out_whichever_types_are_declared() {
+    const UUID: &str = "6BA7B810-9DAD-11D1-80B4-00C04FD430C8";
+    let account = |value: &str| json!([{ "type": "account", "value": value }]);
+    for declared in ["account", "crm_id"] {
+        let node = node_with_pages("forms.stop.purposes = ['sale']").await;
+        let declare = async |name: &str| {
+            let body = json!({ "identifier_types": [name], "type_aliases": ["user_id=account"] });
+            call(&node, "PUT", "/admin/v1/namespaces/default", &body)
+                .await
+                .ok();
+        };
+        declare(declared).await;
+        let mut page = Page::open(&node, json!({ "identifiers": account(UUID) })).await;
+        assert_eq!(page.press("off=marketing").await, 200);
+        assert!(!page.is_on("marketing.sms"));
+        let status = page.press("on=marketing.sms").await;
+        let expected = if declared == "account" {
+            (200, true)
+        } else {
+            (400, false)
+        };
+        assert_eq!((status, page.is_on("marketing.sms")), expected);
+
+        let request = json!({ "identifiers": account(UUID), "for_site": true });
+        let mut site = Page::open(&node, request).await;
+        assert_eq!(site.send("gpc=1".into()).await, 200);
+        assert_eq!(site.send("opted_out=analytics-1&now=1".into()).await, 200);
+        let form = send(
+            &node,
+            "POST",
+            "/u/form/stop",
+            &BROWSER,
+            format!("email={ADA}"),
+        )
+        .await;
+        form.assert_status(200);
+
+        declare("any").await;
+        assert_eq!(page.reason("sale").await, Reason::OptedOut);
+        for purpose in ["marketing.email", "sale", "analytics"] {
+            let check = json!({ "identifiers": account(&UUID.to_lowercase()), "purpose": purpose });
+            let response = call(&node, "POST", "/v1/default/check", &check).await.ok();
+            assert_eq!(response["decision"], "deny", "{declared} {purpose}");
+        }
+    }
+}
+
 async fn node_with_pages(text: &str) -> Node {
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("pages.toml");

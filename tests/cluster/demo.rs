@@ -38,6 +38,8 @@ fn demo_links_open_console_and_preference_center() {
     };
     assert!(open_link("/console").contains("Needs attention"));
     assert!(open_link("/console/person").contains("Email, phone number or account ID"));
+    let declared = r#"<option value="ctv""#;
+    assert!(open_link("/console/person").contains(declared));
     assert!(open_link("/u/").contains(r#"role="switch""#));
 }
 

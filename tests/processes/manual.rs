@@ -82,7 +82,10 @@ fn documented_cluster_setup_works_in_ten_commands() {
     // Indented lines continue the previous command.
     let commands = setup.lines().filter(|line| !line.starts_with(' ')).count();
     assert_eq!(commands, 10, "{setup}");
+    let declare = shell_blocks("guides/deploy.md").remove(1);
+    assert!(declare.contains("--identifier-types"), "{declare}");
     let script = setup
+        + &declare
         + "refrain opt-out --email ada@example.com --purpose sale\n\
            refrain check --email ada@example.com --purpose sale || test $? = 3\n\
            refrain backup verify backups --key backup.key\n";

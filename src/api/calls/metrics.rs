@@ -1,7 +1,7 @@
 //! The Prometheus metrics page: accumulated metrics plus gauges sampled at scrape time.
 
 use refrain_authority::NodeStats;
-use refrain_domain::{AnomalyKind, NodeId, ViolationKind};
+use refrain_domain::{AnomalyKind, Millis, NodeId, ViolationKind};
 use refrain_formats::site_audit::{SiteAudit, Verdict};
 use refrain_proto::v1;
 use refrain_telemetry::metrics::MetricsPage;
@@ -26,6 +26,10 @@ impl Api {
             });
         add_connectors(&mut page, &connectors);
         add_site_audits(&mut page, &audits);
+        let mistakes = self
+            .authority()
+            .with_local_state(|state| self.identifier_mistakes(state));
+        add_mistakes(&mut page, mistakes, self.parts().clock.now());
         page.text().map_err(|error| {
             tracing::error!(%error, "cannot encode the metrics page");
             Failure::Panicked
@@ -176,6 +180,33 @@ fn add_backups(page: &mut MetricsPage, backups: &[(String, u64)]) {
         backups
             .iter()
             .map(|(name, age_ms)| (name.clone(), count(*age_ms) / 1_000.0)),
+    );
+}
+
+fn add_mistakes(page: &mut MetricsPage, mut mistakes: Vec<v1::IdentifierMistake>, now: Millis) {
+    let last_seen = |mistake: &v1::IdentifierMistake| mistake.last_seen.unwrap_or_default().seconds;
+    // Of several mistakes with the same labels, the last one sets the value.
+    mistakes.sort_by_key(last_seen);
+    page.labeled_gauges(
+        "identifier_mistake_age_seconds",
+        "Time since the service last made this mistake in an identifier, for at most 1,024 \
+         mistakes of the last day. The type is `#` if its name could be a misplaced identifier",
+        mistakes.into_iter().filter_map(|mistake| {
+            let age = (now.timestamp().seconds - last_seen(&mistake)).max(0);
+            let mut warning = mistake.warning?;
+            // A caller that swaps type and value must not create a series for each checksum.
+            if warning.identifier_type.starts_with('#') {
+                warning.identifier_type.truncate(1);
+            }
+            let labels = [
+                ("namespace", mistake.namespace),
+                ("service", mistake.service),
+                ("type", warning.identifier_type),
+                ("nearest_type", warning.nearest_type),
+                ("reason", warning.reason),
+            ];
+            Some((labels, count(age)))
+        }),
     );
 }
 

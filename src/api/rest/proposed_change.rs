@@ -43,6 +43,10 @@ pub(super) struct NamedSettings {
     parent: String,
     #[serde(default)]
     phone_country: String,
+    #[serde(default)]
+    identifier_types: Vec<String>,
+    #[serde(default)]
+    type_aliases: Vec<String>,
 }
 
 impl ChangeBody {
@@ -68,6 +72,8 @@ impl ChangeBody {
                     ask_again_after_days: named.ask_again_after_days,
                     parent: named.parent,
                     phone_country: named.phone_country,
+                    identifier_types: named.identifier_types,
+                    type_aliases: named.type_aliases,
                 }),
             }),
         };

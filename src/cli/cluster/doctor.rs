@@ -6,19 +6,20 @@ use clap::Args;
 use refrain::proto::v1::StatusResponse;
 use refrain_config::{Config, PRINCIPAL, ServeArgs};
 use refrain_consensus::Setting;
-use refrain_doctor::{Finding, Severity, TrialCheck, examine};
+use refrain_doctor::{Finding, Severity, TrialCheck, examine, unready};
 use serde_json::{Value, json};
 
 use super::verified;
-use crate::cli::shared::{
-    Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
+use crate::cli::{
+    registry::identifier_types,
+    shared::{Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize},
 };
 
-/// Diagnose problems with node settings, versions, keys, clocks and disks
+/// Diagnose problems with node settings, versions, keys, clocks, disks and identifier types
 ///
 /// Compares the nodes with each other and, optionally, with a template. Unreachable nodes are
-/// skipped. Also tries a check, which requires the `check` permission. Exits with 0 if nothing
-/// needs fixing, and with 2 otherwise.
+/// skipped. Also tries a check, which requires the `check` permission, and reports mistakes in
+/// identifiers, which requires `audit`. Exits with 0 if nothing needs fixing, and with 2 otherwise.
 #[derive(Debug, Args)]
 pub struct DoctorArgs {
     /// Configuration file that every node should match
@@ -34,6 +35,25 @@ impl DoctorArgs {
         let (status, trial) = verified::status(session).await?;
         let mut findings = examine(&status, template.as_deref());
         findings.extend(trial.caveat().map(|caveat| (Severity::Note, caveat)));
+        // During an outage, this read would only delay the diagnosis.
+        let is_serving = match trial {
+            TrialCheck::Passed => true,
+            TrialCheck::Skipped(_) => unready(&status).is_empty(),
+            TrialCheck::Failed(_) => false,
+        };
+        if is_serving {
+            match identifier_types::report(&session.client).await {
+                Ok(report) => findings.extend(report.findings()),
+                Err(error) => findings.push((
+                    Severity::Note,
+                    format!(
+                        "cannot look for mistakes in identifiers: {}",
+                        error.message()
+                    ),
+                )),
+            }
+            findings.sort_by_key(|finding| finding.0);
+        }
         let json = json!({
             "nodes": status.members.len(),
             "trial_check": trial.as_str(),

@@ -8,8 +8,11 @@ use std::{
 
 use futures::StreamExt as _;
 use refrain::{
-    client::{Client, identifier},
-    proto::v1::{AddRequest, Evidence, ImportHeader, Processing, SetOptInRequest},
+    client::{Client, Error, identifier},
+    proto::v1::{
+        AddRequest, ConfigureNamespaceRequest, Evidence, ImportHeader, NamespaceSettings,
+        Processing, SetOptInRequest,
+    },
 };
 use refrain_lists::{Input, Mapping, Table};
 
@@ -101,8 +104,23 @@ pub async fn form_cluster(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Re
             task.set_message(format!("forming a cluster: node {} {stage}", node.number));
         }
     }
+    declare_types(&client, "default").await?;
     let status = client.cluster_status().await?;
     task.done("cluster formed", format!("ID {}", status.cluster_id))
+}
+
+/// Declares the built-in identifier types, so that a check with a misspelled type fails.
+pub async fn declare_types(client: &Client, namespace: &str) -> Result<(), Error> {
+    let types = ["email", "phone", "account", "device", "ctv"];
+    let request = ConfigureNamespaceRequest {
+        namespace: namespace.to_owned(),
+        settings: Some(NamespaceSettings {
+            identifier_types: types.map(str::to_owned).into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    client.configure_namespace(request).await.map(drop)
 }
 
 async fn import(nodes: &[DemoNode], reporter: &DemoReporter<'_>) -> Result<u64, Failure> {

@@ -3,6 +3,7 @@
 
 pub mod apply;
 pub mod changes;
+pub mod identifier_types;
 pub mod namespace;
 pub mod overrides;
 pub mod purpose;

@@ -5,9 +5,10 @@ use refrain::proto::v1::{
     ConfigureNamespaceRequest, ListNamespacesResponse, NamespaceChange, NamespaceSettings,
     RemoveNamespaceRequest, pending_change::Change,
 };
+use refrain_doctor::TypeReport;
 use refrain_formats::labels;
 
-use super::changes::ProposeArgs;
+use super::{changes::ProposeArgs, identifier_types};
 use crate::cli::shared::{
     Bold, CommandResult, Failure, Plain, RequestArgs, Session, group_digits, json, non_empty_or,
 };
@@ -53,6 +54,19 @@ pub struct ConfigureArgs {
     /// automatically when they appear in the same request
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     linked_types: Vec<String>,
+
+    /// Comma-separated identifier types that checks and opt-ins may use, or `any`
+    ///
+    /// Replaces the current list. Opt-outs with other types are still recorded, with a warning.
+    #[arg(long, value_name = "TYPES", value_delimiter = ',')]
+    identifier_types: Vec<String>,
+
+    /// Comma-separated other names for identifier types, such as `account_id=account`, or `none`
+    ///
+    /// Replaces the current list. A check with either name finds the opt-outs under both. Removing
+    /// an alias requires --propose.
+    #[arg(long, value_name = "ALIAS=TYPE", value_delimiter = ',')]
+    type_aliases: Vec<String>,
 
     /// Number of days after an opt-out before a person may be asked to opt in again
     #[arg(long, value_name = "DAYS")]
@@ -133,6 +147,12 @@ async fn list(session: &Session) -> CommandResult {
             ("PHONE COUNTRY", &|(_, settings)| {
                 Plain.cell(non_empty_or(&settings.phone_country, "none"))
             }),
+            ("IDENTIFIER TYPES", &|(_, settings)| {
+                Plain.cell(non_empty_or(&settings.identifier_types.join(" "), "any"))
+            }),
+            ("TYPE ALIASES", &|(_, settings)| {
+                Plain.cell(non_empty_or(&settings.type_aliases.join(" "), "none"))
+            }),
         ],
     );
     note_unshared_types(&response, None, session);
@@ -160,6 +180,11 @@ fn note_unshared_types(listed: &ListNamespacesResponse, only: Option<&str>, sess
     }
 }
 
+/// Returns whether there are declared types or aliases, which older nodes ignore.
+fn has_type_settings(settings: &NamespaceSettings) -> bool {
+    TypeReport::declares_types(settings) || settings.type_aliases.iter().any(|one| one != "none")
+}
+
 impl ConfigureArgs {
     async fn run(self, session: &Session) -> CommandResult {
         let namespace = self.name.clone();
@@ -169,13 +194,21 @@ impl ConfigureArgs {
             ask_again_after_days: self.ask_again_after,
             parent: self.parent,
             phone_country: self.phone_country,
+            identifier_types: self.identifier_types,
+            type_aliases: self.type_aliases,
         };
         let summary = labels::settings(&settings);
         if summary.is_empty() {
             let message = "nothing to change; specify --gpc-purpose, --linked-types, \
-                 --ask-again-after, --parent or --phone-country";
+                 --identifier-types, --type-aliases, --ask-again-after, --parent or \
+                 --phone-country";
             return Err(Failure::usage(message));
         }
+        if let Some(text) = identifier_types::omitted(&session.client, &namespace, &settings).await
+        {
+            session.output.note(format_args!("warning: {text}"));
+        }
+        let sets_types = has_type_settings(&settings);
         let settings = Some(settings);
         if self.change.propose {
             let change = NamespaceChange {
@@ -193,6 +226,14 @@ impl ConfigureArgs {
         // Only a principal with access to all namespaces can compare their settings.
         if let Ok(listed) = session.client.namespaces().await {
             note_unshared_types(&listed, Some(&self.name), session);
+            let mut entries = listed.namespaces.iter().zip(&listed.settings);
+            if sets_types
+                && entries.any(|(name, now)| *name == self.name && !has_type_settings(now))
+            {
+                let message = "the node ignored --identifier-types and --type-aliases, and applied \
+                     only the other settings";
+                return Err(Failure::rejected(message).advise("upgrade the cluster and try again"));
+            }
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));

@@ -7,7 +7,7 @@ use refrain::proto::v1::{
 };
 use serde_json::json;
 
-use super::changes::ProposeArgs;
+use super::{changes::ProposeArgs, identifier_types};
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Paint, Plain, Session, group_digits, json, non_empty_or, rfc3339,
     with,
@@ -100,7 +100,8 @@ fn as_text(
 }
 
 pub async fn services(session: &Session) -> CommandResult {
-    let response = session.client.services().await?;
+    let report = identifier_types::report(&session.client).await?;
+    let response = &report.services;
     let text = if response.services.is_empty() {
         "No services have been seen yet. Once a minute, each node reports the services that \
          called it."
@@ -108,7 +109,14 @@ pub async fn services(session: &Session) -> CommandResult {
     } else {
         table(&response.services, session.output.paint)
     };
-    session.output.show(text, json(&response))
+    let mut sections = vec![text];
+    sections.extend(
+        report
+            .findings()
+            .iter()
+            .map(|(_, text)| format!("warning: {text}")),
+    );
+    session.output.show(sections.join("\n\n"), json(response))
 }
 
 fn table(services: &[ServiceSeen], paint: Paint) -> String {

@@ -17,6 +17,7 @@ use refrain_proto::v1::{
 
 use super::{
     components::{Notice, capitalize, names, time},
+    services,
     titles::Titles,
     visitor::Visitor,
 };
@@ -234,7 +235,7 @@ pub fn looser_children(visitor: &Visitor, parent: &Purpose, titles: &Titles) -> 
 /// Calls `read` on the current state, to fetch the values that a proposed change to `namespace`
 /// would replace. Requires the `registry` permission in that namespace. Returns `None` if the item
 /// being changed no longer exists.
-async fn read_current<T>(
+pub async fn read_current<T>(
     visitor: &Visitor,
     namespace: &str,
     read: impl FnOnce(&State, &Namespace) -> Option<T>,
@@ -257,6 +258,7 @@ async fn settings_effect(
         state.namespace_settings(namespace).ok()
     });
     let old = old.await?.as_ref().map(responses::settings);
+    let omitted = services::omitted_types(visitor, &change.namespace, Some(&new)).await;
     Ok(html! {
         @if let Some(old) = old.as_ref().filter(
             |current| has_parent(current) && ![&*current.parent, ""].contains(&&*new.parent)
@@ -266,6 +268,7 @@ async fn settings_effect(
             }
             " "
         }
+        (omitted)
         (capitalize(&titles.settings(&new))) "."
         @if let Some(old) = &old { " Currently, " (titles.settings(old)) "." }
     })

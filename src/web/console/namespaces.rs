@@ -2,7 +2,11 @@
 
 use axum::{extract::Path, response::Response};
 use maud::{Markup, html};
-use refrain_api::{convert, middleware::access::CallPolicy, status::Failure};
+use refrain_api::{
+    convert::{self, responses},
+    middleware::access::CallPolicy,
+    status::Failure,
+};
 use refrain_auth::{
     AccessScope,
     Permission::{Check, Registry},
@@ -17,6 +21,7 @@ use refrain_proto::v1::{
 use super::{
     changes::{self, FormOutcome, NO_PARENT, has_parent},
     components::{NavItem, Notice, capitalize, names, table},
+    services,
     titles::Titles,
     visitor::Visitor,
 };
@@ -40,7 +45,10 @@ pub const NAV_ITEM: NavItem = NavItem {
 
 pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 
-const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
+/// The form fields that can be emptied once their setting has a value.
+const CLEARABLE: [&str; 3] = ["parent", "identifier_types", "type_aliases"];
+
+pub const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
 const ADD: CallPolicy = CallPolicy::of("RegistryService/AddNamespace");
 const CONFIGURE: CallPolicy = CallPolicy::of("RegistryService/ConfigureNamespace");
 
@@ -54,6 +62,13 @@ async fn list_all(visitor: &Visitor) -> Result<Vec<(String, NamespaceSettings)>,
         .into_iter()
         .zip(response.settings)
         .collect())
+}
+
+/// Returns a namespace's declared identifier types, if the visitor may read them.
+pub async fn declared_types(visitor: &Visitor, name: &str) -> Vec<String> {
+    let mut namespaces = list_all(visitor).await.unwrap_or_default().into_iter();
+    let found = namespaces.find(|(other, _)| other == name);
+    found.unwrap_or_default().1.identifier_types
 }
 
 /// Returns the namespace selected in a form, or `default` if no namespace is selected.
@@ -222,6 +237,16 @@ fn edit_form(
             &days,
         ),
         ("country", "Default phone country", &current.phone_country),
+        (
+            "identifier_types",
+            "Declared identifier types (leave empty to accept any)",
+            &current.identifier_types.join(" "),
+        ),
+        (
+            "type_aliases",
+            "Type aliases, such as account_id=account",
+            &current.type_aliases.join(" "),
+        ),
     ];
     html! {
         section #change {
@@ -229,10 +254,9 @@ fn edit_form(
             form method="post" action=(NAV_ITEM.path) {
                 input type="hidden" name="name" value=(name);
                 @for (field, label, current) in inputs {
-                    // Mark the form field as required if the setting already has a value. The
-                    // exception is `parent`, which can be cleared.
+                    @let can_clear = CLEARABLE.contains(&field);
                     label { (label)
-                        input name=(field) required[field != "parent" && !current.is_empty()]
+                        input name=(field) required[!can_clear && !current.is_empty()]
                             value=(if fields.has("what") { fields.get(field) } else { current });
                     }
                 }
@@ -277,12 +301,28 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
     } else {
         NO_PARENT
     };
+    let current = changes::read_current(visitor, &namespace, |state, namespace| {
+        Some(responses::settings(
+            &state.namespace_settings(namespace).ok()?,
+        ))
+    });
+    let current = current.await?.unwrap_or_default();
+    // The API needs a reserved word to empty a list, but rejects it at older feature levels.
+    let list_or = |field: &str, current: &[String], reserved: &str| {
+        let mut list = fields.split_list(field);
+        if list.is_empty() && !current.is_empty() && fields.pairs().any(|(key, _)| key == field) {
+            list.push(reserved.to_owned());
+        }
+        list
+    };
     let settings = Some(NamespaceSettings {
         gpc_purposes: fields.split_list("gpc"),
         linked_types: fields.split_list("linked"),
         ask_again_after_days: fields.optional_number("days")?,
         parent: parent.to_owned(),
         phone_country: fields.get("country").to_uppercase(),
+        identifier_types: list_or("identifier_types", &current.identifier_types, "any"),
+        type_aliases: list_or("type_aliases", &current.type_aliases, "none"),
     });
     let change = Change::Settings(NamespaceChange {
         namespace: namespace.clone(),
@@ -296,6 +336,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
                 because requests that use the old tokens are rejected." } } },
             );
         }
+        let omitted = services::omitted_types(visitor, &namespace, settings.as_ref()).await;
         let request = ConfigureNamespaceRequest {
             request_id: String::new(),
             namespace,
@@ -305,7 +346,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
             .web
             .configure_namespace(visitor.call(CONFIGURE)?, request)
             .await?;
-        Ok(html! { p { "Settings saved." } })
+        Ok(html! { p { "Settings saved." } p { (omitted) } })
     };
     changes::submit(visitor, fields, change, apply).await
 }

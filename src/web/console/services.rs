@@ -7,10 +7,11 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_auth::Permission::Audit;
+use refrain_doctor::{Severity, TypeReport};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Event, GetScoresRequest, ListServicesRequest, ListViolationsRequest, ServiceScore, ServiceSeen,
-    ViolationKind,
+    Event, GetScoresRequest, ListNamespacesRequest, ListServicesRequest, ListViolationsRequest,
+    NamespaceSettings, ServiceScore, ServiceSeen, ViolationKind,
 };
 
 use super::{
@@ -18,6 +19,7 @@ use super::{
     components::{NavItem, Notice, capitalize, empty_state, number, table, time, with_code_spans},
     events,
     icons::Icon,
+    namespaces,
     titles::Titles,
     visitor::Visitor,
 };
@@ -50,9 +52,9 @@ pub async fn show(visitor: Visitor, fields: Fields) -> Response {
 }
 
 async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
-    let web = &visitor.web;
-    let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
-    let mut services = services.await?.services;
+    let report = type_report(visitor).await?;
+    let mistakes = mistakes(&report);
+    let mut services = report.services.services;
     let scores = scores(visitor).await?;
     let scores: BTreeMap<&str, &ServiceScore> = scores
         .iter()
@@ -101,6 +103,7 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
         p.soft { "See which services check people's preferences before using their data, and \
             which services have violated those preferences. A service's score is based only on \
             its own reports of data use." }
+        (mistakes)
         section aria-labelledby="asking" {
             h2 #asking { "Activity" " " small { "Worst first. Call counts update once a minute." } }
             @if services.is_empty() {
@@ -130,6 +133,54 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             }
         }
     })
+}
+
+async fn type_report(visitor: &Visitor) -> Result<TypeReport, Failure> {
+    let web = &visitor.web;
+    let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
+    let namespaces = async {
+        web.list_namespaces(visitor.call(namespaces::LIST)?, ListNamespacesRequest {})
+            .await
+    };
+    Ok(TypeReport {
+        services: services.await?,
+        namespaces: namespaces.await.unwrap_or_default(),
+    })
+}
+
+/// Renders a warning if the types that `update` declares omit one that has been written.
+pub async fn omitted_types(
+    visitor: &Visitor,
+    namespace: &str,
+    update: Option<&NamespaceSettings>,
+) -> Markup {
+    let Some(update) = update.filter(|update| TypeReport::declares_types(update)) else {
+        return html! {};
+    };
+    let warning = match type_report(visitor).await {
+        Ok(report) => report.omitted_types(namespace, update),
+        Err(failure) => Some(format!(
+            "cannot compare the declared types with the written ones: {failure}"
+        )),
+    };
+    html! { @if let Some(warning) = warning { strong { (capitalize(&warning)) "." } " " } }
+}
+
+fn mistakes(report: &TypeReport) -> Markup {
+    let findings = report.findings();
+    html! {
+        @if !findings.is_empty() {
+            section aria-labelledby="mistakes" {
+                h2 #mistakes { "Identifier mistakes" }
+                @for (severity, finding) in &findings {
+                    p {
+                        @if *severity == Severity::Fix { span.no { "Action required" } " " }
+                        (with_code_spans(&capitalize(finding))) "."
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn service_row(seen: &ServiceSeen, assessed: Option<&ServiceScore>) -> Vec<Markup> {

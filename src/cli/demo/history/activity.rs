@@ -11,7 +11,7 @@ use refrain::{
     proto::v1::{self, Channel, Identifier, Signal, pending_change::Change},
 };
 
-use crate::cli::preferences::check::split_decision;
+use crate::cli::{demo::scenario::declare_types, preferences::check::split_decision};
 
 /// The purposes of the requests. More popular ones are repeated.
 const PURPOSES: [&[&str]; 9] = [
@@ -50,7 +50,9 @@ impl Activity {
     }
 
     pub async fn prepare(&self) -> Result<(), Error> {
-        self.officer.add_namespace("outlet").await.map(drop)
+        self.officer.add_namespace("outlet").await?;
+        declare_types(&self.officer, "default").await?;
+        declare_types(&self.officer, "outlet").await
     }
 
     pub async fn day(&self, days_ago: u64) -> Result<(), Error> {

@@ -10,8 +10,10 @@ use crate::cli::shared::Failure;
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 
-/// The API's value for an empty `linked_types`, because an empty list means "unchanged".
-pub const NO_LINKED_TYPES: &str = "none";
+/// The API's value for an empty `linked_types` or `type_aliases`. An empty list means "unchanged".
+pub const NO_TYPES: &str = "none";
+/// The API's value for an empty `identifier_types`.
+pub const ANY_TYPE: &str = "any";
 
 /// Settings by key, in a form that can be compared and printed.
 pub type Fields = Map<String, Value>;
@@ -50,6 +52,8 @@ pub struct NamespaceEntry {
     pub phone_country: Option<String>,
     pub gpc_purposes: Option<Vec<String>>,
     pub linked_types: Option<Vec<String>>,
+    pub identifier_types: Option<Vec<String>>,
+    pub type_aliases: Option<Vec<String>>,
     pub ask_again_after_days: Option<u32>,
 }
 
@@ -129,7 +133,9 @@ impl From<&Purpose> for PurposeEntry {
 impl From<&NamespaceSettings> for NamespaceEntry {
     fn from(settings: &NamespaceSettings) -> Self {
         let mut settings = settings.clone();
-        settings.linked_types.retain(|name| name != NO_LINKED_TYPES);
+        settings.linked_types.retain(|name| name != NO_TYPES);
+        settings.identifier_types.retain(|name| name != ANY_TYPE);
+        settings.type_aliases.retain(|name| name != NO_TYPES);
         if settings.parent == "-" {
             settings.parent.clear();
         }
@@ -138,8 +144,18 @@ impl From<&NamespaceSettings> for NamespaceEntry {
             phone_country: Some(settings.phone_country),
             gpc_purposes: Some(settings.gpc_purposes),
             linked_types: Some(settings.linked_types),
+            identifier_types: Some(settings.identifier_types),
+            type_aliases: Some(settings.type_aliases),
             ask_again_after_days: settings.ask_again_after_days,
         }
+    }
+}
+
+/// Returns a list in the API's form, in which `reserved` stands for an empty list.
+pub fn list_or(list: &[String], reserved: &str) -> Vec<String> {
+    match list {
+        [] => vec![reserved.to_owned()],
+        list => list.to_vec(),
     }
 }
 

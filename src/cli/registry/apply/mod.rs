@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 
 use self::{
     execute::{Executor, Outcome},
-    file::{RegistryFile, assignment},
+    file::{NO_TYPES, RegistryFile, assignment, list_or},
     plan::{Action, Registry, Step},
 };
-use super::purpose::uncovered_siblings;
+use super::{identifier_types, purpose::uncovered_siblings};
 use crate::cli::shared::{
     Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize,
 };
@@ -86,6 +86,9 @@ impl ApplyArgs {
             }
         }
         warnings.extend(steps.iter().filter_map(custom_types));
+        for step in &steps {
+            warnings.extend(omitted_types(&file, step, session).await);
+        }
         warnings.extend(other_proposals(&file, &steps, session).await?);
         let mut unlisted = Vec::new();
         if !self.prune {
@@ -230,6 +233,18 @@ fn unused_reason((step, outcome): &(Step, Outcome), given: &str) -> Option<Strin
         )),
         _ => None,
     }
+}
+
+/// Warns if a step declares types that omit a written one, given the file's aliases.
+async fn omitted_types(file: &RegistryFile, step: &Step, session: &Session) -> Option<String> {
+    let Action::Configure(update) = &step.action else {
+        return None;
+    };
+    let mut update = update.clone();
+    if let Some(aliases) = &file.namespace.get(&step.name)?.type_aliases {
+        update.type_aliases = list_or(aliases, NO_TYPES);
+    }
+    identifier_types::omitted(&session.client, &step.name, &update).await
 }
 
 /// Flags custom types in a change to `linked_types`. Any name is valid, including a misspelled one.

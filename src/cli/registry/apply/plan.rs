@@ -13,7 +13,8 @@ use refrain_api::convert::{self, responses};
 use refrain_domain::Namespace;
 
 use super::file::{
-    DefaultDecision, Fields, NO_LINKED_TYPES, NamespaceEntry, PurposeEntry, RegistryFile, fields,
+    ANY_TYPE, DefaultDecision, Fields, NO_TYPES, NamespaceEntry, PurposeEntry, RegistryFile,
+    fields, list_or,
 };
 use crate::cli::shared::Failure;
 
@@ -275,8 +276,10 @@ impl Planner<'_> {
             };
             let before = match self.registry.namespaces.get(name) {
                 Some(current) => select(current),
-                // A new namespace has no parent and no phone country.
+                // A new namespace has no parent, phone country, declared types or aliases.
                 None if obstacle.is_some() || update.parent == "-" => continue,
+                None if update.identifier_types == [ANY_TYPE] => continue,
+                None if update.type_aliases == [NO_TYPES] => continue,
                 None => Fields::new(),
             };
             let after = select(&update);
@@ -402,10 +405,19 @@ fn updates(entry: &NamespaceEntry) -> Vec<(&'static str, NamespaceSettings)> {
         });
     }
     if let Some(types) = &entry.linked_types {
-        let none = vec![NO_LINKED_TYPES.to_owned()];
-        let types = if types.is_empty() { &none } else { types };
         add("linked_types", &|update| {
-            update.linked_types.clone_from(types);
+            update.linked_types = list_or(types, NO_TYPES);
+        });
+    }
+    // Aliases come first, so that checks with an alias do not fail between the two steps.
+    if let Some(aliases) = &entry.type_aliases {
+        add("type_aliases", &|update| {
+            update.type_aliases = list_or(aliases, NO_TYPES);
+        });
+    }
+    if let Some(types) = &entry.identifier_types {
+        add("identifier_types", &|update| {
+            update.identifier_types = list_or(types, ANY_TYPE);
         });
     }
     if let days @ Some(_) = entry.ask_again_after_days {

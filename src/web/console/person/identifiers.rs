@@ -42,8 +42,10 @@ impl Identifiers {
         })
     }
 
+    /// Returns whether both are spellings of one identifier, such as a UUID in either case.
     pub fn is_same_as(&self, other: &Self) -> bool {
-        self.own.first().is_some_and(|own| other.is_entered(own))
+        self.own.iter().any(|own| other.is_entered(own))
+            && other.own.iter().any(|own| self.is_entered(own))
     }
 
     pub fn is_linked_to(&self, other: &Self) -> bool {

@@ -165,7 +165,10 @@ pub fn kind_noun(kind: &str) -> String {
 
 /// Renders the lookup form.
 pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
-    let namespace = namespaces::selector(visitor, &person.namespace).await;
+    let (namespace, mut custom) = tokio::join!(
+        namespaces::selector(visitor, &person.namespace),
+        namespaces::declared_types(visitor, &person.namespace)
+    );
     // If the identifier type is the one that would be inferred from the value, leave the selector
     // on "Automatic". The next search then infers the type from the newly entered value.
     let chosen = if person.kind == infer_kind(&person.value) {
@@ -173,6 +176,10 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
     } else {
         &person.kind
     };
+    if !chosen.is_empty() && !custom.contains(&person.kind) {
+        custom.push(person.kind.clone());
+    }
+    custom.retain(|name| KINDS.iter().all(|(kind, _)| kind != name));
     html! {
         div.search {
             form.row method="post" action=(NAV_ITEM.path) {
@@ -186,8 +193,8 @@ pub async fn search_form(visitor: &Visitor, person: &PersonQuery) -> Markup {
                         @for (kind, caption) in KINDS {
                             option value=(kind) selected[kind == chosen] { (caption) }
                         }
-                        @if !chosen.is_empty() && !KINDS.iter().any(|(kind, _)| *kind == chosen) {
-                            option value=(chosen) selected { (chosen) }
+                        @for kind in &custom {
+                            option value=(kind) selected[kind == chosen] { (kind) }
                         }
                     }
                 }

@@ -41,6 +41,7 @@ use self::{
 use super::{
     components::{
         NavItem, Notice, capitalize, empty_state, error_notice, if_permitted, names, time,
+        with_code_spans,
     },
     icons::Icon,
     titles::Titles,
@@ -192,6 +193,12 @@ async fn lookup_result(
     let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
     Ok(html! {
         (warnings(person, has_record))
+        @for warning in &preferences.warnings {
+            p.notice.warning role="status" {
+                (with_code_spans(&capitalize(&warning.message)))
+                @if !warning.message.ends_with('?') { "." }
+            }
+        }
         (elsewhere)
         section aria-labelledby="summary" {
             (summary(&preferences, &choices, violations, &linked, &titles))
