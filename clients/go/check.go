@@ -39,6 +39,7 @@ type Answer struct {
 	Stamp       string    `json:"stamp"`
 	OverrideID  string    `json:"override_id"`
 	RefusedPart string    `json:"refused_part"`
+	Warnings    Warnings  `json:"warnings"`
 }
 
 // valid requires more than a decision, because other services also respond with "allow".
@@ -70,6 +71,7 @@ func (c *Client) Check(ctx context.Context, check CheckRequest) (Answer, error) 
 	if err := c.call(ctx, r, &answer); err != nil {
 		return Answer{}, err
 	}
+	c.warnings.record(ctx, answer.Warnings)
 	result := evaluate(check, answer)
 	return result.Answer, result.Err
 }
@@ -123,6 +125,7 @@ func (c *Client) checkBatch(ctx context.Context, checks []CheckRequest) ([]Resul
 		if item.Error != nil {
 			results[i].Err = item.Error
 		} else {
+			c.warnings.record(ctx, item.OK.Warnings)
 			results[i] = evaluate(checks[i], item.OK)
 		}
 	}

@@ -39,6 +39,7 @@ type Client struct {
 	transport     *http.Transport
 	preferred     atomic.Int32
 	newestWriteMs atomic.Int64
+	warnings      warningLog
 }
 
 // caller holds the fields that identify the service in a request.
@@ -73,6 +74,7 @@ func New(config Config) (*Client, error) {
 		// Idle connections are closed before a node closes them, which it does after 75 seconds.
 		IdleConnTimeout: 50 * time.Second,
 	}}
+	c.warnings.logged = map[[2]string]bool{}
 	if config.TLS != nil {
 		c.transport.TLSClientConfig.NextProtos = nil
 	}

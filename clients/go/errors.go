@@ -2,8 +2,10 @@ package refrain
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -43,6 +45,9 @@ type Error struct {
 	RetryAfter time.Duration
 	// RequestID is the request ID of a failed write.
 	RequestID string
+	// RecordedIdentifiers is set if an opt-out or signal was recorded for only some identifiers. It
+	// holds their positions in the Person, counted from 1.
+	RecordedIdentifiers []int
 	// Details holds the text fields of the node's response, such as "earliest_revision".
 	Details map[string]string
 	cause   error
@@ -80,6 +85,38 @@ func (e *Error) UnmarshalJSON(data []byte) error {
 		e.Outcome = Unknown
 	}
 	return nil
+}
+
+// isBadIdentifier reports whether the person's identifiers caused the error. An undeclared type is
+// a mistake in the service or the settings.
+func (e *Error) isBadIdentifier() bool {
+	return strings.Contains(e.Reason, "IDENTIFIER") && e.Reason != "IDENTIFIER_TYPE_UNDECLARED"
+}
+
+// locateRecorded sets RecordedIdentifiers. The node's positions refer to the request, which omits
+// the person's duplicates.
+func locateRecorded(err error, person Person) error {
+	const field = "recorded_identifiers"
+	var e *Error
+	if !errors.As(err, &e) || e.Details[field] == "" {
+		return err
+	}
+	recorded, sentAt := strings.Split(e.Details[field], ","), map[Identifier]int{}
+	var positions []string
+	for index, identifier := range person {
+		if sentAt[identifier] == 0 {
+			sentAt[identifier] = len(sentAt) + 1
+		}
+		if slices.Contains(recorded, strconv.Itoa(sentAt[identifier])) {
+			e.RecordedIdentifiers = append(e.RecordedIdentifiers, index+1)
+			positions = append(positions, strconv.Itoa(index+1))
+		}
+	}
+	if !slices.Equal(positions, recorded) {
+		e.Details[field] = strings.Join(positions, ",")
+		e.Message += "; counting repeated identifiers, the recorded positions are " + e.Details[field]
+	}
+	return err
 }
 
 const (

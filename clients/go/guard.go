@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
 )
 
 // Checker is the part of [Client] that a [Guard] uses. Package refraintest provides a stub.
@@ -92,7 +91,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 	var denied *DeniedError
 	var failure *Error
 	status := http.StatusServiceUnavailable
-	if errors.As(err, &denied) || errors.As(err, &failure) && strings.Contains(failure.Reason, "IDENTIFIER") {
+	if errors.As(err, &denied) || errors.As(err, &failure) && failure.isBadIdentifier() {
 		status = http.StatusForbidden
 	} else {
 		slog.ErrorContext(r.Context(), "refrain: no decision", "error", err)

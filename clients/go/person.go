@@ -22,7 +22,8 @@ type IdentifierLink struct {
 	Revision  uint64 `json:"revision"`
 	RequestID string `json:"request_id"`
 	// JoinedAccounts reports that a shared address joined two accounts into one person.
-	JoinedAccounts bool `json:"joined_accounts"`
+	JoinedAccounts bool     `json:"joined_accounts"`
+	Warnings       Warnings `json:"warnings"`
 }
 
 func (l *IdentifierLink) valid() bool {
@@ -40,6 +41,7 @@ func (c *Client) LinkIdentifiers(
 	if err := c.call(context.WithoutCancel(ctx), write, &link); err != nil {
 		return IdentifierLink{}, err
 	}
+	c.warnings.record(ctx, link.Warnings)
 	return link, nil
 }
 

@@ -21,7 +21,8 @@ type Preferences struct {
 	Decisions []PurposeDecision `json:"decisions"`
 	Revision  uint64            `json:"revision"`
 	// LastRevision is the revision of the person's last change.
-	LastRevision uint64 `json:"last_revision"`
+	LastRevision uint64   `json:"last_revision"`
+	Warnings     Warnings `json:"warnings"`
 }
 
 // Preference is the latest choice for one identifier and purpose.
@@ -52,6 +53,7 @@ func (c *Client) Preferences(ctx context.Context, r PreferencesRequest) (Prefere
 	if err := c.call(ctx, request{method: http.MethodPost, path: "preferences:query", body: body}, &found); err != nil {
 		return Preferences{}, err
 	}
+	c.warnings.record(ctx, found.Warnings)
 	return found, nil
 }
 

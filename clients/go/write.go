@@ -60,6 +60,7 @@ type Change struct {
 	RequestID        string          `json:"request_id"`
 	Receipt          json.RawMessage `json:"receipt"`
 	ConfirmationPath string          `json:"confirmation_path"`
+	Warnings         Warnings        `json:"warnings"`
 }
 
 func (c *Change) valid() bool { return c.EventID != "" && c.Revision > 0 }
@@ -94,8 +95,9 @@ func (c *Client) change(ctx context.Context, r OptOutRequest, choice string, con
 	}
 	var change Change
 	if err := c.call(ctx, request{http.MethodPatch, "preferences", header, body, idempotentWrite}, &change); err != nil {
-		return Change{}, err
+		return Change{}, locateRecorded(err, r.Person)
 	}
+	c.warnings.record(ctx, change.Warnings)
 	c.observe(change)
 	return change, nil
 }
@@ -135,9 +137,10 @@ func (c *Client) ReportSignal(ctx context.Context, person Person) (Signal, error
 	r := request{http.MethodPost, "signals", header, body, idempotentWrite}
 	var signal signalResponse
 	if err := c.call(context.WithoutCancel(ctx), r, &signal); err != nil {
-		return Signal{}, err
+		return Signal{}, locateRecorded(err, person)
 	}
 	signal.Spooled = !signal.Change.valid()
+	c.warnings.record(ctx, signal.Warnings)
 	c.observe(signal.Change)
 	return signal.Signal, nil
 }

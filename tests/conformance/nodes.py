@@ -1,6 +1,7 @@
 """A cluster of real nodes, accessed through the CLI."""
 
 import json
+from uuid import uuid4
 
 import harness
 from harness import TIMEOUT, attempt, binary, probe, wait_until
@@ -15,6 +16,11 @@ class Cluster(harness.Cluster):
 
     def opt_out(self, address):
         return int(self.cli("opt-out", "--email", address, "--purpose", "sale")["revision"])
+
+    def new_namespace(self) -> str:
+        name = f"n{uuid4().hex[:16]}"
+        self.cli("namespace", "add", name)
+        return name
 
     def leader_first(self):
         """Restarts any killed nodes, and returns all nodes once they are ready."""

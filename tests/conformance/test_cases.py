@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import select
 import subprocess
 import time
@@ -16,6 +17,7 @@ from proxy import Proxy
 
 CALL_TIMEOUT = 60
 SITE_LINK_FORMAT = 4
+WARNING = re.compile(r"\b(TYPE|VALUE|TOKEN)_[A-Z_]+")
 CASES = [
     pytest.param(client, case, fault, id="-".join([client, name, *([fault] if "each_fault" in case else [])]))
     for name, case in tomllib.loads(Path(__file__).with_name("cases.toml").read_text()).items()
@@ -28,18 +30,29 @@ CASES = [
 class Session:
     """The state of one case."""
 
-    def __init__(self, cluster, nodes, proxy, driver, token_file):
+    def __init__(self, cluster, nodes, proxy, driver, token_file, log, namespace):
         self.cluster, self.nodes, self.proxy, self.driver, self.token_file = cluster, nodes, proxy, driver, token_file
         self.domain, self.revisions, self.last = f"{uuid4().hex}.example.com", [], None
+        self.log, self.namespace = log, namespace
 
     def address(self, name):
         return name and f"{name}@{self.domain}"
 
+    def identifier(self, name: str) -> dict[str, str]:
+        kind, separator, value = name.partition(":")
+        if kind == "foreign_token":
+            child = self.cluster.new_namespace()
+            self.cluster.cli("namespace", "configure", child, "--parent", self.cluster.new_namespace())
+            url, headers = f"http://{self.nodes[0].address}/v1/{child}/tokens", {"content-type": "application/json"}
+            _, body = fetch(url, "POST", json.dumps({"identifiers": [self.identifier(value)]}), headers)
+            return json.loads(body)["tokens"][0]
+        return {"type": kind, "value": value} if separator else {"type": "email", "value": self.address(name)}
+
     def call(self, call, person="ada", people=(), times=1, expect=None, **fields):
         if call == "watch":
             fields.setdefault("from", self.cluster.opt_out(self.address("start")) + 1)
-        people = [self.address(name) for name in people] * times
-        request = {"call": call, "purpose": "sale", "person": self.address(person), "people": people, **fields}
+        identifiers = [self.identifier(name) for name in people or [person]] * times
+        request = {"call": call, "purpose": "sale", "identifiers": identifiers, **fields}
         print(json.dumps(request), file=self.driver.stdin, flush=True)
         assert select.select([self.driver.stdout], [], [], CALL_TIMEOUT)[0], f"{call} did not return"
         self.last = json.loads(self.driver.stdout.readline())
@@ -80,6 +93,13 @@ class Session:
                 assert -CALL_TIMEOUT < expires_at - time.time() - minutes * 60 <= 1
             case {"message": text}:
                 assert text in self.last["message"]
+            case {"logged": reasons}:
+                lines = (WARNING.search(line) for line in self.log.read_text().splitlines())
+                assert [found[0] for found in lines if found] == reasons, self.log.read_text()
+            case {"log_has": text, "log_lacks": secret}:
+                assert text in self.log.read_text() and secret not in self.log.read_text()
+            case {"configure": flags}:
+                self.cluster.cli("namespace", "configure", self.namespace, *flags)
             case {"nodes": count}:
                 assert len({exchange.node for exchange in self.proxy.exchanges}) >= count
             case {"max_timeout_ms": limit}:
@@ -106,6 +126,7 @@ def test_case(client, case, fault, cluster, request, tmp_path):
         settings = {
             "endpoints": [f"http://{one}" for one in proxy.addresses],
             "deadline_ms": case.get("deadline_ms", 30_000),
+            "namespace": cluster.new_namespace() if case.get("own_namespace") else "",
         }
         match case.get("endpoints"):
             case "closed":
@@ -121,8 +142,12 @@ def test_case(client, case, fault, cluster, request, tmp_path):
                 settings["endpoints"] = [f"https://{node.address}"]
                 settings["ca_file"] = str(node.directory.parent / authority / "ca.pem")
                 settings["token_file"] = str(tmp_path / "token")
-        driver = stack.enter_context(running(*command, json.dumps(settings), stdout=subprocess.PIPE, text=True))
-        session = Session(cluster, nodes, proxy, driver, tmp_path / "token")
+        log = tmp_path / "driver.log"
+        stack.callback(lambda: print(log.read_text()))
+        driver = stack.enter_context(
+            running(*command, json.dumps(settings), log=log, stdout=subprocess.PIPE, text=True)
+        )
+        session = Session(cluster, nodes, proxy, driver, tmp_path / "token", log, settings["namespace"])
         for step in case["steps"]:
             session.step(step)
         assert not proxy.faults, "some faults were never injected"

@@ -11,4 +11,15 @@ export interface Answer {
   stamp?: string;
   overrideId?: string;
   refusedPart?: string;
+  warnings?: IdentifierWarning[];
+}
+
+/** A likely mistake in an identifier, because of which an opt-out may be missed. */
+export interface IdentifierWarning {
+  /** A stable code, such as `TYPE_UNKNOWN`. */
+  reason: string;
+  identifierType: string;
+  /** The known type that was probably meant, if any. */
+  nearestType?: string;
+  message: string;
 }

@@ -1,5 +1,12 @@
 import { randomUUID } from "node:crypto";
-import { DeniedError, fromProblem, invalidAnswer, invalidSetting, RefrainError } from "./errors.js";
+import {
+  DeniedError,
+  fromProblem,
+  invalidAnswer,
+  invalidSetting,
+  RefrainError,
+  rethrowWithRecorded,
+} from "./errors.js";
 import { type Identifier, identifiers, type Person } from "./identifier.js";
 import { isObject, type Json, toCamelCase, toSnakeCase } from "./json.js";
 import { Nodes, type Request } from "./nodes.js";
@@ -162,7 +169,9 @@ export class Client {
     const headers = { "sec-gpc": "1" };
     const request = { method: "POST", path: "signals", headers, body: this.#body(person, {}) };
     const isValid = (body: Json): boolean => isChange(body) || body.in_force === false;
-    const response = await this.#write(request, options, isValid);
+    const response = await this.#write(request, options, isValid).catch((error) =>
+      rethrowWithRecorded(error, person),
+    );
     if (!isChange(response)) return { spooled: true };
     return toCamelCase({ ...response, spooled: false }) as api.SignalResult;
   }
@@ -249,9 +258,9 @@ export class Client {
     const body = { ...this.#body(person, fields), preferences };
     const request: Request = { method: "PATCH", path: "preferences", body };
     if (ifLastRevision !== undefined) request.headers = { "if-match": `"${ifLastRevision}"` };
-    return toCamelCase(
-      await this.#write(request, { abortSignal, requestId }, isChange),
-    ) as api.Change;
+    const written = this.#write(request, { abortSignal, requestId }, isChange);
+    const response = await written.catch((error) => rethrowWithRecorded(error, person));
+    return toCamelCase(response) as api.Change;
   }
 
   async #write(

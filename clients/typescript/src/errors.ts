@@ -1,4 +1,5 @@
 import type { Answer } from "./answer.js";
+import { originalPositions, type Person } from "./identifier.js";
 import { isObject, parse } from "./json.js";
 
 /**
@@ -31,6 +32,8 @@ export class RefrainError extends Error {
   retryAfterMs = 0;
   /** The request ID of a failed write. */
   requestId?: string;
+  /** If an opt-out or signal was recorded for only some identifiers, their positions from 1. */
+  recordedIdentifiers?: number[];
   /** The fields of the node's error response, such as `what_to_do` or `earliest_revision`. */
   details: Record<string, unknown> = {};
 
@@ -56,6 +59,23 @@ export function invalidSetting(message: string): RefrainError {
 
 export function invalidAnswer(message: string): RefrainError {
   return new RefrainError("ANSWER_INVALID", message, { outcome: "unknown" });
+}
+
+/** Rethrows the error of a write, with `recordedIdentifiers` if it was partly recorded. */
+export function rethrowWithRecorded(error: unknown, person: Person): never {
+  if (error instanceof RefrainError && typeof error.details.recorded_identifiers === "string") {
+    const sent = error.details.recorded_identifiers;
+    error.recordedIdentifiers = originalPositions(person, sent.split(",").map(Number));
+    const positions = error.recordedIdentifiers.join(",");
+    if (positions !== sent) {
+      error.details.recorded_identifiers = positions;
+      const note = `; counting repeated identifiers, the recorded positions are ${positions}`;
+      // Node.js prints the stack, which has its own copy of the message.
+      error.stack = error.stack?.replace(error.message, (message) => message + note);
+      error.message += note;
+    }
+  }
+  throw error;
 }
 
 /** Converts a node's problem details, or the error of a batch item. */

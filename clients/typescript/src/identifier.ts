@@ -45,3 +45,13 @@ export function identifiers(person: Person): Identifier[] {
   });
   return [...new Map(all.map((identifier) => [JSON.stringify(identifier), identifier])).values()];
 }
+
+/** Converts positions in `identifiers(person)`, which has no duplicates, to those in `person`. */
+export function originalPositions(person: Person, sent: number[]): number[] {
+  const unique = identifiers(person);
+  const selected = new Set(sent.map((position) => JSON.stringify(unique[position - 1])));
+  const all: readonly Identifier[] = Array.isArray(person) ? person : [person];
+  return all.flatMap((one, index) =>
+    selected.has(JSON.stringify(identifiers([one])[0])) ? index + 1 : [],
+  );
+}

@@ -80,7 +80,10 @@ export function guard<Req extends GuardRequest, Res extends GuardResponse>(
 function refuse(error: unknown, _request: unknown, response: GuardResponse): void {
   const isForbidden =
     error instanceof DeniedError ||
-    (error instanceof RefrainError && error.reason.includes("IDENTIFIER"));
+    (error instanceof RefrainError &&
+      error.reason.includes("IDENTIFIER") &&
+      // An undeclared type is a mistake in the service or the settings.
+      error.reason !== "IDENTIFIER_TYPE_UNDECLARED");
   if (!isForbidden) console.error("refrain: no decision:", String(error));
   if (response.headersSent) return;
   const headers = { "content-type": "text/plain", "cache-control": "no-store" };

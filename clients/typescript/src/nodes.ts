@@ -7,6 +7,7 @@ import { fromResponse, invalidAnswer, invalidSetting, RefrainError, unanswered }
 import { isObject, type Json, parse } from "./json.js";
 import { CLIENT, warnUnknown } from "./options.js";
 import type { ClientOptions } from "./types.js";
+import { WarningLog } from "./warnings.js";
 
 export const MAX_RESPONSE_LENGTH = 16 << 20;
 /** A node's response to a plaintext request on a TLS port. */
@@ -57,6 +58,7 @@ export class Nodes {
   preferred = 0;
   readonly #endpoints: { url: URL; agent: http.Agent }[];
   readonly #options: ClientOptions;
+  readonly #warnings = new WarningLog();
   #closed = false;
 
   constructor(options: ClientOptions) {
@@ -103,7 +105,10 @@ export class Nodes {
       const limit = Math.min(this.attemptMs, deadline - performance.now());
       try {
         const body = await this.#attempt(index, request, Math.max(1, Math.ceil(limit)));
-        if (isObject(body) && isValid(body)) return body;
+        if (isObject(body) && isValid(body)) {
+          this.#warnings.record(body);
+          return body;
+        }
         throw invalidAnswer("the response is incomplete or did not come from a Refrain node");
       } catch (error) {
         if (!(error instanceof RefrainError)) throw error;

@@ -1,8 +1,8 @@
-import type { Answer } from "./answer.js";
+import type { Answer, IdentifierWarning } from "./answer.js";
 import type { DeniedError, RefrainError } from "./errors.js";
 import type { Person } from "./identifier.js";
 
-export type { Answer } from "./answer.js";
+export type { Answer, IdentifierWarning } from "./answer.js";
 
 export interface ClientOptions {
   /** The nodes' addresses, such as `https://node-1:7400`. Without a scheme, HTTP is used. */
@@ -104,6 +104,7 @@ export interface Change {
   requestId: string;
   receipt?: Record<string, unknown>;
   confirmationPath?: string;
+  warnings?: IdentifierWarning[];
 }
 
 /** A spooled signal is durable on one node, but checks do not reflect it until it is replayed. */
@@ -116,6 +117,7 @@ export interface Preferences {
   revision: number;
   /** The revision of the person's last change. */
   lastRevision: number;
+  warnings?: IdentifierWarning[];
 }
 
 /** Identifies a signed-in person to the browser script. It cannot be used to opt in. */
@@ -136,6 +138,7 @@ export interface IdentifierLink {
   requestId: string;
   /** Whether a shared address joined two accounts into one person. */
   joinedAccounts?: boolean;
+  warnings?: IdentifierWarning[];
 }
 
 /** In a preview, `eventId` and `confirmation` are empty, and `revision` is 0. */

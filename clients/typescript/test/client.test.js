@@ -298,3 +298,41 @@ test("a TLS mismatch is named", async (t) => {
     await assert.rejects(attempt, { message, outcome: "not_applied" });
   }
 });
+
+const warning = (type) => ({ reason: "TYPE_UNKNOWN", identifier_type: type, message: type });
+
+test("the warning log is bounded, and results keep their warnings", async (t) => {
+  const warnings = Array.from({ length: 300 }, (_, index) => warning(`t${index}`));
+  const { client } = await fakeNode(t, () => ({ ...answer("allow"), warnings }));
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  await client.check(ada, "sale");
+  assert.equal((await client.check(ada, "sale")).warnings[299].identifierType, "t299");
+  assert.equal(mock.callCount(), 257);
+  assert.match(mock.calls[256].arguments[0], /not logged/);
+});
+
+test("malformed warnings do not change a decision", async (t) => {
+  for (const warnings of [null, 7, {}, [null, "text"]]) {
+    const { client } = await fakeNode(t, () => ({ ...answer("allow"), warnings }));
+    assert.equal((await client.check(ada, "sale")).decision, "allow");
+  }
+});
+
+test("the guard admits requests with a warning, and logs it once", async (t) => {
+  const { client } = await fakeNode(t, () => ({ ...answer("allow"), warnings: [warning("x")] }));
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  const [request, next] = [{ headers: {} }, t.mock.fn()];
+  const guarded = guard(client, "sale", () => ada);
+  await Promise.all([guarded(request, {}, next), guarded(request, {}, next)]);
+  assert.deepEqual([next.mock.callCount(), mock.callCount()], [2, 1]);
+  assert.equal(request.refrain.warnings[0].reason, "TYPE_UNKNOWN");
+});
+
+test("the guard logs an undeclared type and responds with 503", async (t) => {
+  const error = new RefrainError("IDENTIFIER_TYPE_UNDECLARED", "undeclared");
+  const { mock } = t.mock.method(console, "error", () => {});
+  const guarded = guard(new StubClient().fail("sale", ada, error), "sale", () => ada);
+  const url = await listen(t, (request, response) => guarded(request, response, assert.fail));
+  assert.equal((await fetch(url)).status, 503);
+  assert.match(mock.calls[0].arguments[1], /IDENTIFIER_TYPE_UNDECLARED/);
+});

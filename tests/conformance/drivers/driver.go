@@ -16,16 +16,23 @@ import (
 type reply = map[string]any
 
 type step struct {
-	Call, Person, Purpose string
-	Linked, Preview       bool
-	Scope                 string
-	People                []string
-	From                  uint64
-	Minutes               uint32
-	MinRevision           uint64 `json:"min_revision"`
+	Call, Purpose   string
+	Linked, Preview bool
+	Scope           string
+	Identifiers     refrain.Person
+	From            uint64
+	Minutes         uint32
+	MinRevision     uint64 `json:"min_revision"`
 }
 
 var watch *refrain.Watch
+var warnings [][]string
+
+func note(found refrain.Warnings) {
+	for _, one := range found.List() {
+		warnings = append(warnings, []string{one.Reason, one.IdentifierType, one.NearestType})
+	}
+}
 
 func must(err error) {
 	if err != nil {
@@ -42,7 +49,7 @@ func outcome(result string, value any, err error) reply {
 	if errors.As(err, &failure) {
 		return reply{
 			"result": "error", "reason": failure.Reason, "outcome": failure.Outcome,
-			"message": err.Error(),
+			"message": err.Error(), "recorded": failure.RecordedIdentifiers,
 		}
 	}
 	must(err)
@@ -50,35 +57,37 @@ func outcome(result string, value any, err error) reply {
 }
 
 func run(client *refrain.Client, s step) reply {
-	ctx, person, purposes := context.Background(), refrain.Person{refrain.Email(s.Person)}, []string{s.Purpose}
-	check := func(address string) refrain.CheckRequest {
-		return refrain.CheckRequest{Person: refrain.Person{refrain.Email(address)}, Purpose: s.Purpose, MinRevision: s.MinRevision}
+	ctx, person, purposes := context.Background(), s.Identifiers, []string{s.Purpose}
+	check := func(person ...refrain.Identifier) refrain.CheckRequest {
+		return refrain.CheckRequest{Person: person, Purpose: s.Purpose, MinRevision: s.MinRevision}
 	}
 	switch s.Call {
 	case "check":
-		_, err := client.Check(ctx, check(s.Person))
+		answer, err := client.Check(ctx, check(person...))
+		note(answer.Warnings)
 		return outcome("allow", nil, err)
 	case "batch":
 		checks, results := []refrain.CheckRequest{}, []any{}
-		for _, address := range s.People {
-			checks = append(checks, check(address))
+		for _, identifier := range person {
+			checks = append(checks, check(identifier))
 		}
 		for _, result := range client.CheckMany(ctx, checks) {
+			note(result.Answer.Warnings)
 			results = append(results, outcome("allow", nil, result.Err)["result"])
 		}
 		return reply{"results": results}
 	case "opt_out":
-		for _, address := range s.People {
-			person = append(person, refrain.Email(address))
-		}
 		change, err := client.OptOut(ctx, refrain.OptOutRequest{Person: person, Purposes: purposes})
+		note(change.Warnings)
 		return outcome("ok", change.Revision, err)
 	case "opt_in":
 		evidence := refrain.Evidence{Statement: "form"}
 		change, err := client.OptIn(ctx, refrain.OptInRequest{Person: person, Purposes: purposes, Evidence: evidence})
+		note(change.Warnings)
 		return outcome("ok", change.Revision, err)
 	case "preferences":
 		found, err := client.Preferences(ctx, refrain.PreferencesRequest{Person: person})
+		note(found.Warnings)
 		names := []string{}
 		for _, preference := range found.Preferences {
 			names = append(names, preference.Purpose)
@@ -95,11 +104,8 @@ func run(client *refrain.Client, s step) reply {
 		link, err := client.PageLink(ctx, request)
 		return outcome("ok", []any{link.Path, link.ExpiresAt.Unix()}, err)
 	case "link_identifiers":
-		var request refrain.LinkIdentifiersRequest
-		for _, address := range s.People {
-			request.Person = append(request.Person, refrain.Email(address))
-		}
-		link, err := client.LinkIdentifiers(ctx, request)
+		link, err := client.LinkIdentifiers(ctx, refrain.LinkIdentifiersRequest{Person: person})
+		note(link.Warnings)
 		return outcome("ok", link.Changed, err)
 	case "erase":
 		erasure, err := client.ErasePerson(ctx, refrain.ErasePersonRequest{
@@ -108,6 +114,7 @@ func run(client *refrain.Client, s step) reply {
 		return outcome("ok", []any{len(erasure.IdentifierTypes), erasure.Confirmation != ""}, err)
 	case "signal":
 		signal, err := client.ReportSignal(ctx, person)
+		note(signal.Warnings)
 		if signal.Spooled {
 			return outcome("ok", "spooled", err)
 		}
@@ -132,6 +139,7 @@ func run(client *refrain.Client, s step) reply {
 func main() {
 	var settings struct {
 		Endpoints  []string
+		Namespace  string
 		DeadlineMs int64  `json:"deadline_ms"`
 		TokenFile  string `json:"token_file"`
 		CAFile     string `json:"ca_file"`
@@ -139,6 +147,7 @@ func main() {
 	must(json.Unmarshal([]byte(os.Args[1]), &settings))
 	config := refrain.Config{
 		Endpoints: settings.Endpoints,
+		Namespace: settings.Namespace,
 		Deadline:  time.Duration(settings.DeadlineMs) * time.Millisecond,
 		Service:   "conformance",
 		TokenFile: settings.TokenFile,
@@ -154,6 +163,9 @@ func main() {
 	for input := json.NewDecoder(os.Stdin); input.More(); {
 		var s step
 		must(input.Decode(&s))
-		must(json.NewEncoder(os.Stdout).Encode(run(client, s)))
+		warnings = [][]string{}
+		result := run(client, s)
+		result["warnings"] = warnings
+		must(json.NewEncoder(os.Stdout).Encode(result))
 	}
 }

@@ -2,41 +2,63 @@
 
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { Client, DeniedError, email, RefrainError } from "refrain-client";
+import { Client, DeniedError, RefrainError } from "refrain-client";
 
 const settings = JSON.parse(process.argv[2]);
 const client = new Client({
   endpoints: settings.endpoints,
   deadlineMs: settings.deadline_ms,
   service: "conformance",
+  namespace: settings.namespace,
   tokenFile: settings.token_file,
   tls: settings.ca_file && { ca: readFileSync(settings.ca_file, "utf8") },
 });
 let events;
+const warnings = [];
 
-function failure(error) {
-  if (error instanceof DeniedError) return { result: "deny" };
-  if (!(error instanceof RefrainError)) throw error;
-  return { result: "error", reason: error.reason, outcome: error.outcome, message: error.message };
+function noted(response) {
+  for (const one of response.warnings ?? []) {
+    warnings.push([one.reason, one.identifierType, one.nearestType ?? ""]);
+  }
+  return response;
 }
 
-async function run({ call, person, people, purpose, min_revision: minRevision, from, ...options }) {
+function decision(answer) {
+  return { result: noted(answer).decision };
+}
+
+function failure(error) {
+  if (error instanceof DeniedError) return decision(error.answer);
+  if (!(error instanceof RefrainError)) throw error;
+  const { reason, outcome, message, recordedIdentifiers: recorded } = error;
+  return { result: "error", reason, outcome, message, recorded };
+}
+
+async function run({
+  call,
+  identifiers: id,
+  purpose,
+  min_revision: minRevision,
+  from,
+  ...options
+}) {
   const ok = (value) => ({ result: "ok", value });
-  const id = email(person);
   switch (call) {
     case "check":
-      await client.check(id, purpose, { minRevision });
-      return { result: "allow" };
+      return decision(await client.check(id, purpose, { minRevision }));
     case "batch": {
-      const results = await client.checkMany(people.map(email), purpose, { minRevision });
-      return { results: results.map((one) => (one.allowed ? "allow" : failure(one.error).result)) };
+      const results = await client.checkMany(id, purpose, { minRevision });
+      const replies = results.map((one) =>
+        one.allowed ? decision(one.answer) : failure(one.error),
+      );
+      return { results: replies.map((one) => one.result) };
     }
     case "opt_out":
-      return ok((await client.optOut(people.length ? people.map(email) : id, purpose)).revision);
+      return ok(noted(await client.optOut(id, purpose)).revision);
     case "opt_in":
-      return ok((await client.optIn(id, purpose, { evidence: "form" })).revision);
+      return ok(noted(await client.optIn(id, purpose, { evidence: "form" })).revision);
     case "preferences":
-      return ok((await client.preferences(id)).preferences.map((one) => one.purpose));
+      return ok(noted(await client.preferences(id)).preferences.map((one) => one.purpose));
     case "link":
       return ok(await client.unsubscribeLink(id, purpose));
     case "site_link":
@@ -46,13 +68,13 @@ async function run({ call, person, people, purpose, min_revision: minRevision, f
       return ok([path, Date.parse(expiresAt) / 1000]);
     }
     case "link_identifiers":
-      return ok((await client.linkIdentifiers(people.map(email))).changed);
+      return ok(noted(await client.linkIdentifiers(id)).changed);
     case "erase": {
       const { identifierTypes, confirmation } = await client.erasePerson(id, options);
       return ok([identifierTypes.length, Boolean(confirmation)]);
     }
     case "signal":
-      return ok((await client.reportSignal(id)).spooled ? "spooled" : null);
+      return ok(noted(await client.reportSignal(id)).spooled ? "spooled" : null);
     case "report":
       return ok((await client.reportProcessing([{ person: id, purpose }])).violations.length);
     case "watch": {
@@ -71,5 +93,8 @@ async function run({ call, person, people, purpose, min_revision: minRevision, f
 }
 
 for await (const line of createInterface({ input: process.stdin })) {
-  console.log(JSON.stringify(await run(JSON.parse(line)).catch(failure)));
+  const reply = await run(JSON.parse(line)).catch(failure);
+  // Process warnings are printed on the next tick, and must precede the reply.
+  await new Promise(setImmediate);
+  console.log(JSON.stringify({ ...reply, warnings: warnings.splice(0) }));
 }

@@ -2,6 +2,7 @@
 
 import json
 import sys
+from typing import Any
 
 import refrain
 from refrain.v1.types_pb2 import EVENT_KIND_OPT_OUT
@@ -11,33 +12,40 @@ client = refrain.Client(
     settings["endpoints"],
     deadline=settings["deadline_ms"] / 1000,
     service="conformance",
+    namespace=settings["namespace"],
     token_file=settings.get("token_file"),
     ca_file=settings.get("ca_file"),
 )
 watches = []
+warnings: list[list[str]] = []
 
 
-def run(call, purpose, person="", people=(), min_revision=0, **other):
-    person, value = refrain.email(person), None
+def noted(response: Any) -> Any:
+    warnings.extend([one.reason, one.identifier_type, one.nearest_type] for one in response.warnings)
+    return response
+
+
+def run(call, purpose, identifiers, min_revision=0, **other):
+    person, value = [refrain.Identifier(**one) for one in identifiers], None
     match call:
         case "check":
-            client.check(person, purpose, min_revision=min_revision).require()
+            noted(client.check(person, purpose, min_revision=min_revision)).require()
             return {"result": "allow"}
         case "batch":
-            decisions = client.check_many(map(refrain.email, people), purpose, min_revision=min_revision)
+            decisions = map(noted, client.check_many(person, purpose, min_revision=min_revision))
             return {"results": ["allow" if one else "error" if one.error else "deny" for one in decisions]}
         case "opt_out":
-            value = client.opt_out([*map(refrain.email, people)] or person, purpose).revision
+            value = noted(client.opt_out(person, purpose)).revision
         case "opt_in":
-            value = client.opt_in(person, purpose, evidence="form").revision
+            value = noted(client.opt_in(person, purpose, evidence="form")).revision
         case "preferences":
-            value = [one.purpose for one in client.preferences(person).preferences]
+            value = [one.purpose for one in noted(client.preferences(person)).preferences]
         case "link":
             value = client.unsubscribe_link(person, purpose).path
         case "signal":
-            client.report_signal(person)
+            noted(client.report_signal(person))
         case "link_identifiers":
-            value = client.link_identifiers([*map(refrain.email, people)]).changed
+            value = noted(client.link_identifiers(person)).changed
         case "erase":
             erasure = client.erase_person(person, **other)
             value = [len(erasure.identifier_types), bool(erasure.confirmation)]
@@ -62,4 +70,6 @@ for line in sys.stdin:
         reply = {"result": "deny"}
     except refrain.Error as error:
         reply = {"result": "error", "reason": error.reason, "outcome": error.outcome, "message": str(error)}
-    print(json.dumps(reply), flush=True)
+        reply["recorded"] = error.recorded_identifiers
+    print(json.dumps(reply | {"warnings": warnings}), flush=True)
+    warnings.clear()

@@ -22,10 +22,19 @@ fn failure(error: &Error) -> Value {
         "reason": error.reason(),
         "outcome": error.outcome().as_str(),
         "message": error.to_string(),
+        "recorded": error.recorded_identifiers(),
     })
 }
 
-fn decision(result: &Result<Allowed, Denied>) -> Value {
+fn decision(result: &Result<Allowed, Denied>, warnings: &mut Vec<v1::IdentifierWarning>) -> Value {
+    let answer = result
+        .as_ref()
+        .map_or_else(Denied::answer, |allowed| Some(allowed.answer()));
+    warnings.extend(
+        answer
+            .into_iter()
+            .flat_map(|answer| answer.warnings.clone()),
+    );
     match result.as_ref().map_err(Denied::error) {
         Ok(_) => json!({ "result": "allow" }),
         Err(None) => json!({ "result": "deny" }),
@@ -44,24 +53,30 @@ async fn run(
     client: &Client,
     watch: &mut Option<BoxStream<'static, Result<Seen, Error>>>,
     call: &Value,
+    warnings: &mut Vec<v1::IdentifierWarning>,
 ) -> Result<Value> {
-    let (purpose, identifiers) = (
-        text(&call["purpose"]),
-        vec![identifier::email(text(&call["person"]))],
-    );
-    let check = |person: &Value| v1::CheckRequest {
-        identifiers: vec![identifier::email(text(person))],
+    let purpose = text(&call["purpose"]);
+    let given = call["identifiers"].as_array().context("no identifiers")?;
+    let parse = |one: &Value| match one["token"].as_str() {
+        Some(token) => identifier::token(text(&one["type"]), token),
+        None => identifier::value(text(&one["type"]), text(&one["value"])),
+    };
+    let identifiers: Vec<_> = given.iter().map(parse).collect();
+    let check = |person: &[v1::Identifier]| v1::CheckRequest {
+        identifiers: person.to_vec(),
         purpose: purpose.clone(),
         min_revision: call["min_revision"].as_u64().unwrap_or(0),
         ..Default::default()
     };
     let purposes = vec![purpose.clone()];
     Ok(match &*text(&call["call"]) {
-        "check" => decision(&client.check(check(&call["person"])).await),
+        "check" => decision(&client.check(check(&identifiers)).await, warnings),
         "batch" => {
-            let people = call["people"].as_array().context("no people")?;
-            let results = client.batch_check(people.iter().map(check).collect()).await;
-            let results = results.iter().map(|one| decision(one)["result"].take());
+            let checks = identifiers.chunks(1).map(check).collect();
+            let results = client.batch_check(checks).await;
+            let results = results
+                .iter()
+                .map(|one| decision(one, warnings)["result"].take());
             json!({ "results": results.collect::<Value>() })
         }
         "opt_out" => {
@@ -70,7 +85,10 @@ async fn run(
                 purposes,
                 ..Default::default()
             };
-            success(client.opt_out(request).await, |done| done.revision.into())
+            success(client.opt_out(request).await, |done| {
+                *warnings = done.warnings;
+                done.revision.into()
+            })
         }
         "opt_in" => {
             let evidence = Some(v1::Evidence {
@@ -83,7 +101,10 @@ async fn run(
                 evidence,
                 ..Default::default()
             };
-            success(client.opt_in(request).await, |done| done.revision.into())
+            success(client.opt_in(request).await, |done| {
+                *warnings = done.warnings;
+                done.revision.into()
+            })
         }
         "preferences" => {
             let request = v1::GetPreferencesRequest {
@@ -91,6 +112,7 @@ async fn run(
                 ..Default::default()
             };
             success(client.preferences(request).await, |found| {
+                *warnings = found.warnings;
                 found
                     .preferences
                     .into_iter()
@@ -118,12 +140,12 @@ async fn run(
             })
         }
         "link_identifiers" => {
-            let people = call["people"].as_array().context("no people")?;
             let request = v1::LinkIdentifiersRequest {
-                identifiers: people.iter().map(text).map(identifier::email).collect(),
+                identifiers,
                 ..Default::default()
             };
             success(client.link_identifiers(request).await, |done| {
+                *warnings = done.warnings;
                 done.changed.into()
             })
         }
@@ -146,7 +168,10 @@ async fn run(
                 signal,
                 ..Default::default()
             };
-            success(client.report_signal(request).await, |_| Value::Null)
+            success(client.report_signal(request).await, |done| {
+                *warnings = done.warnings;
+                Value::Null
+            })
         }
         "report" => {
             let processed_at = Some(SystemTime::now().into());
@@ -192,12 +217,17 @@ async fn run(
 
 #[tokio::main]
 async fn main() -> Result<()> {
+    tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(std::io::stderr)
+        .init();
     let config: Value = serde_json::from_str(&std::env::args().nth(1).context("no settings")?)?;
     let endpoints = config["endpoints"].as_array().context("no endpoints")?;
     let deadline = config["deadline_ms"].as_u64().context("no deadline")?;
     let mut builder = Client::builder()
         .endpoints(endpoints.iter().map(text))
         .deadline(Duration::from_millis(deadline))
+        .namespace(text(&config["namespace"]))
         .service("conformance");
     if let Some(path) = config["token_file"].as_str() {
         builder = builder.bearer_file(path);
@@ -208,7 +238,13 @@ async fn main() -> Result<()> {
     let (client, mut watch) = (builder.build()?, None);
     for line in std::io::stdin().lines() {
         let call = serde_json::from_str(&line?)?;
-        println!("{}", Box::pin(run(&client, &mut watch, &call)).await?);
+        let mut warnings = Vec::new();
+        let mut reply = Box::pin(run(&client, &mut watch, &call, &mut warnings)).await?;
+        reply["warnings"] = warnings
+            .iter()
+            .map(|one| json!([one.reason, one.identifier_type, one.nearest_type]))
+            .collect();
+        println!("{reply}");
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ from ._identifier import Identifier, Person, account, device, email, phone
 from ._permit import Permit
 from ._reports import Processing
 from ._watch import AsyncWatch, Watch
+from .v1.types_pb2 import IdentifierWarning
 
 __all__ = [
     "AsyncChecker",
@@ -23,6 +24,7 @@ __all__ = [
     "Denied",
     "Error",
     "Identifier",
+    "IdentifierWarning",
     "Permit",
     "PermitSource",
     "Person",

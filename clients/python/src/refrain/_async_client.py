@@ -143,10 +143,11 @@ class AsyncClient(BaseClient):
     ) -> Scrubbed[Frame]:
         """Splits a DataFrame into allowed rows, denied rows and rows with missing or invalid identifiers.
 
-        `columns` maps column names to identifier types. Raises `Error` on failure.
+        `columns` maps column names to identifier types or to `ignore`. Raises `Error` on failure.
         """
         people = await asyncio.to_thread(_frames.people, frame, columns, integers)
-        return await asyncio.to_thread(_frames.divide, frame, await self.check_many(people, purpose, **options))
+        decisions = await self.check_many(people, purpose, **options)
+        return await asyncio.to_thread(_frames.divide, frame, columns, decisions, self._session.nodes.warnings)
 
     async def close(self) -> None:
         """Closes the client's connections, watches and permits in this process."""

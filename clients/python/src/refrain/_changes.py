@@ -2,12 +2,14 @@
 
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, TypedDict
 from uuid import UUID
 
-from ._identifier import Person, messages
+from ._error import Error
+from ._identifier import Person, messages, original_positions
 from ._nodes import Nodes
 from .v1.preference_pb2 import (
     ErasePersonRequest,
@@ -68,6 +70,20 @@ def names(value: str | Sequence[str]) -> list[str]:
     return [value] if isinstance(value, str) else list(value)
 
 
+@contextmanager
+def _locating_recorded(person: Person) -> Iterator[None]:
+    """Sets `recorded_identifiers` in the error of a partly recorded opt-out."""
+    try:
+        yield
+    except Error as error:
+        if sent := [int(one) for one in error.metadata.get("recorded_identifiers", "").split(",") if one.isdecimal()]:
+            error.recorded_identifiers = original_positions(person, sent)
+            if error.recorded_identifiers != sent:
+                error.metadata["recorded_identifiers"] = positions = ",".join(map(str, error.recorded_identifiers))
+                error.message += f"; counting repeated identifiers, the recorded positions are {positions}"
+        raise
+
+
 class Changes:
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
@@ -81,7 +97,8 @@ class Changes:
 
     async def opt_out(self, person: Person, purposes: str | Sequence[str], options: OptOutOptions) -> SetOptOutResponse:
         request = SetOptOutRequest(**self._fields(person, purposes, options))
-        response, _ = await self._nodes.call("PreferenceService/SetOptOut", request, SetOptOutResponse)
+        with _locating_recorded(person):
+            response, _ = await self._nodes.call("PreferenceService/SetOptOut", request, SetOptOutResponse)
         self._newest_ms = max(self._newest_ms, response.received_at.ToMilliseconds())
         return response
 
@@ -108,7 +125,8 @@ class Changes:
             signal=SIGNAL_GPC,
             **self._caller(),
         )
-        response, _ = await self._nodes.call("PreferenceService/ReportSignal", request, ReportSignalResponse)
+        with _locating_recorded(person):
+            response, _ = await self._nodes.call("PreferenceService/ReportSignal", request, ReportSignalResponse)
         self._newest_ms = max(self._newest_ms, response.received_at.ToMilliseconds())
         return response
 

@@ -1,5 +1,6 @@
 """Single and batched checks."""
 
+import re
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from time import monotonic
@@ -10,6 +11,7 @@ from ._error import Error, from_item, invalid_response
 from ._identifier import Person, messages
 from ._nodes import Nodes
 from ._settings import Settings
+from ._warnings import distinct
 from .v1.decision_pb2 import BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse
 from .v1.types_pb2 import DECISION_ALLOW, DECISION_DENY
 
@@ -17,6 +19,7 @@ _ITEMS_MAX = 1000
 _BYTES_MAX = 1 << 20
 _IDENTIFIERS_MAX = 16
 _DUPLICATE_IDENTIFIER = "DUPLICATE_IDENTIFIER"
+_ZERO_ID = re.compile("0{8}-0{4}-0{4}-0{4}-0{12}|0{32}")
 
 
 class CheckOptions(TypedDict, total=False):
@@ -100,7 +103,28 @@ async def _check_separately(
     for batch in batches(part for request in requests for part in _split_by_identifier(request)):
         decisions += (await _send_batch(nodes, batch, attempt_timeout))[0]
     remaining = iter(decisions)
-    return [max(islice(remaining, len(request.identifiers)), key=_strictness) for request in requests]
+    return [_merge(request, list(islice(remaining, len(request.identifiers)))) for request in requests]
+
+
+def _is_placeholder(decision: Decision) -> bool:
+    return any(warning.reason == "VALUE_PLACEHOLDER" for warning in decision.warnings)
+
+
+def _merge(request: CheckRequest, decisions: list[Decision]) -> Decision:
+    """Returns the strictest decision, with the warnings of all of them."""
+    # The server ignores the all-zero ID beside a real identifier, but only within one request.
+    if not all(map(_is_placeholder, decisions)):
+        decisions = [
+            decision
+            for identifier, decision in zip(request.identifiers, decisions, strict=True)
+            if not (_is_placeholder(decision) and _ZERO_ID.fullmatch(identifier.value.strip()))
+        ]
+    strictest = max(decisions, key=_strictness)
+    if strictest.answer is not None:
+        warnings = distinct(warning for decision in decisions for warning in decision.warnings)
+        strictest.answer.ClearField("warnings")
+        strictest.answer.warnings.extend(warnings)
+    return strictest
 
 
 def _split_by_identifier(request: CheckRequest) -> Iterator[CheckRequest]:

@@ -135,10 +135,11 @@ class Client(BaseClient):
     ) -> Scrubbed[Frame]:
         """Splits a DataFrame into allowed rows, denied rows and rows with missing or invalid identifiers.
 
-        `columns` maps column names to identifier types. Raises `Error` on failure.
+        `columns` maps column names to identifier types or to `ignore`. Raises `Error` on failure.
         """
         people = _frames.people(frame, columns, integers)
-        return _frames.divide(frame, self.check_many(people, purpose, **options))
+        decisions = self.check_many(people, purpose, **options)
+        return _frames.divide(frame, columns, decisions, self._session.nodes.warnings)
 
     def close(self) -> None:
         """Closes the client's connections, watches and permits in this process."""

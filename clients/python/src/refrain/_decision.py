@@ -5,7 +5,7 @@ from typing import NoReturn
 
 from ._error import Error
 from .v1.decision_pb2 import CheckResponse
-from .v1.types_pb2 import DECISION_ALLOW, Reason
+from .v1.types_pb2 import DECISION_ALLOW, IdentifierWarning, Reason
 
 
 class Denied(Exception):
@@ -34,6 +34,11 @@ class Decision:
         if self.answer is None or self.answer.reason not in Reason.values():
             return "UNSPECIFIED"
         return Reason.Name(self.answer.reason).removeprefix("REASON_")
+
+    @property
+    def warnings(self) -> tuple[IdentifierWarning, ...]:
+        """Likely mistakes in the identifiers, because of which an opt-out may have been missed."""
+        return () if self.answer is None else tuple(self.answer.warnings)
 
     def require(self) -> None:
         """Raises `Denied` if the decision is DENY, or `Error` if the check failed."""

@@ -36,10 +36,14 @@ class Error(Exception):
         """Whether the same call may succeed later."""
         self.retry_after = 0.0
         self.metadata: dict[str, str] = {}
+        self.recorded_identifiers: list[int] | None = None
+        """If an opt-out or signal was recorded for only some identifiers, their positions, counted from 1."""
 
     @property
     def bad_identifier(self) -> bool:
         """Whether the error was caused by the person's identifiers rather than by the cluster or the settings."""
+        if self.reason == "IDENTIFIER_TYPE_UNDECLARED":
+            return False
         return "IDENTIFIER" in self.reason or self.reason == "TOKEN_INCOMPLETE"
 
     def __str__(self) -> str:

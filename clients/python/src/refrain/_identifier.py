@@ -57,6 +57,13 @@ def messages(person: Person) -> list[types_pb2.Identifier]:
     return [_message(person)]
 
 
+def original_positions(person: Person, sent: list[int]) -> list[int]:
+    """Converts positions in `messages(person)`, which has no duplicates, to positions in `person`."""
+    keys = [_message(one).SerializeToString() for one in (person if isinstance(person, Sequence) else [person])]
+    selected = {key for position, key in enumerate(dict.fromkeys(keys), 1) if position in sent}
+    return [position for position, key in enumerate(keys, 1) if key in selected]
+
+
 def _message(identifier: object) -> types_pb2.Identifier:
     if isinstance(identifier, Identifier) and isinstance(identifier.type, str) and _TYPE.fullmatch(identifier.type):
         match identifier.value, identifier.sha256, identifier.token:

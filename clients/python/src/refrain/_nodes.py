@@ -14,6 +14,7 @@ from grpclib.exceptions import GRPCError
 from ._channel import Channel
 from ._error import TRANSPORT_ERRORS, Error, closed, connect_failure, from_transport
 from ._settings import Settings
+from ._warnings import WarningLog
 
 A = TypeVar("A", bound=Message)
 
@@ -36,6 +37,7 @@ class Nodes:
         self.count = len(settings.endpoints)
         self.preferred = 0
         self.closed = False
+        self.warnings = WarningLog()
         self._channels: dict[int, Channel] = {}
 
     def new_channel(self, index: int) -> Channel:
@@ -120,6 +122,7 @@ class Nodes:
             raise from_transport(cause, needs_tls=channel.needs_tls) from None
         if received is None:
             raise from_transport(EOFError())
+        self.warnings.record(received)
         return received
 
     async def connect(self, index: int, channel: Channel, timeout: float) -> None:

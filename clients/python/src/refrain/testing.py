@@ -19,7 +19,7 @@ from ._identifier import Person, messages
 from ._permit import Permit
 from .v1.decision_pb2 import CheckResponse
 from .v1.preference_pb2 import ReportSignalResponse
-from .v1.types_pb2 import DECISION_ALLOW, DECISION_DENY
+from .v1.types_pb2 import DECISION_ALLOW, DECISION_DENY, IdentifierWarning
 
 __all__ = ["AsyncStubClient", "StubClient"]
 
@@ -47,13 +47,29 @@ class _Stub(Guarding):
         self._answers: list[tuple[tuple[str, frozenset[bytes] | None], Decision]] = []
         self._failures = FailureLog()
 
-    def allow(self, purpose: str, person: Person | None = None, *, reason: str = "DEFAULT_ALLOW") -> Self:
+    def allow(
+        self,
+        purpose: str,
+        person: Person | None = None,
+        *,
+        reason: str = "DEFAULT_ALLOW",
+        warnings: Iterable[IdentifierWarning] = (),
+    ) -> Self:
         """Answers ALLOW for the person, or by default for everyone."""
-        return self._set(purpose, person, Decision(CheckResponse(decision=DECISION_ALLOW, reason=f"REASON_{reason}")))
+        answer = CheckResponse(decision=DECISION_ALLOW, reason=f"REASON_{reason}", warnings=warnings)
+        return self._set(purpose, person, Decision(answer))
 
-    def deny(self, purpose: str, person: Person | None = None, *, reason: str = "OPTED_OUT") -> Self:
+    def deny(
+        self,
+        purpose: str,
+        person: Person | None = None,
+        *,
+        reason: str = "OPTED_OUT",
+        warnings: Iterable[IdentifierWarning] = (),
+    ) -> Self:
         """Answers DENY for the person, or by default for everyone."""
-        return self._set(purpose, person, Decision(CheckResponse(decision=DECISION_DENY, reason=f"REASON_{reason}")))
+        answer = CheckResponse(decision=DECISION_DENY, reason=f"REASON_{reason}", warnings=warnings)
+        return self._set(purpose, person, Decision(answer))
 
     def fail(self, purpose: str, person: Person | None = None, *, error: Error | None = None) -> Self:
         """Fails the check for the person, or by default for everyone. The default error is that of an outage."""

@@ -28,7 +28,7 @@ class CheckRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purpose: _Optional[str] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., want_stamp: bool = ..., region: _Optional[str] = ...) -> None: ...
 
 class CheckResponse(_message.Message):
-    __slots__ = ("decision", "reason", "event_id", "revision", "decision_id", "evaluated_at", "stamp", "override_id", "refused_part", "no_override_for")
+    __slots__ = ("decision", "reason", "event_id", "revision", "decision_id", "evaluated_at", "stamp", "override_id", "refused_part", "no_override_for", "warnings")
     DECISION_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
@@ -39,6 +39,7 @@ class CheckResponse(_message.Message):
     OVERRIDE_ID_FIELD_NUMBER: _ClassVar[int]
     REFUSED_PART_FIELD_NUMBER: _ClassVar[int]
     NO_OVERRIDE_FOR_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     decision: _types_pb2.Decision
     reason: _types_pb2.Reason
     event_id: str
@@ -49,7 +50,8 @@ class CheckResponse(_message.Message):
     override_id: str
     refused_part: str
     no_override_for: str
-    def __init__(self, decision: _Optional[_Union[_types_pb2.Decision, str]] = ..., reason: _Optional[_Union[_types_pb2.Reason, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., decision_id: _Optional[str] = ..., evaluated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stamp: _Optional[str] = ..., override_id: _Optional[str] = ..., refused_part: _Optional[str] = ..., no_override_for: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, decision: _Optional[_Union[_types_pb2.Decision, str]] = ..., reason: _Optional[_Union[_types_pb2.Reason, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., decision_id: _Optional[str] = ..., evaluated_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., stamp: _Optional[str] = ..., override_id: _Optional[str] = ..., refused_part: _Optional[str] = ..., no_override_for: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class BatchCheckRequest(_message.Message):
     __slots__ = ("items",)

@@ -43,7 +43,7 @@ class SetOptOutRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetOptOutResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "committed", "effective", "joined_accounts", "warnings")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -54,6 +54,7 @@ class SetOptOutResponse(_message.Message):
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -64,7 +65,8 @@ class SetOptOutResponse(_message.Message):
     committed: bool
     effective: bool
     joined_accounts: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class Evidence(_message.Message):
     __slots__ = ("statement", "ip_address", "user_agent")
@@ -115,7 +117,7 @@ class SetOptInRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ...) -> None: ...
 
 class SetOptInResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +129,7 @@ class SetOptInResponse(_message.Message):
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -138,7 +141,8 @@ class SetOptInResponse(_message.Message):
     committed: bool
     effective: bool
     joined_accounts: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class SetPreferencesRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "opt_out", "opt_in", "signal", "schema_version", "min_revision", "evidence", "service", "if_last_revision", "receipt", "expressed_at", "region", "valid_for_days", "consent_text", "confirm", "list", "return_at_commit", "channel", "reference")
@@ -187,7 +191,7 @@ class SetPreferencesRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., opt_out: _Optional[_Iterable[str]] = ..., opt_in: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., min_revision: _Optional[int] = ..., evidence: _Optional[_Union[Evidence, _Mapping]] = ..., service: _Optional[str] = ..., if_last_revision: _Optional[int] = ..., receipt: bool = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., region: _Optional[str] = ..., valid_for_days: _Optional[int] = ..., consent_text: _Optional[str] = ..., confirm: bool = ..., list: _Optional[str] = ..., return_at_commit: bool = ..., channel: _Optional[_Union[_types_pb2.Channel, str]] = ..., reference: _Optional[str] = ...) -> None: ...
 
 class SetPreferencesResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "receipt", "receipt_missing", "confirmation_path", "committed", "effective", "joined_accounts", "warnings")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -199,6 +203,7 @@ class SetPreferencesResponse(_message.Message):
     COMMITTED_FIELD_NUMBER: _ClassVar[int]
     EFFECTIVE_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -210,7 +215,8 @@ class SetPreferencesResponse(_message.Message):
     committed: bool
     effective: bool
     joined_accounts: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., receipt: _Optional[_Union[_journal_pb2.Receipt, _Mapping]] = ..., receipt_missing: _Optional[str] = ..., confirmation_path: _Optional[str] = ..., committed: bool = ..., effective: bool = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class LinkIdentifiersRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -223,18 +229,20 @@ class LinkIdentifiersRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ...) -> None: ...
 
 class LinkIdentifiersResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts")
+    __slots__ = ("event_id", "revision", "changed", "request_id", "joined_accounts", "warnings")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
     request_id: str
     joined_accounts: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., request_id: _Optional[str] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ReportSignalRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "signal", "schema_version", "service")
@@ -253,7 +261,7 @@ class ReportSignalRequest(_message.Message):
     def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., signal: _Optional[_Union[_types_pb2.Signal, str]] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ...) -> None: ...
 
 class ReportSignalResponse(_message.Message):
-    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "purposes", "joined_accounts")
+    __slots__ = ("event_id", "revision", "changed", "received_at", "request_id", "purposes", "joined_accounts", "warnings")
     EVENT_ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -261,6 +269,7 @@ class ReportSignalResponse(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     PURPOSES_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     event_id: str
     revision: int
     changed: bool
@@ -268,7 +277,8 @@ class ReportSignalResponse(_message.Message):
     request_id: str
     purposes: _containers.RepeatedScalarFieldContainer[str]
     joined_accounts: bool
-    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ..., joined_accounts: bool = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, event_id: _Optional[str] = ..., revision: _Optional[int] = ..., changed: bool = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., request_id: _Optional[str] = ..., purposes: _Optional[_Iterable[str]] = ..., joined_accounts: bool = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class EraseEvidenceRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers")
@@ -357,7 +367,7 @@ class ImportRow(_message.Message):
     def __init__(self, identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
 
 class ImportOptOutsResponse(_message.Message):
-    __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row", "gates_pending", "results", "kept_consent", "revoked_consent", "joined_accounts")
+    __slots__ = ("rows", "changed", "unchanged", "skipped", "refused", "refusals", "revision", "next_row", "gates_pending", "results", "kept_consent", "revoked_consent", "joined_accounts", "warnings")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     CHANGED_FIELD_NUMBER: _ClassVar[int]
     UNCHANGED_FIELD_NUMBER: _ClassVar[int]
@@ -371,6 +381,7 @@ class ImportOptOutsResponse(_message.Message):
     KEPT_CONSENT_FIELD_NUMBER: _ClassVar[int]
     REVOKED_CONSENT_FIELD_NUMBER: _ClassVar[int]
     JOINED_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     rows: int
     changed: int
     unchanged: int
@@ -384,7 +395,8 @@ class ImportOptOutsResponse(_message.Message):
     kept_consent: int
     revoked_consent: int
     joined_accounts: int
-    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: bool = ..., results: _Optional[_Iterable[_Union[ImportRowResult, _Mapping]]] = ..., kept_consent: _Optional[int] = ..., revoked_consent: _Optional[int] = ..., joined_accounts: _Optional[int] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, rows: _Optional[int] = ..., changed: _Optional[int] = ..., unchanged: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[ImportRefusal, _Mapping]]] = ..., revision: _Optional[int] = ..., next_row: _Optional[int] = ..., gates_pending: bool = ..., results: _Optional[_Iterable[_Union[ImportRowResult, _Mapping]]] = ..., kept_consent: _Optional[int] = ..., revoked_consent: _Optional[int] = ..., joined_accounts: _Optional[int] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ImportRowResult(_message.Message):
     __slots__ = ("row", "changed", "kept_consent", "revoked_consent", "joined_accounts")
@@ -497,18 +509,20 @@ class Preference(_message.Message):
     def __init__(self, token: _Optional[str] = ..., type: _Optional[str] = ..., purpose: _Optional[str] = ..., change: _Optional[_Union[_types_pb2.Change, str]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., signalled: bool = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., unconfirmed: bool = ..., list: _Optional[str] = ...) -> None: ...
 
 class GetPreferencesResponse(_message.Message):
-    __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked")
+    __slots__ = ("preferences", "decisions", "revision", "last_revision", "linked", "warnings")
     PREFERENCES_FIELD_NUMBER: _ClassVar[int]
     DECISIONS_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
     LINKED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     preferences: _containers.RepeatedCompositeFieldContainer[Preference]
     decisions: _containers.RepeatedCompositeFieldContainer[_types_pb2.PurposeDecision]
     revision: int
     last_revision: int
     linked: _containers.RepeatedCompositeFieldContainer[_types_pb2.LinkedIdentifiers]
-    def __init__(self, preferences: _Optional[_Iterable[_Union[Preference, _Mapping]]] = ..., decisions: _Optional[_Iterable[_Union[_types_pb2.PurposeDecision, _Mapping]]] = ..., revision: _Optional[int] = ..., last_revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, preferences: _Optional[_Iterable[_Union[Preference, _Mapping]]] = ..., decisions: _Optional[_Iterable[_Union[_types_pb2.PurposeDecision, _Mapping]]] = ..., revision: _Optional[int] = ..., last_revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ListEventsRequest(_message.Message):
     __slots__ = ("namespace", "identifiers", "page_size", "before_revision", "min_revision", "schema_version", "service", "linked")

@@ -216,6 +216,32 @@ class Identifier(_message.Message):
     token: str
     def __init__(self, type: _Optional[str] = ..., value: _Optional[str] = ..., sha256: _Optional[bytes] = ..., token: _Optional[str] = ...) -> None: ...
 
+class IdentifierWarning(_message.Message):
+    __slots__ = ("reason", "identifier_type", "nearest_type", "message")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    IDENTIFIER_TYPE_FIELD_NUMBER: _ClassVar[int]
+    NEAREST_TYPE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    identifier_type: str
+    nearest_type: str
+    message: str
+    def __init__(self, reason: _Optional[str] = ..., identifier_type: _Optional[str] = ..., nearest_type: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+
+class IdentifierMistake(_message.Message):
+    __slots__ = ("namespace", "service", "warning", "calls", "last_seen")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    SERVICE_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    CALLS_FIELD_NUMBER: _ClassVar[int]
+    LAST_SEEN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    service: str
+    warning: IdentifierWarning
+    calls: int
+    last_seen: _timestamp_pb2.Timestamp
+    def __init__(self, namespace: _Optional[str] = ..., service: _Optional[str] = ..., warning: _Optional[_Union[IdentifierWarning, _Mapping]] = ..., calls: _Optional[int] = ..., last_seen: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+
 class EventToken(_message.Message):
     __slots__ = ("type", "token", "previous_revision")
     TYPE_FIELD_NUMBER: _ClassVar[int]
