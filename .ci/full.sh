@@ -60,6 +60,8 @@ full_cluster() {
 full_connectors() {
     local tool
     for tool in python postgres postfix; do require "$tool"; done
+    # The test of mistakes in identifiers runs the Python client from its source.
+    pip_install googleapis-common-protos 'grpclib<0.5' pandas
     step "process tests" cargo test --locked --test processes -- sync:: --test-threads 2
     # The providers' packages pin other versions than the live tests, so they get their own venv.
     local venv=$target/python-providers
@@ -88,6 +90,7 @@ full_upgrade() {
         step "upgrade from $commit" ignored processes \
             upgrade::rolling_upgrade_and_downgrade_lose_no_writes \
             upgrade::evidence::upgrade_replicates_evidence_and_continues_backup \
+            upgrade::identifiers::earlier_identifiers_keep_denying_without_warnings \
             upgrade::transfer::transfers_between_versions_fail_no_call \
             restarts::client_survives_rolling_upgrade_and_downgrade
     done

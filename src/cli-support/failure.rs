@@ -237,6 +237,13 @@ impl From<Error> for Failure {
             }
             _ => {}
         }
+        if !error.recorded_identifiers().is_empty() {
+            advice.push(
+                "identifiers are numbered by flag: first every --email, then --phone, --id, \
+                 --sha256 and --token"
+                    .to_owned(),
+            );
+        }
         if !error.opted_out().is_empty() {
             let metadata = |name| error.metadata().get(name).map_or("", String::as_str);
             advice.push(format!(

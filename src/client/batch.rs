@@ -88,11 +88,16 @@ impl Client {
     pub async fn check_each(
         &self,
         batch: EncodedBatch,
-        visit: impl FnMut(Result<(bool, &CheckResponse), Error>) -> Result<(), Error>,
+        mut visit: impl FnMut(Result<(bool, &CheckResponse), Error>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let mut response = Bytes::new();
         self.send_batch(batch.message, &mut response).await?;
-        visit_results(&response, &batch.min_revisions, visit)
+        visit_results(&response, &batch.min_revisions, |result| {
+            if let Ok((_, decided)) = &result {
+                self.warn_once(&decided.warnings);
+            }
+            visit(result)
+        })
     }
 
     pub(super) async fn send_batch(

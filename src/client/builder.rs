@@ -8,6 +8,7 @@ use std::{
 
 use refrain_base::clock::{Clock, Entropy, SystemClock, SystemEntropy};
 use refrain_net::{Connector, tls::Trust};
+use refrain_proto::v1::IdentifierWarning;
 
 use super::{
     Client, Inner,
@@ -15,6 +16,7 @@ use super::{
     error::Error,
     headers::Headers,
     settings::{CallTimeouts, Settings, WAIT_MAX},
+    warnings::{self, SeenWarnings},
 };
 
 /// Builder for a [`Client`].
@@ -59,6 +61,7 @@ impl Default for ClientBuilder {
                 service: String::new(),
                 clock: Arc::new(SystemClock),
                 entropy: Arc::new(SystemEntropy),
+                on_warning: Arc::new(warnings::log),
             },
         }
     }
@@ -219,6 +222,19 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the handler for warnings about identifiers, such as a misspelled type. Defaults to
+    /// `tracing::warn!`.
+    ///
+    /// The handler runs once for each reason and identifier type. It must not block or call the
+    /// client.
+    pub fn on_warning(
+        mut self,
+        handler: impl Fn(&IdentifierWarning) + Send + Sync + 'static,
+    ) -> Self {
+        self.settings.on_warning = Arc::new(handler);
+        self
+    }
+
     /// Builds the client. Must be called from within a Tokio runtime.
     ///
     /// # Errors
@@ -254,6 +270,7 @@ impl ClientBuilder {
             settings,
             latest_write_ms: AtomicU64::new(0),
             permits: super::permit::Permits::default(),
+            seen_warnings: SeenWarnings::new(),
             #[cfg(feature = "gate")]
             gate: std::sync::Mutex::default(),
         })))

@@ -136,6 +136,7 @@ impl Client {
         self.fill_defaults(&mut request);
         let min_revision = request.min_revision;
         let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
         evaluate_response(response, min_revision)
     }
 
@@ -177,6 +178,11 @@ impl Client {
             .results
             .reserve(count.min(crate::limits::MAX_BATCH_ITEMS));
         self.send_batch(message, &mut response).await?;
+        for item in &response.results {
+            if let Some(batch_check_item::Result::Ok(decided)) = &item.result {
+                self.warn_once(&decided.warnings);
+            }
+        }
         Ok(response)
     }
 

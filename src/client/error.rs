@@ -120,6 +120,14 @@ impl Error {
         opted_out.flat_map(|names| names.split(',')).collect()
     }
 
+    /// Returns the positions, counted from 1, of the request's identifiers for which the opt-out
+    /// was recorded. The list is empty unless it was recorded for only some of them.
+    pub fn recorded_identifiers(&self) -> Vec<usize> {
+        let recorded = self.0.metadata.get("recorded_identifiers").into_iter();
+        let positions = recorded.flat_map(|positions| positions.split(','));
+        positions.filter_map(|text| text.parse().ok()).collect()
+    }
+
     /// Returns additional details from the server, such as `earliest_revision` for
     /// `REVISION_COMPACTED`.
     pub fn metadata(&self) -> &HashMap<String, String> {

@@ -270,6 +270,7 @@ impl Client {
         let mut response = order
             .send(first_row, Box::pin(once), Box::pin(in_turn))
             .await?;
+        self.warn_once(&response.warnings);
         check_reached(response.next_row, next_row)?;
         let tag = |row: u64| {
             let offset = usize::try_from(row.checked_sub(first_row)?).ok()?;

@@ -10,6 +10,9 @@
 //! A call that is rejected or times out returns an [`Error`]. Use [`Error::outcome`] to find out
 //! whether the call may have been applied.
 //!
+//! The client logs each distinct warning about an identifier, such as a misspelled type, once
+//! through `tracing`. See [`ClientBuilder::on_warning`].
+//!
 //! With the `opentelemetry` feature, each call propagates the current trace context, using the
 //! propagator that your application installed with
 //! `opentelemetry::global::set_text_map_propagator`.
@@ -43,6 +46,7 @@ mod settings;
 pub mod stamps;
 mod stream;
 mod sync;
+mod warnings;
 mod watch;
 
 use std::sync::{
@@ -59,6 +63,8 @@ pub use check::{Allowed, Cause, Denied};
 pub use error::{Error, Outcome, reason};
 pub use import::{Import, ImportRefused, ImportStep, TaggedResult, TaggedRow};
 pub use permit::Permit;
+#[doc(hidden)]
+pub use warnings::SeenWarnings;
 pub use watch::Seen;
 
 use refrain_base::clock::Millis;
@@ -80,6 +86,7 @@ struct Inner {
     /// The latest write timestamp reported by the cluster, in milliseconds since the Unix epoch.
     latest_write_ms: AtomicU64,
     permits: permit::Permits,
+    seen_warnings: SeenWarnings,
     #[cfg(feature = "gate")]
     gate: std::sync::Mutex<std::sync::Weak<gate::Handle>>,
 }

@@ -34,3 +34,8 @@ pub const STAMP_CHANGE_RETENTION: Duration = Duration::from_secs(MAX_STAMP_SECON
 pub const STAMP_KEYS_MAX_AGE: Duration = Duration::from_secs(60);
 /// Minimum interval between requests for the stamp verification keys.
 pub const STAMP_KEYS_MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+// Warnings
+
+/// Number of distinct identifier warnings after which a client reports only new reasons.
+pub const MAX_DISTINCT_WARNINGS: usize = 256;

@@ -20,6 +20,7 @@ impl Client {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -34,6 +35,7 @@ impl Client {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -50,6 +52,7 @@ impl Client {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
         self.observe_write_time(response.received_at.as_ref());
         Ok(response)
     }
@@ -62,7 +65,9 @@ impl Client {
     ) -> Result<v1::LinkIdentifiersResponse, Error> {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Write, request).await
+        let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 
     /// Returns a subject's preferences and the resulting decision for each purpose.
@@ -73,6 +78,7 @@ impl Client {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
         let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
         for preference in &response.preferences {
             self.observe_write_time(preference.received_at.as_ref());
         }
@@ -108,7 +114,9 @@ impl Client {
         self.set_request_id(&mut request.request_id);
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        self.call(Effect::Write, request).await
+        let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 
     /// Erases a subject's consent evidence by destroying the keys that encrypt it.

@@ -29,4 +29,5 @@ pub(super) struct Settings {
     pub(super) service: String,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Arc<dyn Entropy>,
+    pub(super) on_warning: crate::warnings::WarningHandler,
 }

@@ -18,6 +18,7 @@ impl Client {
         self.set_service(&mut request.service, &mut request.schema_version);
         let count = request.identifiers.len();
         let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
         if response.results.len() != count {
             return Err(Error::invalid_response(
                 Outcome::NotApplied,
@@ -34,7 +35,9 @@ impl Client {
         mut request: v1::AppendOptOutsRequest,
     ) -> Result<v1::AppendOptOutsResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Write, request).await
+        let response = self.call(Effect::Write, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 
     /// Reports the status of a connector.

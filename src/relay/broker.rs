@@ -88,7 +88,7 @@ pub trait Message {
 pub struct Outgoing<'a, M> {
     pub message: &'a M,
     pub topic: &'a str,
-    /// Headers to add. They replace all original headers that match [`is_reserved_header`].
+    /// Headers to add. They replace all original headers that are reserved for the relay.
     pub headers: Vec<(&'static str, &'a str)>,
 }
 
@@ -124,6 +124,10 @@ impl Error for Unsupported {}
 ///
 /// Messages that are unacknowledged when the connection ends must be redelivered on the next
 /// connection, in order and before any newer messages.
+#[allow(
+    async_fn_in_trait,
+    reason = "the pipeline does not need `Send` futures"
+)]
 pub trait Broker: Sized {
     type Settings;
     type Message: Message;

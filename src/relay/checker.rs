@@ -24,7 +24,7 @@ const CHECKS_PER_CALL: usize = 250;
 
 /// Error reasons that indicate a problem with the message itself. If a check fails with one of
 /// these reasons, the message is treated as unreadable. After any other error, the check is
-/// retried.
+/// retried. That includes an undeclared type, which would otherwise drain the whole queue.
 const UNREADABLE_REASONS: [&str; 3] = [
     "IDENTIFIER_INVALID",
     "DUPLICATE_IDENTIFIER",

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher as _};
 use percent_encoding::percent_decode_str;
 use refrain_base::limits;
 use refrain_client::identifier;
-use refrain_domain::{IdentifierType, normalize};
+use refrain_domain::{IdentifierType, normalize, spellings};
 use refrain_proto::v1::Identifier;
 
 use super::{broker::Message, json_path};
@@ -123,17 +123,14 @@ impl IdentifierExtractor {
                 if value.len() > limits::MAX_IDENTIFIER_BYTES {
                     return Err("IDENTIFIER_INVALID");
                 }
-                // A node rejects a request that contains two spellings of the same identifier, so
-                // deduplicate by normalized value. If normalization fails, pass the value on
-                // unchanged. The node may still accept it, for example by applying a default
-                // country to a phone number.
-                let canonical = (
-                    kind,
-                    normalize(kind, &value, None)
-                        .map_or_else(|_| value.clone(), |normalized| normalized.to_string()),
-                );
-                if !value.trim().is_empty() && !seen.contains(&canonical) {
-                    seen.push(canonical);
+                // A node rejects a request that repeats a primary token, so deduplicate by that
+                // token's source. `normalize` would also drop another spelling of a UUID, which can
+                // have an opt-out of its own. Pass an invalid value on unchanged, because the node
+                // may accept it, for example by applying a default country to a phone number.
+                let primary = spellings(kind, &value, None).map(|all| all.value);
+                let primary = (kind, primary.as_deref().unwrap_or(&value).clone());
+                if !value.trim().is_empty() && !seen.contains(&primary) {
+                    seen.push(primary);
                     identifiers.push(identifier::value(kind.as_str(), value));
                 }
                 if seen.len() > limits::MAX_IDENTIFIERS {
@@ -144,7 +141,13 @@ impl IdentifierExtractor {
         if identifiers.is_empty() {
             return Err("PERSON_MISSING");
         }
-        let mut keys: Vec<u64> = seen.iter().map(hash).collect();
+        let key = |(kind, value): &(&IdentifierType, String)| {
+            hash((
+                kind,
+                normalize(kind, value, None).as_deref().unwrap_or(value),
+            ))
+        };
+        let mut keys: Vec<u64> = seen.iter().map(key).collect();
         keys.extend((M::ORDERED_BY_KEY && !message.key().is_empty()).then(|| hash(message.key())));
         keys.extend(
             self.order_by
@@ -354,6 +357,28 @@ mod tests {
                 Ok(expected.collect()),
                 "{selector} in {body}"
             );
+        }
+    }
+
+    #[test]
+    fn spellings_are_all_checked_and_share_an_ordering_key() {
+        for (kind, first, second) in [
+            (
+                "account",
+                "0b0e4a52-6f0c-4c57-9d1e-3a5a8f1c2d47",
+                "0B0E4A52-6f0c-4c57-9d1e-3a5a8f1c2d47",
+            ),
+            ("email", "o'neil@example.com", "o\u{2bc}neil@example.com"),
+        ] {
+            let extractor = IdentifierExtractor {
+                selectors: vec![parse_person(&format!("{kind}=json:id")).unwrap()],
+                order_by: None,
+            };
+            let body = format!(r#"{{"id":["{first}","{second}"," {first}"]}}"#);
+            let extracted = extractor.extract(&(&*body, &[][..])).unwrap();
+            let expected = [first, second].map(|value| identifier::value(kind, value));
+            assert_eq!(extracted.identifiers, expected);
+            assert_eq!(extracted.keys[0], extracted.keys[1]);
         }
     }
 

@@ -37,7 +37,7 @@ mod relay;
 mod stats;
 
 pub use self::{
-    broker::Route,
+    broker::{Broker, Message, Outgoing, Route},
     extract::{IdentifierExtractor, Selector, parse_person, parse_selector},
     relay::{Relay, RelayOptions, built_without},
     stats::RelayTotals,

@@ -77,6 +77,20 @@ impl Relay {
         })
     }
 
+    /// Like [`Self::new`], but uses the broker `B` regardless of the route's URL.
+    pub fn with_broker<B: Broker + 'static>(
+        options: RelayOptions,
+        settings: B::Settings,
+        notify: impl Fn(&str) + Send + Sync + 'static,
+    ) -> Result<Self, Failure> {
+        options.route.check()?;
+        Ok(Self {
+            options,
+            runner: runner_with::<B>(settings),
+            stats: Arc::new(RelayStats::new(notify)),
+        })
+    }
+
     /// Returns a function that renders the current metrics.
     pub fn metrics(&self) -> impl Fn() -> MetricsPage + Clone + Send + Sync + use<> {
         let stats = Arc::clone(&self.stats);
@@ -133,9 +147,11 @@ async fn runner<B: Broker + 'static>(route: &Route) -> Result<Runner, Failure> {
     let settings = B::settings(route)
         .await
         .map_err(|error| Failure::usage(format!("{error:#}")))?;
-    Ok(Box::new(move |pipeline| {
-        Box::pin(async move { pipeline.run::<B>(&settings).await })
-    }))
+    Ok(runner_with::<B>(settings))
+}
+
+fn runner_with<B: Broker + 'static>(settings: B::Settings) -> Runner {
+    Box::new(move |pipeline| Box::pin(async move { pipeline.run::<B>(&settings).await }))
 }
 
 /// Returns the error for a broker whose Cargo feature is disabled.

@@ -11,16 +11,27 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     limits,
-    target::{Batches, Key},
+    target::{Batches, Key, remove_ignored_zeros},
 };
 
-/// Reads the identifiers of a list in any format that `refrain scrub` accepts. A hash or an
-/// unreadable row results in an empty key, which is counted as invalid.
-pub fn read_file(path: &Path) -> Batches<Key> {
+/// Reads the identifiers of a list in any format that `refrain scrub` accepts. An unreadable row,
+/// or a hash whose `sha256_` type is not in `kinds`, results in an empty key, which is counted as
+/// invalid.
+pub fn read_file(path: &Path, kinds: Vec<String>, ignores_zeros: bool) -> Batches<Key> {
+    let keys = move |identifiers: Vec<Identifier>| {
+        let mut row = identifiers
+            .into_iter()
+            .map(|one| key(one, &kinds))
+            .collect();
+        if ignores_zeros {
+            remove_ignored_zeros(&mut row);
+        }
+        row
+    };
     let (path, (sender, receiver)) = (path.to_owned(), mpsc::channel(1));
     tokio::task::spawn_blocking(move || {
         // A send fails only if the run was abandoned.
-        let result = read(&path, |batch| sender.blocking_send(Ok(batch)).is_ok());
+        let result = read(&path, keys, |batch| sender.blocking_send(Ok(batch)).is_ok());
         if let Err(error) = result.with_context(|| format!("cannot read {}", path.display())) {
             let _ = sender.blocking_send(Err(error));
         }
@@ -28,7 +39,11 @@ pub fn read_file(path: &Path) -> Batches<Key> {
     ReceiverStream::new(receiver).boxed_local()
 }
 
-fn read(path: &Path, send: impl Fn(Vec<Key>) -> bool) -> Result<()> {
+fn read(
+    path: &Path,
+    keys: impl Fn(Vec<Identifier>) -> Vec<Key>,
+    send: impl Fn(Vec<Key>) -> bool,
+) -> Result<()> {
     let input = Input::file(File::open(path)?, |_| {})?;
     // The details of this error may quote the file's content.
     let mut reader = ScrubReader::open(input, &Mapping::default()).map_err(|_| {
@@ -39,7 +54,7 @@ fn read(path: &Path, send: impl Fn(Vec<Key>) -> bool) -> Result<()> {
         match row {
             ScrubRow::Person(person) => {
                 batch.extend(person.identifier_error.map(|_| Key::default()));
-                batch.extend(person.identifiers.into_iter().map(key));
+                batch.extend(keys(person.identifiers));
             }
             ScrubRow::Rejected(..) => batch.push(Key::default()),
             ScrubRow::Comment => {}
@@ -52,12 +67,14 @@ fn read(path: &Path, send: impl Fn(Vec<Key>) -> bool) -> Result<()> {
     Ok(())
 }
 
-fn key(identifier: Identifier) -> Key {
-    match identifier.form {
-        Some(Form::Value(value)) => Key {
-            kind: identifier.r#type,
-            value,
-        },
-        _ => Key::default(),
+fn key(identifier: Identifier, kinds: &[String]) -> Key {
+    let (kind, value) = match identifier.form {
+        Some(Form::Value(value)) => (identifier.r#type, value),
+        Some(Form::Sha256(hash)) => (format!("sha256_{}", identifier.r#type), hex::encode(hash)),
+        _ => return Key::default(),
+    };
+    if kind.starts_with("sha256_") && !kinds.contains(&kind) {
+        return Key::default();
     }
+    Key { kind, value }
 }

@@ -194,6 +194,10 @@ async fn mirror(source: &Rc<Source>, once: bool, target: &mut impl Target) -> Re
         audience: &|| source.audience(),
         additions: (config.poll_column.is_some() && !once).then_some(&additions),
         reports_all: false,
+        unverified_types: config
+            .unverified_columns()
+            .map(|(_, kind)| kind.clone())
+            .collect(),
         refresh: config.refresh,
         full_run: config.full_run,
         once,

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Number of identifiers that a mirror processes between two looks at the event feed.
 pub const STEP_IDENTIFIERS: usize = 8_000;
+/// Maximum number of distinct identifier warnings that a mirror tracks.
+pub const MAX_MIRROR_WARNINGS: usize = 32;
 /// Maximum length of an identifier in bytes. The cluster rejects longer ones.
 pub const MAX_IDENTIFIER_BYTES: usize = 512;
 /// Interval at which a mirror renews its target's freshness.

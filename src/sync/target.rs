@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use futures::stream::LocalBoxStream;
+use refrain_domain::Placeholder;
 use refrain_proto::v1::Reason;
 
 use crate::limits::MAX_IDENTIFIER_BYTES;
@@ -23,6 +24,14 @@ impl Key {
     /// Returns whether the key can be checked and written to a target.
     pub(crate) fn is_storable(&self) -> bool {
         (1..=MAX_IDENTIFIER_BYTES).contains(&self.value.len()) && !self.value.contains('\0')
+    }
+}
+
+/// Removes the all-zero ID from a row that has a real identifier. The cluster cannot do that,
+/// because it checks each identifier of an audience separately.
+pub(crate) fn remove_ignored_zeros(row: &mut Vec<Key>) {
+    if row.iter().any(|key| Placeholder::of(&key.value).is_none()) {
+        row.retain(|key| Placeholder::of(&key.value) != Some(Placeholder::Zeros));
     }
 }
 

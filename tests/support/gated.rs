@@ -35,6 +35,15 @@ impl Gated {
     /// Starts a cluster whose peer key is the hex byte `byte` repeated. Pass `5b` to make the peer
     /// key equal to the token key.
     pub async fn with_peer_key(size: usize, byte: &str) -> Self {
+        Self::launch(size, byte, &[]).await
+    }
+
+    /// Starts a cluster whose nodes have additional flags.
+    pub async fn with_flags(size: usize, extra: &[&str]) -> Self {
+        Self::launch(size, "6c", extra).await
+    }
+
+    async fn launch(size: usize, byte: &str, extra: &[&str]) -> Self {
         let keys = tempfile::tempdir().unwrap();
         let file = |name| keys.path().join(name).display().to_string();
         expect(
@@ -45,17 +54,15 @@ impl Gated {
             0,
         );
         write_key(file("peer.key").as_ref(), byte);
-        let cluster = Cluster::start(
-            size,
-            &[
-                "--insecure",
-                "--tls-cert",
-                &file("localhost.pem"),
-                "--peer-key-file",
-                &file("peer.key"),
-            ],
-        )
-        .await;
+        let (certificate, key) = (file("localhost.pem"), file("peer.key"));
+        let flags = [
+            "--insecure",
+            "--tls-cert",
+            &certificate,
+            "--peer-key-file",
+            &key,
+        ];
+        let cluster = Cluster::start(size, &[&flags, extra].concat()).await;
         Self { cluster, keys }
     }
 
@@ -82,6 +89,11 @@ impl Gated {
             .deadline(TEST_TIMEOUT)
     }
 
+    /// Returns the standard error of all sidecars.
+    pub fn sidecar_log(&self) -> String {
+        std::fs::read_to_string(self.keys.path().join("log")).unwrap()
+    }
+
     pub fn sidecar(&self, more: &[&str]) -> Sidecar {
         let mut command = Command::new(binary());
         command
@@ -99,11 +111,7 @@ impl Gated {
             .find_map(|word| word.strip_prefix("http://"))
             .unwrap_or_default()
             .to_owned();
-        assert!(
-            !address.is_empty(),
-            "{:?}",
-            std::fs::read_to_string(self.keys.path().join("log"))
-        );
+        assert!(!address.is_empty(), "{}", self.sidecar_log());
         Sidecar { child, address }
     }
 }

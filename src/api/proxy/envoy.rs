@@ -7,7 +7,7 @@ use refrain_proto::envoy::{
 };
 use tonic::{Code, Request, Response};
 
-use super::{DECISION_ID, Decider, ProxiedRequest, ProxyDenial, UNCLEAR, authorize};
+use super::{Decider, ProxiedRequest, ProxyApproval, ProxyDenial, UNCLEAR, authorize};
 use crate::{Api, status::Failure};
 
 pub fn service(api: Api) -> AuthorizationServer<Api> {
@@ -38,12 +38,12 @@ pub async fn handle(decider: &impl Decider, request: CheckRequest) -> CheckRespo
     };
 
     match evaluate(decider, request.attributes.unwrap_or_default()).await {
-        Ok(id) => CheckResponse {
+        Ok(approval) => CheckResponse {
             status: Some(Status {
                 code: Code::Ok.into(),
             }),
             ok_response: Some(Allowed {
-                headers: vec![header((DECISION_ID, &id))],
+                headers: approval.headers().map(header).collect(),
             }),
             denied_response: None,
         },
@@ -61,7 +61,10 @@ pub async fn handle(decider: &impl Decider, request: CheckRequest) -> CheckRespo
     }
 }
 
-async fn evaluate(decider: &impl Decider, attributes: Attributes) -> Result<String, ProxyDenial> {
+async fn evaluate(
+    decider: &impl Decider,
+    attributes: Attributes,
+) -> Result<ProxyApproval, ProxyDenial> {
     let request = attributes
         .request
         .and_then(|request| request.http)

@@ -5,11 +5,11 @@ use axum::{
     Extension, Router,
     extract::{Path, State},
     http::{HeaderMap, Request, StatusCode, Uri, header},
-    response::{IntoResponse as _, Response},
+    response::{AppendHeaders, IntoResponse as _, Response},
     routing::get,
 };
 
-use super::{DECISION_ID, Decider, ProxiedRequest, authorize};
+use super::{Decider, ProxiedRequest, authorize};
 use crate::{
     Api, Call,
     middleware::access::{CallPolicy, is_proxy_header},
@@ -85,7 +85,10 @@ pub async fn handle(
         target: target.unwrap_or_default(),
     };
     match authorize(decider, rule, &request).await {
-        Ok(id) => [(DECISION_ID, &*id), ("cache-control", "no-store")].into_response(),
+        Ok(approval) => {
+            let headers = approval.headers().chain([("cache-control", "no-store")]);
+            AppendHeaders(headers).into_response()
+        }
         Err(denial) => {
             let mut options = uri.query().unwrap_or_default().split('&');
             let status = if denial.unavailable && options.any(|option| option == "unavailable=503")

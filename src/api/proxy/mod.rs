@@ -12,8 +12,9 @@ use std::sync::Arc;
 use axum::http::{HeaderValue, StatusCode, header};
 use futures::future::join_all;
 use refrain_base::browser_cookie;
+use refrain_client::SeenWarnings;
 use refrain_config::proxies::{Rule, Source};
-use refrain_domain::Registry;
+use refrain_domain::{IdentifierRef, Placeholder, Registry};
 use refrain_formats::labels;
 use refrain_proto::v1::{CheckRequest, CheckResponse, Decision, Identifier, Reason};
 use serde_json::json;
@@ -24,6 +25,8 @@ use super::{Api, Call, status::Failure};
 /// The header that carries the decision ID of an allowed request. Denials carry `REASON` instead.
 const DECISION_ID: &str = "refrain-decision-id";
 const REASON: &str = "refrain-reason";
+/// The header that lists the reasons of an allowed request's identifier warnings.
+const WARNING: &str = "refrain-warning";
 
 const UNCLEAR: ProxyDenial = ProxyDenial::new(
     "REQUEST_UNCLEAR",
@@ -32,6 +35,32 @@ const UNCLEAR: ProxyDenial = ProxyDenial::new(
 );
 const PERSON_MISSING: ProxyDenial =
     ProxyDenial::new("PERSON_MISSING", "the request does not identify a person");
+
+/// The header values of an allowed request.
+struct ProxyApproval {
+    /// The ID of the ALLOW decision, or `anonymous` for a request without an identifier.
+    decision_id: String,
+    warning: Option<String>,
+}
+
+impl ProxyApproval {
+    fn headers(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let warning = self.warning.as_deref().map(|reasons| (WARNING, reasons));
+        [(DECISION_ID, &*self.decision_id)]
+            .into_iter()
+            .chain(warning)
+    }
+}
+
+impl From<CheckResponse> for ProxyApproval {
+    fn from(allowed: CheckResponse) -> Self {
+        let reasons = allowed.warnings.into_iter().map(|warning| warning.reason);
+        Self {
+            decision_id: allowed.decision_id,
+            warning: reasons.reduce(|list, reason| format!("{list}, {reason}")),
+        }
+    }
+}
 
 /// The reason for denying a proxied request. The strings are static, so they cannot leak an
 /// identifier.
@@ -93,6 +122,11 @@ pub trait Decider {
     /// Returns the local purpose registry. A gate without a lease has none.
     fn registry(&self) -> Option<Arc<Registry>>;
 
+    /// Logs a warning for the operator.
+    fn warn(&self, message: &str) {
+        tracing::warn!("{message}");
+    }
+
     async fn decide(&self, request: CheckRequest) -> Result<CheckResponse, Failure>;
 }
 
@@ -114,29 +148,31 @@ impl Decider for (&Api, Call) {
     }
 }
 
-/// Authorizes a proxied request and returns the ID of the ALLOW decision. If the request has no
-/// identifier and the rule permits anonymous requests, returns the string `anonymous` instead.
-/// In both cases, an opt-out in the browser's cookie denies the request.
+/// Authorizes a proxied request. An opt-out in the browser's cookie denies it, even if it has no
+/// identifier and the rule permits anonymous requests.
 async fn authorize(
     decider: &impl Decider,
     name: &str,
     original: &ProxiedRequest<'_>,
-) -> Result<String, ProxyDenial> {
+) -> Result<ProxyApproval, ProxyDenial> {
     let rule = decider.rule(name).ok_or(ProxyDenial::new(
         "RULE_UNKNOWN",
         "no proxy rule with this name is configured for the calling principal",
     ))?;
     let subjects = Subjects::of(rule, original)?;
     let is_identified = !(subjects.values.is_empty() && subjects.variants.is_empty());
-    let id = if is_identified {
+    let approval = if is_identified {
         let allowed = check_subjects(decider, (name, rule), original, subjects).await?;
         // A gate without a lease has no registry that says which purposes are essential.
         if allowed.reason() == Reason::Essential {
-            return Ok(allowed.decision_id);
+            return Ok(allowed.into());
         }
-        allowed.decision_id
+        allowed.into()
     } else {
-        "anonymous".to_owned()
+        ProxyApproval {
+            decision_id: "anonymous".to_owned(),
+            warning: None,
+        }
     };
     let cookies = original.headers.get_all(header::COOKIE).into_iter();
     for choices in browser_cookie::read(cookies.map(HeaderValue::as_bytes), is_identified) {
@@ -152,7 +188,7 @@ async fn authorize(
             return Err(ProxyDenial::new(browser_cookie::REASON, detail));
         }
     }
-    Ok(id)
+    Ok(approval)
 }
 
 /// Checks the identifiers in a request, and returns the ALLOW decision.
@@ -160,7 +196,10 @@ async fn check_subjects(
     decider: &impl Decider,
     (name, rule): (&str, &Rule),
     original: &ProxiedRequest<'_>,
-    Subjects { values, variants }: Subjects,
+    Subjects {
+        values,
+        mut variants,
+    }: Subjects,
 ) -> Result<CheckResponse, ProxyDenial> {
     let purpose = purpose(rule, original)?;
     let check = |identifiers: Vec<Identifier>| {
@@ -172,7 +211,7 @@ async fn check_subjects(
             schema_version: rule.schema_version,
             ..CheckRequest::default()
         };
-        require_allow(decider, request)
+        require_allow(decider, name, request)
     };
     // First try a single check that includes all candidate identifiers. The service may later cite
     // the decision ID in a processing report, and this way the ID is valid for any of the
@@ -194,6 +233,9 @@ async fn check_subjects(
     // variant has an opt-out, but do not require an opt-in for each variant. Otherwise, a request
     // for the user `ada.king` would also require consent from the user `ada`.
     let allowed = check(values).await?;
+    // The all-zero ID is ignored beside a real identifier, but would match in a check of its own.
+    variants
+        .retain(|variant| IdentifierRef::from(variant).placeholder() != Some(Placeholder::Zeros));
     let outcomes = join_all(variants.into_iter().map(|variant| check(vec![variant]))).await;
     let mut denials = outcomes.into_iter().filter_map(Result::err);
     let denial = denials.find(|denial| denial.reason != "DEFAULT_DENY");
@@ -225,9 +267,26 @@ fn purpose(rule: &Rule, original: &ProxiedRequest<'_>) -> Result<String, ProxyDe
 
 async fn require_allow(
     decider: &impl Decider,
+    rule: &str,
     request: CheckRequest,
 ) -> Result<CheckResponse, ProxyDenial> {
-    let response = decider.decide(request).await?;
+    static SEEN: SeenWarnings = SeenWarnings::new();
+    // The types come from the rule and not from the visitor, so they are safe to log.
+    let warn_once = |reason: &str, kind: &str, message: &str| {
+        if SEEN.insert(reason, (rule, kind)) {
+            decider.warn(&format!("proxy rule `{rule}`: {message} ({reason})"));
+        }
+    };
+    let mut response = decider.decide(request).await.inspect_err(|failure| {
+        if let reason @ "IDENTIFIER_TYPE_UNDECLARED" = failure.info().reason {
+            warn_once(reason, "", &failure.to_string());
+        }
+    })?;
+    // Several readings of one field can each have a warning. The first is the most serious.
+    (response.warnings).dedup_by(|later, first| later.identifier_type == first.identifier_type);
+    for warning in &response.warnings {
+        warn_once(&warning.reason, &warning.identifier_type, &warning.message);
+    }
     if response.decision() == Decision::Allow {
         return Ok(response);
     }

@@ -1,7 +1,7 @@
 //! Extraction of the distinct identifiers to check from a proxied request.
 
 use refrain_config::proxies::Rule;
-use refrain_domain::{IdentifierType, normalize};
+use refrain_domain::{IdentifierType, normalize, parse_sha256, spellings, value_sha256};
 use refrain_proto::v1::{Identifier, identifier::Form};
 
 use super::{PERSON_MISSING, ProxiedRequest, ProxyDenial, UNCLEAR, readings::Readings};
@@ -46,7 +46,11 @@ impl Subjects {
             r#type: kind.to_owned(),
             form: Some(Form::Value(value.clone())),
         };
+        // A part of a hash, such as its leading digits, would only cause a false warning.
+        let is_hash = |text: &String| parse_sha256(text).is_some();
+        let is_hashed = kind.starts_with("sha256_") && readings.values.iter().all(is_hash);
         let variants = readings.variants.difference(&readings.values);
+        let variants = variants.filter(|variant| !is_hashed || is_hash(variant));
         // Fast path: a single value needs no deduplication, and the check normalizes it anyway.
         if readings.values.len() <= 1 && variants.clone().next().is_none() {
             self.values.extend(readings.values.iter().map(identifier));
@@ -56,7 +60,8 @@ impl Subjects {
         let mut seen = Vec::new();
         let values = readings.values.iter().map(|value| (value, true));
         for (reading, is_value) in values.chain(variants.map(|variant| (variant, false))) {
-            match normalize(&kind, reading, None) {
+            // Unlike `normalize`, this keeps each spelling that can have an opt-out of its own.
+            match spellings(&kind, reading, None).map(|all| all.value) {
                 Ok(normalized) if seen.contains(&normalized) => continue,
                 Ok(normalized) => seen.push(normalized),
                 // Keep a value that fails to normalize, and let the check validate it. It may be a
@@ -68,9 +73,53 @@ impl Subjects {
             if is_value {
                 self.values.push(identifier(reading));
             } else {
-                self.variants.push(identifier(reading));
+                let hashed = hash_of_fragment(&kind, reading, readings);
+                self.variants
+                    .push(hashed.unwrap_or_else(|| identifier(reading)));
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the hash of a variant that is undecoded or only a part of an address. It finds the same
+/// opt-outs as the value, which would cause a false warning if the type is an alias of `email`.
+fn hash_of_fragment(
+    kind: &IdentifierType,
+    variant: &str,
+    readings: &Readings,
+) -> Option<Identifier> {
+    let email = IdentifierType::parse("email").ok()?;
+    let is_address = |text: &str| normalize(&email, text, None).is_ok();
+    let is_fragment =
+        variant.contains('%') || readings.values.iter().any(|value| is_address(value));
+    if !is_fragment || is_address(variant) {
+        return None;
+    }
+    let all = spellings(kind, variant, None).ok()?;
+    (all.alternates.is_empty() && all.suffix.is_none())
+        .then(|| refrain_client::identifier::sha256(kind.as_str(), value_sha256(&all.value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::readings::Syntax, *};
+
+    #[test]
+    fn uuid_keeps_its_spellings_and_hash_has_no_parts() {
+        let lower = "0b7c1f6e-52a4-4d0f-9c3b-7e1a2f4d6c88";
+        let mixed = lower.replace('b', "B");
+        for (kind, values) in [
+            ("account", &[lower, &mixed][..]),
+            ("sha256_email", &[&*"12ab".repeat(16)]),
+        ] {
+            let (mut readings, mut subjects) = (Readings::default(), Subjects::default());
+            for value in values {
+                readings.add_value(Syntax::Query, value).unwrap();
+            }
+            subjects.add(kind, &readings).unwrap();
+            assert_eq!(subjects.values.len(), values.len());
+            assert!(subjects.variants.is_empty());
+        }
     }
 }

@@ -30,6 +30,10 @@ impl Decider for Sidecar {
         self.gate.registry()
     }
 
+    fn warn(&self, message: &str) {
+        (self.log)(&format!("warning: {message}"));
+    }
+
     async fn decide(&self, request: v1::CheckRequest) -> Result<v1::CheckResponse, Failure> {
         if let Some(response) = self.gate.answer(&request) {
             self.local_checks.fetch_add(1, Relaxed);

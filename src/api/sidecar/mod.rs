@@ -50,6 +50,7 @@ pub struct Sidecar {
     /// The client for forwarded requests. It has no credentials, because callers supply their own.
     cluster: Client,
     proxies: Rules,
+    log: fn(&str),
     /// Number of checks decided by the gate. `forwarded_checks` counts those sent to the cluster.
     local_checks: AtomicU64,
     forwarded_checks: AtomicU64,
@@ -58,11 +59,12 @@ pub struct Sidecar {
 type Shared = State<Arc<Sidecar>>;
 
 impl Sidecar {
-    pub fn new(gate: Gate, cluster: Client, proxies: Rules) -> Self {
+    pub fn new(gate: Gate, cluster: Client, proxies: Rules, log: fn(&str)) -> Self {
         Self {
             gate,
             cluster,
             proxies,
+            log,
             local_checks: AtomicU64::new(0),
             forwarded_checks: AtomicU64::new(0),
         }

@@ -10,10 +10,11 @@ use clap::Args;
 use futures::{FutureExt as _, stream};
 use refrain::{
     client::{
-        Client,
+        Client, SeenWarnings,
         gate::{Gate, GateOptions},
     },
     net::Listener,
+    proto::v1::IdentifierWarning,
 };
 use refrain_api::sidecar::Sidecar;
 use refrain_config::proxies;
@@ -107,10 +108,16 @@ impl GateArgs {
             .long_lived_builder()?
             .namespace("")
             .service(&self.service)
+            .on_warning(log_caller_warning)
             .build()?
             .gate_with(options)
             .await?;
-        let sidecar = Sidecar::new(gate.clone(), cluster, rules.unwrap_or_default());
+        let sidecar = Sidecar::new(
+            gate.clone(),
+            cluster,
+            rules.unwrap_or_default(),
+            print_stderr,
+        );
         let result = tokio::select! {
             result = self.serve(sidecar, session) => result,
             never = log_lease_changes(&gate) => match never {},
@@ -158,6 +165,17 @@ impl GateArgs {
             () = stopped => timeout(DRAIN_TIMEOUT, served).await.unwrap_or_default(),
         }
         Ok(exit::OK)
+    }
+}
+
+/// Logs only the reason, because a caller's type name could be a misplaced identifier.
+fn log_caller_warning(IdentifierWarning { reason, .. }: &IdentifierWarning) {
+    static SEEN: SeenWarnings = SeenWarnings::new();
+    if SEEN.insert(reason, ()) {
+        print_stderr(&format!(
+            "warning: a check has a likely mistake in an identifier ({reason}); run `refrain \
+             doctor` for the service and the type"
+        ));
     }
 }
 

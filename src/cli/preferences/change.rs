@@ -279,6 +279,7 @@ impl OptInArgs {
             committed: response.committed,
             effective: response.effective,
             joined_accounts: response.joined_accounts,
+            warnings: response.warnings,
         };
         let action = match &*self.list {
             "" => "opted in to".to_owned(),

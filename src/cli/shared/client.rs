@@ -12,7 +12,11 @@ use refrain::{
 };
 use zeroize::Zeroizing;
 
-use super::{Failure, context_store, output::Format, time, token};
+use super::{
+    Failure, context_store,
+    output::{Format, print_warning},
+    time, token,
+};
 
 /// Default client address of a node.
 const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:7400";
@@ -214,7 +218,9 @@ impl ClientArgs {
             authorities,
             identity,
         } = self.trust()?;
+        let format = self.output;
         let mut builder = Client::builder()
+            .on_warning(move |warning| print_warning(format, warning))
             .endpoints(self.endpoints())
             .deadline(self.timeout)
             .connect_timeout(self.timeout.min(Duration::from_secs(2)))

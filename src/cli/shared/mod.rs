@@ -29,7 +29,7 @@ pub use self::{
     flags::{CallerArgs, EventArgs, RequestArgs, SubjectArgs, one_of, revision},
     list::{TableArgs, list_failure, open_list},
     metrics::serve_metrics,
-    output::{Format, Output, json, print_stderr, progress, spinner},
+    output::{Format, Output, json, print_stderr, print_warning, progress, spinner},
     paint::{
         Paint,
         Tone::{Bad, Bold, Dim, Good, Plain},

@@ -10,6 +10,7 @@ use std::{
 use clap::ValueEnum;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use prost::{Message, Name};
+use refrain::{client::SeenWarnings, proto::v1::IdentifierWarning};
 use refrain_formats::json::{JsonStyle, value};
 use serde_json::Value;
 
@@ -101,6 +102,17 @@ pub fn print_stderr(text: &str) {
     let mut out = io::stderr();
     let text = Paint::for_stream(&out).sanitized(text);
     let _ = writeln!(out, "{text}");
+}
+
+/// Prints a warning to standard error, only once even if the command has several clients.
+pub fn print_warning(format: Format, warning: &IdentifierWarning) {
+    static SEEN: SeenWarnings = SeenWarnings::new();
+    if SEEN.insert(&warning.reason, &warning.identifier_type) {
+        print_stderr(&match format {
+            Format::Table => format!("warning: {} ({})", warning.message, warning.reason),
+            Format::Json => serde_json::json!({ "warning": json(warning) }).to_string(),
+        });
+    }
 }
 
 /// Converts a protobuf message to its `--output json` representation.

@@ -118,6 +118,7 @@ impl Client {
             override_id: response.override_id,
             refused_part: String::new(),
             no_override_for: String::new(),
+            warnings: Vec::new(),
         };
         evaluate_response(response, stamped_revision)
     }

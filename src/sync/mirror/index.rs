@@ -28,6 +28,8 @@ pub struct Member {
     /// Whether the current phase of the run has read the identifier.
     pub is_seen: bool,
     pub is_queued: bool,
+    /// Whether the identifier may have caused a warning, so that the next run must check it again.
+    pub has_warning: bool,
 }
 
 #[derive(Default)]
@@ -60,6 +62,7 @@ impl Index {
             is_live: false,
             is_seen: false,
             is_queued: false,
+            has_warning: false,
         });
         self.by_key.insert_unique(hash, id, |id| {
             self.hasher
@@ -73,17 +76,17 @@ impl Index {
     }
 
     pub fn key(&self, id: MemberId) -> Key {
-        let text = key_text(&self.arena, &self.members, id);
-        let (kind, value) = text.split_once(SEPARATOR).unwrap_or_default();
+        let (kind, value) = self.parts(id);
         Key {
             kind: kind.to_owned(),
             value: value.to_owned(),
         }
     }
 
-    pub fn value(&self, id: MemberId) -> &str {
+    /// Returns a member's type and value.
+    pub fn parts(&self, id: MemberId) -> (&str, &str) {
         let text = key_text(&self.arena, &self.members, id);
-        text.split_once(SEPARATOR).unwrap_or_default().1
+        text.split_once(SEPARATOR).unwrap_or_default()
     }
 
     pub fn add_token(&mut self, token: TokenPrefix, id: MemberId) {

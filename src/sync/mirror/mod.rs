@@ -12,14 +12,14 @@
 mod feed;
 mod index;
 mod run;
-mod spellings;
+mod warnings;
 
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Result, ensure};
 use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
-use refrain_client::Client;
+use refrain_client::{Client, identifier};
 use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, CheckAudienceResponse, Decision};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -27,6 +27,7 @@ use self::{
     feed::{Effect, Feed},
     index::{Index, MemberId, TokenPrefix},
     run::Run,
+    warnings::Warnings,
 };
 use crate::{
     limits,
@@ -47,6 +48,8 @@ pub struct Settings<'a> {
     pub additions: Option<&'a dyn Fn() -> Batches<Key>>,
     /// Whether the target also receives the decisions that a new check has left unchanged.
     pub reports_all: bool,
+    /// The identifier types for which a warning about the type is an error.
+    pub unverified_types: Vec<String>,
     /// The pause between runs, which look for new and removed identifiers.
     pub refresh: Duration,
     /// The interval between full runs, which also verify every entry of the target.
@@ -74,6 +77,7 @@ pub struct Mirror<'a, T> {
     settings: &'a Settings<'a>,
     target: &'a mut T,
     cluster_id: String,
+    warnings: Warnings,
     feed: Feed,
     index: Index,
     /// The members to check.
@@ -106,6 +110,7 @@ impl<'a, T: Target> Mirror<'a, T> {
             settings,
             target,
             cluster_id: start.cluster_id,
+            warnings: Warnings::default(),
             feed: Feed::new(client, namespaces.clone(), start.revision),
             index: Index::default(),
             queue: Vec::new(),
@@ -261,16 +266,13 @@ impl<'a, T: Target> Mirror<'a, T> {
 
     /// Checks batches of members concurrently. Returns `None` for each batch that must be retried.
     async fn check(&self, batches: &[&[MemberId]]) -> Result<Vec<Option<CheckAudienceResponse>>> {
-        let calls = batches.iter().map(|batch| {
-            let keys = batch.iter().map(|id| self.index.key(*id));
-            spellings::check(self.settings, keys.collect())
-        });
-        let results = join_all(calls).await;
+        let mut results = join_all(batches.iter().map(|batch| self.check_batch(batch))).await;
         // A rate limit can reject some batches of every step, which only slows the mirror down.
-        if let Some(Err(error)) = results.first()
-            && results.iter().all(Result::is_err)
+        if results.iter().all(Result::is_err)
+            && let Some(Err(error)) = results.pop()
         {
-            self.tolerate(error.clone().into())?;
+            self.tolerate(error)?;
+            return Ok(vec![None; batches.len()]);
         }
         let responses: Vec<_> = results.into_iter().map(Result::ok).collect();
         ensure!(
@@ -278,6 +280,18 @@ impl<'a, T: Target> Mirror<'a, T> {
             "the cluster ID has changed"
         );
         Ok(responses)
+    }
+
+    async fn check_batch(&self, batch: &[MemberId]) -> Result<CheckAudienceResponse> {
+        let keys = || batch.iter().map(|id| self.index.parts(*id));
+        let identifiers = keys().map(|(kind, value)| identifier::value(kind, value));
+        let response = self.settings.client.check_audience(CheckAudienceRequest {
+            identifiers: identifiers.collect(),
+            ..self.settings.request.clone()
+        });
+        let response = response.await?;
+        warnings::require_all_spellings(keys(), &response)?;
+        Ok(response)
     }
 
     /// Records an error after which the index remains valid.
@@ -294,11 +308,7 @@ impl<'a, T: Target> Mirror<'a, T> {
         while !self.queue.is_empty() {
             let count = self.queue.len().min(limits::STEP_IDENTIFIERS);
             let ids: Vec<_> = self.queue.drain(..count).collect();
-            let has_uuid = ids
-                .iter()
-                .any(|id| spellings::is_uuid(self.index.value(*id)));
-            let size = MAX_BATCH_ITEMS / if has_uuid { spellings::MAX } else { 1 };
-            let batches: Vec<_> = ids.chunks(size).collect();
+            let batches: Vec<_> = ids.chunks(MAX_BATCH_ITEMS).collect();
             let (sent_at, mut changes) = (Instant::now(), Vec::new());
             let responses = self.check(&batches).await?;
             for (batch, response) in batches.into_iter().zip(&responses) {
@@ -306,6 +316,7 @@ impl<'a, T: Target> Mirror<'a, T> {
                     self.queue.extend(batch);
                     continue;
                 };
+                self.note_warnings(batch, &response.warnings);
                 for (id, result) in batch.iter().zip(&response.results) {
                     changes.extend(self.record(*id, result, sent_at));
                 }

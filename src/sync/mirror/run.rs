@@ -127,6 +127,7 @@ impl<T: Target> Mirror<'_, T> {
     }
 
     fn start_run(&mut self) {
+        self.retest_warnings();
         let is_due = |at: Instant| at.elapsed() >= self.settings.full_run;
         self.run.is_full = self.run.full_run_at.is_none_or(is_due);
         self.enter(if self.run.is_full {
@@ -247,6 +248,7 @@ impl<T: Target> Mirror<'_, T> {
         let is_useless = total > 0 && total == invalid;
         let error = anyhow!("no identifier is valid; check the columns and their types");
         status.set("audience", if is_useless { Err(error) } else { Ok(()) });
+        self.report_warnings();
         if self.run.full_run_at.is_none() {
             let seconds = self.run.start.elapsed().as_secs_f64();
             status.log(&format!("checked {live} identifiers in {seconds:.1} s"));

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow};
 use futures::{StreamExt as _, stream};
 use refrain_client::{
-    Cause, Client, Error,
+    Cause, Client, Denied, Error,
     gate::{Gate, GateOptions},
     identifier,
 };
@@ -197,8 +197,22 @@ impl<'a> PolicyService<'a> {
             result = ask => result,
             () = self.until_outage() => return NO_DECISION,
         };
+        // The probes are exempt from the declared types, so they must not clear this error.
+        match result.as_ref().err().and_then(Denied::error) {
+            Some(error) if error.reason() == "IDENTIFIER_TYPE_UNDECLARED" => {
+                self.status.set("recipient", Err(error.clone().into()));
+                return NO_DECISION;
+            }
+            Some(_) => {}
+            None => self.status.set("recipient", Ok(())),
+        }
         match result.map_err(|denied| denied.cause) {
-            Ok(_) => PASS,
+            Ok(allowed) => {
+                let message = "recipients passed with a warning about the identifier; see the log";
+                let count = allowed.answer().warnings.len().min(1);
+                self.status.skip("identifier_warning", count, message);
+                PASS
+            }
             Err(Cause::Decided(denial)) if denial.reason() == Reason::OptedOut => OPTED_OUT,
             Err(Cause::Decided(_)) => NO_CONSENT,
             Err(Cause::Unanswered(error)) if error.reason() == "IDENTIFIER_INVALID" => INVALID,

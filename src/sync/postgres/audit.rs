@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The findings that leave opt-outs unenforced, with their messages. `{}` stands for the names.
-const ERRORS: [(&str, &str); 11] = [
+const ERRORS: [(&str, &str); 10] = [
     ("layout", "the configuration has changed; {setup}"),
     (
         "policy",
@@ -50,10 +50,6 @@ const ERRORS: [(&str, &str); 11] = [
         "the data type of {} is unsupported or missing; if its text is spelled as in opt-outs, add it to `verified_columns`",
     ),
     (
-        "unknown_type",
-        "no identifier in {} has a preference; correct its type or add it to `verified_columns`",
-    ),
-    (
         "email_type",
         "{} contains email addresses; use the type `email` or add it to `verified_columns`",
     ),
@@ -63,7 +59,7 @@ const ERRORS: [(&str, &str); 11] = [
 const WARNINGS: [(&str, &str); 4] = [
     (
         "old_script",
-        "setup script is outdated, so stale decisions hide rows without an error; apply the output of `refrain sync sql` to",
+        "setup script is outdated, so it can hide allowed rows without an error; apply the output of `refrain sync sql` to",
     ),
     (
         "unprotected_table",
@@ -116,9 +112,7 @@ impl PostgresConfig {
         let query = include_str!("audit.sql")
             .replace("{status}", &relation(name, "_status"))
             .replace("{decisions}", &relation(name, "_decisions"));
-        let columns = self.columns.iter();
-        let columns = columns.filter(|(column, _)| !self.verified_columns.contains(column));
-        let (columns, kinds): (Vec<_>, Vec<_>) = columns.unzip();
+        let (columns, kinds): (Vec<_>, Vec<_>) = self.unverified_columns().unzip();
         let poll_column = self.poll_column.as_ref().filter(|_| self.is_whole_table());
         let connection = self.database().connect().await?;
         let rows = connection

@@ -57,9 +57,10 @@ WITH RECURSIVE settings AS NOT MATERIALIZED (
   UNION SELECT column_name, typbasetype, typtypmod FROM base_types JOIN pg_type USING (oid)
   WHERE typtype = 'd'
 ), script AS (
-  SELECT to_jsonb(status) ->> 'layout' AS applied FROM {status} AS status
+  SELECT to_jsonb(status) ->> 'layout' AS applied, to_jsonb(status) ? 'ignores_zeros' AS is_current
+  FROM {status} AS status
 )
-SELECT 'old_script', current_database()::text FROM script WHERE applied IS NULL
+SELECT 'old_script', current_database()::text FROM script WHERE NOT is_current
 UNION SELECT 'layout', '' FROM script, settings WHERE applied <> layout
 UNION SELECT 'policy', wanted FROM protected, settings
 WHERE restricted <> '{}' AND NOT (coalesce(relrowsecurity, false) AND EXISTS (
@@ -119,12 +120,11 @@ UNION SELECT 'column', column_name FROM mapped WHERE NOT EXISTS (
   SELECT FROM base_types JOIN pg_type USING (oid)
   WHERE base_types.column_name = mapped.column_name AND (
     typname IN ('text', 'varchar', 'bpchar', 'name', 'citext', 'int2', 'int4', 'int8', 'uuid')
+    OR typname = 'bytea' AND starts_with(identifier_type, 'sha256_')
     OR typname = 'numeric' AND modifier >= 4 AND (modifier - 4) & 65535 = 0))
-UNION SELECT 'unknown_type', column_name FROM mapped
-WHERE identifier_type NOT IN ('email', 'phone', 'account', 'device', 'ctv') AND NOT EXISTS (
-  SELECT FROM {decisions} AS decisions WHERE decisions.identifier_type = mapped.identifier_type
-    AND reason IN ('OPTED_OUT', 'OPTED_IN', 'UNCONFIRMED', 'CONSENT_ENDED'))
-UNION SELECT 'email_type', column_name FROM mapped WHERE identifier_type <> 'email' AND (
+-- The cluster does not warn about addresses under a type that has been written.
+UNION SELECT 'email_type', column_name FROM mapped
+WHERE identifier_type IN ('account', 'device', 'ctv') AND (
   SELECT avg((identifier LIKE '_%@_%._%')::int) > 0.5 FROM (
     SELECT identifier FROM {decisions} AS decisions
     WHERE decisions.identifier_type = mapped.identifier_type LIMIT 1000) AS sample)

@@ -12,6 +12,7 @@ use anyhow::{Result, ensure};
 use futures::{StreamExt as _, stream};
 use refrain_base::limits::MAX_BATCH_ITEMS;
 use refrain_client::identifier;
+use refrain_domain::IdentifierRef;
 use refrain_proto::v1::{AudienceDecision, CheckAudienceRequest, LinkIdentifiersRequest, Reason};
 use tokio::time::Instant;
 
@@ -67,13 +68,14 @@ impl Links<'_> {
 
     async fn link_batch(&mut self, source: &Source, people: &[&Vec<Key>]) -> Result<()> {
         let convert = |key: &Key| identifier::value(&key.kind, &key.value);
-        let storable = |keys: &'_ [Key]| -> Vec<Key> {
+        let linkable = |keys: &'_ [Key]| -> Vec<Key> {
             keys.iter()
                 .filter(|key| key.is_storable())
+                .filter(|key| IdentifierRef::from(&convert(key)).placeholder().is_none())
                 .cloned()
                 .collect()
         };
-        let rows: Vec<_> = people.iter().map(|keys| storable(keys)).collect();
+        let rows: Vec<_> = people.iter().map(|keys| linkable(keys)).collect();
         let response = source.client.check_audience(CheckAudienceRequest {
             identifiers: rows.iter().flatten().map(convert).collect(),
             explain: true,

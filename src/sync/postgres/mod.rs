@@ -137,6 +137,12 @@ impl PostgresConfig {
         }
     }
 
+    /// Returns the name and the identifier type of each column that is not in `verified_columns`.
+    pub fn unverified_columns(&self) -> impl Iterator<Item = (&String, &String)> {
+        let columns = self.columns.iter();
+        columns.filter(|(column, _)| !self.verified_columns.contains(column))
+    }
+
     /// Describes the settings that the setup script depends on, other than the scope.
     fn layout(&self) -> String {
         let layout = serde_json::json!({

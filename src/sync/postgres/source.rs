@@ -1,6 +1,10 @@
 //! Reads the audience of a table: all rows in each run, and new rows in between.
 
-use std::{cell::RefCell, collections::VecDeque, rc::Rc};
+use std::{
+    cell::{Cell, RefCell},
+    collections::VecDeque,
+    rc::Rc,
+};
 
 use anyhow::{Context as _, Result};
 use async_stream::{stream, try_stream};
@@ -20,7 +24,7 @@ use super::{
 use crate::{
     audience, limits,
     status::Status,
-    target::{Batches, Key},
+    target::{Batches, Key, remove_ignored_zeros},
 };
 
 pub struct Source {
@@ -28,6 +32,8 @@ pub struct Source {
     pub client: Client,
     pub status: Rc<Status>,
     pub(super) status_table: String,
+    /// Whether the applied script ignores the all-zero ID. An older one needs a decision for it.
+    pub(super) ignores_zeros: Cell<bool>,
     /// Both are `None` in a dry run.
     pub(super) linker: Option<Linker>,
     pub(super) bitmap: Option<Rc<RefCell<Bitmap>>>,
@@ -35,12 +41,23 @@ pub struct Source {
 
 impl Source {
     pub fn audience(self: &Rc<Self>) -> Batches<Key> {
-        if let Some(path) = &self.config.file {
-            return audience::read_file(path);
-        }
         let source = Rc::clone(self);
         Box::pin(try_stream! {
             let (config, connection) = (&source.config, source.config.database().connect().await?);
+            let query = format!(
+                "SELECT FROM {} AS status WHERE to_jsonb(status) ? 'ignores_zeros'",
+                source.status_table
+            );
+            let found = connection.client.execute(&query, &[]).await.map_err(describe)?;
+            source.ignores_zeros.set(found > 0);
+            if let Some(path) = &config.file {
+                let kinds = config.columns.values().cloned().collect();
+                let mut batches = audience::read_file(path, kinds, found > 0);
+                while let Some(keys) = batches.try_next().await? {
+                    yield keys;
+                }
+                return;
+            }
             let mut columns = config.identifier_columns();
             let mut row_set = None;
             if source.bitmap.is_some() && config.is_whole_table() {
@@ -77,7 +94,12 @@ impl Source {
 
     fn people(&self, rows: &[Row]) -> Result<Vec<Vec<Key>>> {
         let kinds: Vec<_> = self.config.columns.values().cloned().collect();
-        rows.iter().map(|row| identifiers(row, &kinds)).collect()
+        let people = rows.iter().map(|row| identifiers(row, &kinds));
+        let mut people = people.collect::<Result<Vec<_>>>()?;
+        if self.ignores_zeros.get() {
+            people.iter_mut().for_each(remove_ignored_zeros);
+        }
+        Ok(people)
     }
 
     /// Polls for new and changed rows. Errors go to the status, because the next run finds the rows

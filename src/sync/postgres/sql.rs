@@ -2,6 +2,7 @@
 //! are interpolated; identifiers are always bound parameters or `COPY` data.
 
 use anyhow::Result;
+use refrain_domain::Placeholder;
 
 use super::{PostgresConfig, WhenStale};
 use crate::limits::MAX_BITMAP_KEYS;
@@ -80,12 +81,31 @@ impl PostgresConfig {
     /// `is_allowed` builds the lookup from the identifier's type and value.
     fn condition(&self, is_allowed: impl Fn(String, &str) -> String) -> String {
         let (mut present, mut conditions) = (Vec::new(), Vec::new());
+        let table = quote_table(&self.table);
+        let text = |column: &str| format!("{table}.{}::text COLLATE \"C\"", quote(column));
+        let values = || Placeholder::VALUES.iter();
+        let zeros = values().filter(|(_, kind)| *kind == Placeholder::Zeros);
+        let zeros = join(zeros.map(|(value, _)| value), literal);
+        let placeholders = join(values().map(|(value, _)| value), literal);
         for (column, kind) in &self.columns {
-            let (table, column) = (quote_table(&self.table), quote(column));
-            let value = format!("{table}.{column}::text COLLATE \"C\"");
+            let value = text(column);
             present.push(format!("coalesce({value}, '') <> ''"));
-            let lookup = is_allowed(literal(kind), &value);
-            conditions.push(format!("(coalesce({value}, '') = '' OR {lookup})"));
+            let mut accepted = vec![
+                format!("coalesce({value}, '') = ''"),
+                is_allowed(literal(kind), &value),
+            ];
+            // The all-zero ID is ignored beside a real identifier.
+            let others = self.columns.keys().filter(|other| *other != column);
+            let others = join(others, |other| {
+                format!("btrim(coalesce({}, ''))", text(other))
+            });
+            if !others.is_empty() {
+                accepted.push(format!(
+                    "btrim({value}) IN ({zeros})\n      AND NOT ARRAY[{others}] <@ \
+                     ARRAY[{placeholders}]"
+                ));
+            }
+            conditions.push(format!("({})", accepted.join(" OR ")));
         }
         format!(
             "({})\n    AND {}",

@@ -114,6 +114,7 @@ impl<'a> Table<'a> {
             client: client.clone(),
             status: Rc::clone(status),
             status_table: self.status.clone(),
+            ignores_zeros: true.into(),
             linker: (is_writer && self.config.link_identifiers).then(Linker::default),
             bitmap: is_writer.then(|| Rc::clone(&self.bitmap)),
         })

@@ -5,7 +5,9 @@ use std::collections::HashSet;
 use anyhow::{Context as _, Result, bail};
 use refrain_base::{clock::Millis, limits::MAX_BATCH_ITEMS};
 use refrain_client::identifier;
-use refrain_proto::v1::{AppendOptOutsRequest, AppendOptOutsResponse, Decision, ImportRow, Reason};
+use refrain_proto::v1::{
+    AppendOptOutsRequest, AppendOptOutsResponse, AudienceDecision, Decision, ImportRow, Reason,
+};
 use tokio::time::timeout;
 
 use super::{
@@ -71,6 +73,10 @@ fn classify(event: &Event, entry: Entry, source: Source, margin: u64) -> Verdict
         _ if is_first => Verdict::AppendIfMissing,
         _ => Verdict::Append,
     }
+}
+
+fn is_undeclared(error: &anyhow::Error) -> bool {
+    error.downcast_ref().map(refrain_client::Error::reason) == Some("IDENTIFIER_TYPE_UNDECLARED")
 }
 
 impl Connector<'_> {
@@ -151,12 +157,18 @@ impl Connector<'_> {
         self.identify_scopes(&mut events)?;
         let mut slots = Vec::new();
         for batch in events.chunks_mut(MAX_BATCH_ITEMS) {
-            slots.extend(
-                self.record_batch(batch, source)
-                    .await?
-                    .into_iter()
-                    .flatten(),
-            );
+            let addresses: Vec<_> = batch.iter().map(|event| &*event.address).collect();
+            let results = self.check(&addresses).await;
+            if source == Source::Webhook && results.as_ref().is_err_and(is_undeclared) {
+                // The cluster still records opt-outs, and not every provider repeats a webhook.
+                // Without tokens, the ledger cannot recognize the connector's own writes.
+                let mut events = batch.to_vec();
+                events.retain(|event| event.kind != Kind::Suppressed || !self.writes());
+                let unknown = vec![AudienceDecision::default(); events.len()];
+                self.record_batch(&mut events, unknown, source).await?;
+            }
+            let recorded = self.record_batch(batch, results?, source).await?;
+            slots.extend(recorded.into_iter().flatten());
         }
         Ok(slots)
     }
@@ -241,10 +253,9 @@ impl Connector<'_> {
     async fn record_batch(
         &self,
         events: &mut [Event],
+        results: Vec<AudienceDecision>,
         source: Source,
     ) -> Result<Vec<Option<Digest>>> {
-        let addresses: Vec<_> = events.iter().map(|event| &*event.address).collect();
-        let results = self.check(&addresses).await?;
         let slots = events.iter().zip(&results);
         let slots = slots.map(|(event, result)| slot(result, &event.scope, &event.address));
         let slots: Vec<_> = slots.collect();
@@ -360,6 +371,10 @@ impl Connector<'_> {
             bail!("cannot record opt-outs: {}", other.message);
         }
         self.skip_invalid(response.refusals.len());
+        if let Some(warning) = response.warnings.first() {
+            let message = format!("imports had a warning: {}", warning.message);
+            self.status.skip("import_warning", 1, &message);
+        }
         let mut state = self.state.borrow_mut();
         state.totals.imported += response.changed;
         for (event, slot, _) in events {

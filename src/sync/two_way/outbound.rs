@@ -8,7 +8,7 @@ use std::{convert::Infallible, rc::Rc, time::SystemTime};
 use anyhow::Result;
 use async_stream::try_stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use refrain_domain::{IdentifierType, normalize};
+use refrain_domain::{IdentifierType, spellings};
 use refrain_proto::v1::{AudienceDecision, Decision, Reason};
 use tokio::time::{Instant, sleep};
 
@@ -46,9 +46,9 @@ fn bare_address(mut key: Key) -> Key {
     if key.kind == "email"
         && is_decorated
         && let Ok(address) =
-            IdentifierType::parse("email").and_then(|kind| normalize(&kind, &key.value, None))
+            IdentifierType::parse("email").and_then(|kind| spellings(&kind, &key.value, None))
     {
-        key.value = address.to_string();
+        key.value = address.value.to_string();
     }
     key
 }
@@ -132,6 +132,7 @@ impl Connector<'_> {
             full_run: self.config.settings.full_run,
             additions: None,
             reports_all: true,
+            unverified_types: Vec::new(),
             once,
         };
         Mirror::run(&settings, &mut &*self).await
@@ -147,13 +148,12 @@ impl Connector<'_> {
         let path = |file| self.config.directory.join(file);
         match &self.config.settings.audience {
             Some(Audience::File { file }) => {
+                let keys = audience::read_file(&path(file), vec![kind.clone()], false);
                 let of_kind = move |mut keys: Vec<Key>| {
                     keys.retain(|key| key.kind == kind || key.kind.is_empty());
                     keys
                 };
-                audience::read_file(&path(file))
-                    .map_ok(of_kind)
-                    .boxed_local()
+                keys.map_ok(of_kind).boxed_local()
             }
             Some(Audience::Query {
                 url,

@@ -1,6 +1,7 @@
 //! `refrain sync` with real nodes, a real Postgres server and a real Postfix.
 
 mod mail_server;
+mod mistakes;
 mod postfix;
 mod postgres;
 mod providers;

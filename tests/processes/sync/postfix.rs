@@ -260,3 +260,19 @@ fn postfix_guide_works() {
     }
     .run();
 }
+
+#[tokio::test]
+async fn undeclared_type_defers_mail_until_it_is_declared() {
+    let cluster = Cluster::start(1, &[]).await;
+    let declare = "namespace configure default --identifier-types phone";
+    cli(&cluster.nodes[0], declare);
+    let (connector, address) = start_service(&cluster.nodes, "").await;
+    let socket = TcpStream::connect(address).unwrap();
+    ask(&socket, GRACE);
+    assert_eq!(action(&socket), "DEFER_IF_PERMIT");
+    connector.until_logged("IDENTIFIER_TYPE_UNDECLARED").await;
+    cli(&cluster.nodes[0], &format!("{declare},email"));
+    ask(&socket, GRACE);
+    assert_eq!(action(&socket), "DUNNO");
+    connector.until_logged("recovered").await;
+}

@@ -61,6 +61,8 @@ CREATE TABLE IF NOT EXISTS {status} (
 ALTER TABLE {status}
   ADD IF NOT EXISTS layout text,
   ADD IF NOT EXISTS script_id uuid,
+  -- Tells the connector that an all-zero ID beside a real identifier needs no decision.
+  ADD IF NOT EXISTS ignores_zeros boolean DEFAULT true,
   ADD IF NOT EXISTS key_column text,
   ADD IF NOT EXISTS bitmap_writer uuid,
   ADD IF NOT EXISTS bitmap_table oid,

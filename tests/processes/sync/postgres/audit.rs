@@ -107,7 +107,7 @@ async fn audit_rejects_doubtful_columns_until_verified() {
     shop.sql("ALTER TABLE customers ADD score float8");
     for (column, kind, error) in [
         ("score", "account", "the data type of score is unsupported"),
-        ("id", "acount", "no identifier in id has a preference"),
+        ("id", "acount", "TYPE_UNKNOWN for `acount`"),
         ("email", "account", "email contains email addresses"),
     ] {
         let config = super::config(&shop.database, "").replace(
