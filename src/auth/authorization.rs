@@ -136,6 +136,7 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         | Body::ChangeGates(_)
         | Body::RaiseFeatureLevel(_)
         | Body::BackfillLinks(_)
+        | Body::BackfillTypes(_)
         | Body::CleanUpUndone(_)
         | Body::RemoveEvents(_)
         | Body::DatePurposes(_) => Requirement::everywhere(Cluster),

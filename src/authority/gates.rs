@@ -3,7 +3,8 @@
 use refrain_auth::{Caller, Permission, PermissionDenied, Requirements};
 use refrain_base::limits;
 use refrain_domain::{
-    Body, ChangeGates, Proposal, Rejection, ServiceName, SharedTable, State, Subscription,
+    Body, ChangeGates, MistakeKind, MistakeSource, Proposal, Rejection, ServiceName, SharedTable,
+    State, Subscription, TypeLabel,
 };
 use refrain_proto::v1::{GatePosition, RegisterGateRequest, RenewLeaseRequest, RenewLeaseResponse};
 use tokio::time::Instant;
@@ -78,10 +79,30 @@ impl Authority {
     pub async fn renew_lease(
         &self,
         caller: &Caller,
-        request: RenewLeaseRequest,
+        mut request: RenewLeaseRequest,
         deadline: Instant,
     ) -> Result<RenewLeaseResponse, AccessError> {
-        self.authorize_gate(caller, &Subscription::parse(request.subscription.as_ref())?)?;
+        let subscription = Subscription::parse(request.subscription.as_ref())?;
+        self.authorize_gate(caller, &subscription)?;
+        for mistake in std::mem::take(&mut request.mistakes)
+            .iter()
+            .take(limits::MAX_MISTAKES_PER_CALL)
+        {
+            let mut namespaces = subscription.namespaces.iter();
+            // A newer gate may know more reasons.
+            if let Some(namespace) = namespaces.find(|name| name.as_str() == mistake.namespace)
+                && let Some(warning) = &mistake.warning
+                && let Some(kind) = MistakeKind::from_reason(&warning.reason)
+            {
+                let source = MistakeSource {
+                    namespace: namespace.clone(),
+                    service: ServiceName::parse(&mistake.service)?,
+                    kind,
+                    label: TypeLabel::parse(&warning.identifier_type)?,
+                };
+                self.usage().count_mistake(source, mistake.calls);
+            }
+        }
         for (service, version) in request.services.iter().take(limits::MAX_GATE_SERVICES) {
             self.usage()
                 .count_call(&ServiceName::parse(service)?, *version, false);

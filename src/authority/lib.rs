@@ -287,6 +287,11 @@ impl Authority {
         self.consensus.with_state(State::shared_registry)
     }
 
+    /// Queries the local state for metrics. It may be stale, so never use it to make decisions.
+    pub fn with_local_state<T>(&self, query: impl FnOnce(&State) -> T) -> T {
+        self.consensus.with_state(query)
+    }
+
     /// Returns a namespace's GPC purposes from the local state, which may be stale.
     pub fn signal_purposes(&self, namespace: &Namespace) -> Result<Vec<PurposeName>, Rejection> {
         self.consensus

@@ -24,9 +24,25 @@ pub const MAX_IDENTIFIERS: usize = 16;
 /// Identifiers are not linked if the result would exceed this limit or [`MAX_IDENTIFIERS`]. A group
 /// that large usually means that many people share one address.
 pub const MAX_LINKED_TOKENS: usize = 64;
-/// Maximum number of subject tokens for one identifier. An identifier can have several tokens
-/// because older versions and other systems normalize it differently before hashing.
-pub const MAX_TOKENS_PER_IDENTIFIER: usize = 6;
+/// Maximum number of subject tokens for one subject in a request. An identifier has a token for
+/// each of its spellings and for each alias of its type. Error: `TOO_MANY_IDENTIFIERS`.
+pub const MAX_SUBJECT_TOKENS: usize = 96;
+/// Maximum number of identifier types that a namespace can declare. Error:
+/// `NAMESPACE_SETTINGS_INVALID`.
+pub const MAX_DECLARED_TYPES: usize = 64;
+/// Maximum number of type aliases in a namespace. Error: `NAMESPACE_SETTINGS_INVALID`.
+pub const MAX_TYPE_ALIASES: usize = 16;
+/// Maximum number of aliases for one identifier type. Error: `NAMESPACE_SETTINGS_INVALID`.
+pub const MAX_ALIASES_PER_TYPE: usize = 4;
+/// Maximum number of written identifier types that a namespace remembers by name. It remembers as
+/// many by checksum. Further custom types count as unknown until they are declared.
+pub const MAX_WRITTEN_TYPES: usize = 64;
+/// Maximum number of identifier warnings in a response. The least serious ones are omitted.
+pub const MAX_IDENTIFIER_WARNINGS: usize = 4;
+/// Maximum number of distinct identifier mistakes that one call or lease renewal reports.
+pub const MAX_MISTAKES_PER_CALL: usize = 64;
+/// Maximum number of identifier mistakes that the cluster lists. Older ones are evicted.
+pub const MAX_TRACKED_MISTAKES: usize = 1_024;
 /// Maximum length of a namespace name, in bytes. Error: `NAMESPACE_INVALID`.
 pub const MAX_NAMESPACE_BYTES: usize = 64;
 /// Maximum length of a purpose's dotted name, in bytes. Error: `PURPOSE_INVALID`.

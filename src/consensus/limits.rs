@@ -147,6 +147,8 @@ pub const SPOOL_REPLAY_TIMEOUT: Duration = Duration::from_secs(5);
 /// override may end and be replaced by a new one, and both need counters. Counters that do not fit
 /// in one report are split across several.
 pub const USAGE_OVERRIDE_ENTRIES: usize = 2 * MAX_OVERRIDES * MAX_OVERRIDE_SERVICES;
+/// Maximum number of events that one command of the scan for identifier types covers.
+pub const TYPE_BACKFILL_EVENTS: u64 = 100_000;
 /// Timeout for committing a usage report. A report that times out is retried later.
 pub const USAGE_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -6,6 +6,7 @@ use std::fmt;
 use sha2::{Digest as _, Sha256};
 
 use super::feature::Feature;
+use super::identifier_types::TypeSettings;
 use super::ids::{EventId, Millis, RequestId, Revision};
 use super::names::{IdentifierType, Namespace, Principal, PurposeName, ServiceName};
 use super::purpose::Purpose;
@@ -41,6 +42,7 @@ pub struct NamespaceSettings {
     pub parent: Option<Parent>,
     /// The country assumed for phone numbers that have no country code.
     pub phone_country: Option<Region>,
+    pub types: TypeSettings,
 }
 
 /// The parent of a namespace. `None` means no parent and is written as `-`, which is not a valid
@@ -75,6 +77,7 @@ impl NamespaceSettings {
             || self.ask_again_after_days.is_some()
             || self.parent.is_some()
             || self.phone_country.is_some()
+            || !self.types.is_empty()
     }
 
     /// Validates the update, using only the checks that do not depend on the registry.
@@ -96,7 +99,7 @@ impl NamespaceSettings {
         {
             "`phone_country` must be a two-letter country code, such as `US`"
         } else {
-            return Ok(());
+            return self.types.validate();
         };
         Err(Rejection::NamespaceSettingsInvalid { why })
     }
@@ -107,6 +110,7 @@ impl NamespaceSettings {
             && self.ask_again_after_days.is_none()
             && self.parent.is_none();
         match self.phone_country {
+            _ if !self.types.is_empty() => Some(Feature::IdentifierTypes),
             Some(_) => Some(Feature::AlternateTokens),
             None => (!basic).then_some(Feature::NamespaceSettings),
         }

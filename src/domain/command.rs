@@ -18,6 +18,7 @@ use super::evidence::SealedEvidence;
 use super::evidence_access::{ExportEvidenceKeys, ReadEvidence};
 use super::feature::{FEATURE_LEVEL, Feature};
 use super::gate::ChangeGates;
+use super::identifier_types::{TypeLabel, TypeSettings};
 use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
 use super::member::{Member, RecordMembership};
 use super::monitor::ReportViolations;
@@ -112,6 +113,7 @@ pub enum Body {
     AppendRows(AppendRows),
     ErasePerson(ErasePerson),
     RemoveEvents(Removal),
+    BackfillTypes(BackfillTypes),
 }
 
 impl Body {
@@ -171,6 +173,11 @@ impl Body {
             Self::SetPreference(set) => return set.required_feature(),
             Self::ConfigureNamespace(configure) => return configure.settings().required_feature(),
             Self::PutPurpose(put) => return put.purpose.required_feature(),
+            Self::Propose(Propose {
+                change: ProposedChange::Settings(settings),
+                ..
+            }) if !settings.types.is_empty() => Feature::IdentifierTypes,
+            Self::BackfillTypes(_) => Feature::IdentifierTypes,
             Self::Propose(propose) if !propose.reason.is_empty() => Feature::DetailedEvents,
             Self::Propose(propose) => match &propose.change {
                 ProposedChange::Settings(settings) => return settings.required_feature(),
@@ -394,6 +401,25 @@ pub struct BackfillLinks {
     pub persons: Vec<(Namespace, Vec<Vec<SubjectToken>>)>,
 }
 
+/// A command that adds the identifier types from one batch of events before feature level 16.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackfillTypes {
+    /// The last revision scanned by the previous batch.
+    pub after: Revision,
+    /// The last revision scanned by this batch.
+    pub to: Revision,
+    pub found: Vec<TypeHistory>,
+}
+
+/// The identifier types in a namespace's events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TypeHistory {
+    pub namespace: Namespace,
+    pub written: Vec<TypeLabel>,
+    /// Whether the namespace may have issued tokens under a parent that it no longer has.
+    pub has_left_parent: bool,
+}
+
 /// A batch of consecutive import rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImportChunk {
@@ -510,6 +536,7 @@ pub struct ConfigureNamespace {
     pub ask_again_after_days: Option<u32>,
     pub parent: Option<Parent>,
     pub phone_country: Option<Region>,
+    pub types: TypeSettings,
 }
 
 impl ConfigureNamespace {
@@ -521,6 +548,7 @@ impl ConfigureNamespace {
             ask_again_after_days: self.ask_again_after_days,
             parent: self.parent.clone(),
             phone_country: self.phone_country,
+            types: self.types.clone(),
         }
     }
 }

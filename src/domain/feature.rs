@@ -124,6 +124,10 @@ features! {
 
     /// A person can be erased, and their events can be removed from the journal.
     Erasure = 15,
+
+    /// The state tracks the written identifier types and the mistakes of callers. A namespace can
+    /// declare its types and give them aliases.
+    IdentifierTypes = 16,
 }
 
 /// The highest feature level that this build supports.
@@ -175,6 +179,11 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
          revoke or keep",
     ),
     (15, "people can be erased"),
+    (
+        16,
+        "checks with an unknown identifier type are reported, and namespaces can declare their \
+         types",
+    ),
 ];
 
 /// Returns summaries of the levels above `level` that this build supports.

@@ -20,6 +20,7 @@ mod feature;
 #[cfg(any(test, feature = "test-util"))]
 pub mod fixtures;
 mod gate;
+mod identifier_types;
 mod ids;
 mod limits;
 mod member;
@@ -53,11 +54,11 @@ pub use change::{
     Propose, ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
 };
 pub use command::{
-    AddNamespace, AppendRows, BackfillLinks, Body, Change, Channel, CleanUpUndone, Command,
-    ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal, ImportChunk, ImportRow,
-    LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RemoveNamespace, RemovePurpose,
-    RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
-    TokensByNamespace,
+    AddNamespace, AppendRows, BackfillLinks, BackfillTypes, Body, Change, Channel, CleanUpUndone,
+    Command, ConfigureNamespace, Create, DatePurposes, Decision, EncodedProposal, ImportChunk,
+    ImportRow, LinkIdentifiers, Proposal, PutPurpose, RaiseFeatureLevel, RemoveNamespace,
+    RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetPreference, SetSchemaFloor, Signal,
+    TokensByNamespace, TypeHistory,
 };
 pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
@@ -71,6 +72,7 @@ pub use evidence::{
 pub use evidence_access::{ExportEvidenceKeys, ReadEvidence};
 pub use feature::{FEATURE_LEVEL, Feature, pending_features};
 pub use gate::{ChangeGates, RegisteredGate, Subscription};
+pub use identifier_types::{Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings};
 pub use ids::{EventId, Millis, NodeId, OpaqueKey, RequestId, Revision};
 pub use member::{Member, MembershipChange, PeerAddress, RecordMembership, Restored};
 pub use monitor::{
@@ -80,7 +82,7 @@ pub use monitor::{
 pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
 pub use normalize::{
     has_national_pattern, is_plain_address, is_valid_phone, load_numbering_plans, national_suffix,
-    normalize, region_for_calling_code,
+    normalize, region_for_calling_code, spellings,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally};
@@ -89,15 +91,18 @@ pub use region::Region;
 pub use registry::Registry;
 pub use rejection::{Rejection, RejectionKind};
 pub use state::{
-    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, OptOutOrigin, PartialReplica,
-    PeopleCounts, Preferences, Reason, RestoreError, Rewind, SharedTable, StampKey, State,
-    StoredPreference, Verdict, linkable_identifiers,
+    ChangeLog, CheckPlan, DecisionQuery, GateDelta, JournalKey, JournalScan, Mistakes,
+    OptOutOrigin, PartialReplica, PeopleCounts, Preferences, Reason, RestoreError, Rewind,
+    SharedTable, StampKey, State, StoredPreference, Verdict, linkable_identifiers,
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;
 pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};
 pub use tokenizer::{
-    FormRef, IdentifierRef, TokenSettings, Tokenizer, dedup_tokens, require_known_key,
+    Access, FormRef, IdentifierRef, Placeholder, TokenSettings, Tokenizer, dedup_tokens,
+    parse_sha256, require_known_key,
 };
-pub use usage::{OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage};
+pub use usage::{
+    MistakeCount, MistakeSource, OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage,
+};
 pub use validate::{check_purposes, check_tokens};

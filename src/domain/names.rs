@@ -209,6 +209,9 @@ impl PurposeName {
 }
 
 impl IdentifierType {
+    /// The type under which a value such as `null` is recorded, so that it is not linked.
+    pub const PLACEHOLDER: Self = Self(SmolStr::new_inline("placeholder"));
+
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         // Nearly every check and event has this type.
         if text == "email" {

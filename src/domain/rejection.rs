@@ -88,6 +88,9 @@ rejections! {
             "invalid purpose: {why}",
         IDENTIFIER_INVALID IdentifierInvalid { why: &'static str }
             "invalid identifier: {why}",
+        IDENTIFIER_TYPE_UNDECLARED IdentifierTypeUndeclared { which: String, declared: String }
+            "the namespace does not declare {which}; use one of its types ({declared}), or add the \
+             type to its `identifier_types` setting",
         IDENTIFIERS_REQUIRED IdentifiersRequired
             "no identifiers were provided; specify 1 to 16 identifiers for the person",
         TOO_MANY_IDENTIFIERS TooManyIdentifiers

@@ -55,6 +55,16 @@ pub enum TokenRole {
     /// opt-outs stored under this token and ignore any opt-ins. Writes for the full number do not
     /// use this token.
     PhoneSuffix,
+    /// A token for the same value under another name of its type. Lookups consider only its
+    /// opt-outs, so that adding an alias never allows anyone. Writes treat it as an alternate.
+    Alias,
+}
+
+impl TokenRole {
+    /// Returns whether lookups ignore the token's opt-ins and region.
+    pub fn only_denies(self) -> bool {
+        matches!(self, Self::PhoneSuffix | Self::Alias)
+    }
 }
 
 impl SubjectToken {
@@ -80,6 +90,7 @@ impl SubjectToken {
             let (role, digits) = match part.split_at_checked(1) {
                 Some(("A", digits)) => (Some(TokenRole::Alternate), digits),
                 Some(("E", digits)) => (Some(TokenRole::PhoneSuffix), digits),
+                Some(("N", digits)) => (Some(TokenRole::Alias), digits),
                 _ => (None, part),
             };
             let last = tokens.last_mut().filter(|token| token.above.is_none());
@@ -98,7 +109,7 @@ impl SubjectToken {
                 _ => return Err(invalid),
             }
         }
-        if tokens.len() > limits::MAX_TOKENS_PER_IDENTIFIER {
+        if tokens.len() > limits::MAX_SUBJECT_TOKENS {
             return Err(invalid);
         }
         Ok(tokens)
@@ -115,7 +126,7 @@ impl SubjectToken {
     }
 
     /// Formats all tokens of one identifier as a single dot-separated string. The primary token
-    /// comes first, and the others are prefixed with `A` (alternate) or `E` (phone suffix).
+    /// comes first, and the others start with `A` (alternate), `E` (phone suffix) or `N` (alias).
     pub fn format_group(tokens: &[Self]) -> String {
         let mut text = String::new();
         for subject in tokens {
@@ -123,10 +134,10 @@ impl SubjectToken {
             match subject.role {
                 TokenRole::Primary => text.push_str(&formatted),
                 role => {
-                    text.push_str(if role == TokenRole::Alternate {
-                        ".A"
-                    } else {
-                        ".E"
+                    text.push_str(match role {
+                        TokenRole::PhoneSuffix => ".E",
+                        TokenRole::Alias => ".N",
+                        _ => ".A",
                     });
                     let (_, digits) = formatted.split_once(':').unwrap_or_default();
                     text.push_str(digits);

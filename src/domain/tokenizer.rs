@@ -2,17 +2,23 @@
 //! records.
 
 mod batch;
+mod names;
+mod placeholder;
+mod review;
 
 use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
 
+use super::identifier_types::TypeRules;
 use super::names::{IdentifierType, Namespace};
-use super::normalize::{has_country_code, is_canonical_address, spellings};
+use super::normalize::{has_country_code, is_canonical_address, is_uuid};
 use super::region::Region;
 use super::rejection::Rejection;
 use super::token::{SubjectToken, Token, TokenKey, TokenRole, value_sha256};
 use super::validate::check_tokens;
 use crate::limits;
+
+pub use self::{names::parse_sha256, placeholder::Placeholder, review::Access};
 
 /// An [`Identifier`] that borrows its contents from a request.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -22,6 +28,21 @@ pub struct IdentifierRef<'a> {
 }
 
 impl IdentifierRef<'_> {
+    /// Returns whether this is a lowercase UUID or an address with a plain apostrophe. Every other
+    /// spelling is also recorded under this one.
+    pub fn is_usual_spelling(&self) -> bool {
+        match (self.r#type, self.form) {
+            ("phone" | "device" | "ctv", _) => false,
+            ("email", Some(FormRef::Value(raw))) => {
+                raw.is_ascii() && raw.trim().trim_matches('\'').contains('\'')
+            }
+            (_, Some(FormRef::Value(raw))) => {
+                is_uuid(raw.trim()) && !raw.contains(char::is_uppercase)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the namespace's phone country can change the identifier's tokens.
     pub fn depends_on_country(&self) -> bool {
         let is_national = |form| matches!(form, FormRef::Value(raw) if !has_country_code(raw));
@@ -66,6 +87,7 @@ pub struct TokenSettings {
     pub parent: Option<(u16, Namespace)>,
     /// See [`Tokenizer`].
     pub country: Option<Region>,
+    pub types: TypeRules,
     /// The child namespaces and their phone countries, sorted by name.
     pub children: Vec<(Namespace, Option<Region>)>,
     /// Whether an identifier can have tokens with different roles (feature level 4).
@@ -77,10 +99,50 @@ pub struct TokenSettings {
 }
 
 impl TokenSettings {
-    /// Returns a digest of the parent, the phone country and the children. Commands carry it, so
-    /// the algorithm must never change.
+    pub fn tokenizer<'a>(&'a self, key: &'a TokenKey) -> Tokenizer<'a> {
+        Tokenizer {
+            key,
+            namespace: &self.namespace,
+            parent: self.parent.as_ref(),
+            country: self.country,
+            types: &self.types,
+        }
+    }
+
+    /// Returns whether a token refers to this namespace's parent, or to none if there is none.
+    pub fn matches_parent(&self, subject: &SubjectToken) -> bool {
+        let issued_under = subject
+            .above
+            .map(|[high, low, ..]| u16::from_be_bytes([high, low]));
+        issued_under == self.parent.as_ref().map(|(index, _)| *index)
+    }
+
+    /// Replaces a child's extended tokens with their second part, which identifies the person here.
+    /// Rejects a token that was issued under a parent that this namespace never had.
+    pub fn own_parts(&self, tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
+        let is_foreign = |one: &SubjectToken| one.above.is_some() && !self.matches_parent(one);
+        if !tokens.iter().any(is_foreign) {
+            return Ok(tokens);
+        }
+        let own_part = |subject: &SubjectToken| subject.in_parent(self.index?);
+        let tokens = tokens.into_iter().map(|one| own_part(&one).unwrap_or(one));
+        let tokens = dedup_tokens(tokens.collect());
+        if self.types.has_kept_parent() && tokens.iter().any(is_foreign) {
+            return Err(Rejection::IdentifierInvalid {
+                why: "the subject token was issued for another namespace; use it there, or send \
+                      the identifier's value or hash",
+            });
+        }
+        check_tokens(&tokens)?;
+        Ok(tokens)
+    }
+
+    /// Returns a digest of the parent, the phone country, the children and the type settings.
+    /// Commands carry it, so the algorithm must never change.
     pub fn digest(&self) -> u64 {
-        if self.parent.is_none() && self.country.is_none() && self.children.is_empty() {
+        let has_types = self.types.has_aliases || !self.types.declared().is_empty();
+        if self.parent.is_none() && self.country.is_none() && self.children.is_empty() && !has_types
+        {
             return 0;
         }
         let mut hash = Sha256::new();
@@ -97,6 +159,12 @@ impl TokenSettings {
             add(Some(child), country.as_ref());
         }
         hash.update(parent.map_or(0, |(index, _)| *index).to_be_bytes());
+        let declared = self.types.declared().iter().map(|name| [name, name]);
+        let aliases = self.types.aliases().map(|one| [&one.alias, &one.target]);
+        for name in declared.chain(aliases).flatten() {
+            hash.update(name.as_str());
+            hash.update([0]);
+        }
         u64::from_be_bytes(hash.finalize().first_chunk().copied().unwrap_or_default())
     }
 }
@@ -109,12 +177,33 @@ pub struct Tokenizer<'a> {
     pub parent: Option<&'a (u16, Namespace)>,
     /// The country assumed for phone numbers that have no country code.
     pub country: Option<Region>,
+    pub types: &'a TypeRules,
 }
 
 impl Tokenizer<'_> {
     /// Returns the tokens for 1 to 16 distinct identifiers. Each identifier's primary token is
-    /// followed by its alternate and suffix tokens.
+    /// followed by its other tokens. Placeholders are [isolated](Self::isolate_placeholders).
     pub fn tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let mut tokens = self.derive(identifiers)?;
+        if tokens.len() == 1 {
+            return Ok(tokens);
+        }
+        self.isolate_placeholders(&mut tokens, identifiers.iter().map(Into::into));
+        distinct(tokens)
+    }
+
+    /// Like [`Self::tokens`], but keeps every identifier and its type.
+    pub fn tokens_as_named(
+        &self,
+        identifiers: &[Identifier],
+    ) -> Result<Vec<SubjectToken>, Rejection> {
+        distinct(self.derive(identifiers)?)
+    }
+
+    fn derive<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
@@ -122,7 +211,7 @@ impl Tokenizer<'_> {
         self.parse(identifiers, |identifier_type, source| {
             let (role, hash) = match source {
                 Source::Text(role, text) => (role, value_sha256(text)),
-                Source::Hash(hash) => (TokenRole::Primary, *hash),
+                Source::Hash(role, hash) => (role, *hash),
                 Source::Token(subject) => return tokens.push(subject),
             };
             let token_in = |namespace| self.key.token(namespace, identifier_type, &hash);
@@ -135,10 +224,6 @@ impl Tokenizer<'_> {
                 role,
             });
         })?;
-        if tokens.len() > 1 {
-            tokens = dedup_tokens(tokens);
-        }
-        check_tokens(&tokens)?;
         Ok(tokens)
     }
 
@@ -158,31 +243,30 @@ impl Tokenizer<'_> {
         for identifier in identifiers {
             let identifier: IdentifierRef<'_> = identifier.into();
             let identifier_type = IdentifierType::parse(identifier.r#type)?;
-            let mut visit = |source: Source<'_>| visit(&identifier_type, source);
             match identifier.form {
                 Some(FormRef::Value(raw))
-                    if identifier.r#type == "email" && is_canonical_address(raw) =>
+                    if identifier.r#type == "email"
+                        && !self.types.has_aliases
+                        && is_canonical_address(raw) =>
                 {
-                    visit(Source::Text(TokenRole::Primary, raw));
-                }
-                Some(FormRef::Value(raw)) => {
-                    let spellings = spellings(&identifier_type, raw, self.country)?;
-                    visit(Source::Text(TokenRole::Primary, &spellings.value));
-                    for alternate in &spellings.alternates {
-                        visit(Source::Text(TokenRole::Alternate, alternate));
-                    }
-                    if let Some(suffix) = &spellings.suffix {
-                        visit(Source::Text(TokenRole::PhoneSuffix, suffix));
-                    }
-                }
-                Some(FormRef::Sha256(hash)) => {
-                    let wrong_length = |_| invalid("`sha256` must be exactly 32 bytes");
-                    visit(Source::Hash(hash.try_into().map_err(wrong_length)?));
+                    visit(&identifier_type, Source::Text(TokenRole::Primary, raw));
                 }
                 Some(FormRef::Token(text)) => {
                     let parsed = SubjectToken::parse(&identifier_type, text)?;
                     require_known_key(parsed[0].token)?;
-                    parsed.into_iter().map(Source::Token).for_each(visit);
+                    for subject in parsed {
+                        visit(&identifier_type, Source::Token(subject));
+                    }
+                }
+                Some(_) => {
+                    let input = identifier.input();
+                    let input =
+                        input.ok_or_else(|| invalid("`sha256` must be exactly 32 bytes"))?;
+                    self.visit_spellings(&identifier_type, input, TokenRole::Primary, &mut visit)?;
+                    if identifier.r#type != "email" || self.types.has_aliases {
+                        // `review` reports a value that is invalid under another name.
+                        self.visit_other_names(identifier, &mut visit);
+                    }
                 }
                 None => return Err(invalid("one of `value`, `sha256` or `token` is required")),
             }
@@ -196,8 +280,25 @@ enum Source<'a> {
     /// A normalized value.
     Text(TokenRole, &'a str),
     /// The SHA-256 of a normalized value.
-    Hash(&'a [u8; 32]),
+    Hash(TokenRole, &'a [u8; 32]),
     Token(SubjectToken),
+}
+
+/// Removes repeated tokens from a subject, and validates the result.
+fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
+    let too_many =
+        |tokens: &[SubjectToken], factor| tokens.len() > factor * limits::MAX_SUBJECT_TOKENS;
+    // Deduplication takes quadratic time, and rarely removes more than half of the tokens.
+    let tokens = if too_many(&tokens, 2) {
+        tokens
+    } else {
+        dedup_tokens(tokens)
+    };
+    if too_many(&tokens, 1) {
+        return Err(Rejection::TooManyIdentifiers);
+    }
+    check_tokens(&tokens)?;
+    Ok(tokens)
 }
 
 /// Returns the value of [`SubjectToken::above`].
@@ -249,6 +350,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::normalize::spellings;
 
     proptest! {
         #[test]
@@ -256,8 +358,8 @@ mod tests {
             raw in "[a-cB0-1._+ -]{0,4}@[a-cB0-1._-]{0,3}(xn--)?[a-cB0.]{0,3}",
         ) {
             let (key, namespace) = (TokenKey::new([7; 32]), Namespace::default_namespace());
-            let tokenizer =
-                Tokenizer { key: &key, namespace: &namespace, parent: None, country: None };
+            let settings = crate::State::default().read_settings(&namespace);
+            let tokenizer = settings.tokenizer(&key);
             let identifier = IdentifierRef { r#type: "email", form: Some(FormRef::Value(&raw)) };
             let tokens = tokenizer.tokens(&[identifier]);
             let tokens = tokens.map(|tokens| tokens.iter().map(|subject| subject.token).collect());

@@ -1,8 +1,9 @@
 //! Usage statistics that each node reports periodically: calls per service, and decisions changed
 //! by overrides.
 
+use super::identifier_types::{MistakeKind, TypeLabel};
 use super::ids::{EventId, Millis};
-use super::names::ServiceName;
+use super::names::{Namespace, ServiceName};
 
 /// A node's usage counts since its last report, sent about once a minute. Duplicate reports are
 /// ignored.
@@ -17,6 +18,26 @@ pub struct ReportUsage {
     pub services: Vec<ServiceUsage>,
     /// Counts of overridden decisions per override and service. Contains at most 256 entries.
     pub lifted: Vec<OverrideUsage>,
+    /// Mistakes in identifiers. Contains at most 256 entries. Ignored before feature level 16.
+    pub mistakes: Vec<MistakeCount>,
+}
+
+/// A mistake in an identifier, and the service that made it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MistakeSource {
+    pub namespace: Namespace,
+    pub service: ServiceName,
+    pub kind: MistakeKind,
+    pub label: TypeLabel,
+}
+
+/// The number of calls with the same mistake.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MistakeCount {
+    pub source: MistakeSource,
+    pub calls: u64,
+    /// The log time of the last report. Unused in a report itself.
+    pub last_seen: Millis,
 }
 
 /// The number of checks and writes that a service sent.

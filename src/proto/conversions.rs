@@ -19,6 +19,7 @@ macro_rules! impl_from_preferences_response {
                     committed: set.committed,
                     effective: set.effective,
                     joined_accounts: set.joined_accounts,
+                    warnings: set.warnings,
                     $($own: set.$own,)?
                 }
             }

@@ -80,8 +80,7 @@ impl Claims {
         let lifetime = self.expires_at.checked_sub(self.issued_at);
         let problem = if !is_hex_id(&self.cluster_id) {
             "`iss` is not a valid cluster ID"
-        } else if !(1..=limits::MAX_IDENTIFIERS * limits::MAX_TOKENS_PER_IDENTIFIER)
-            .contains(&tokens.len())
+        } else if !(1..=limits::MAX_SUBJECT_TOKENS).contains(&tokens.len())
             || !tokens.iter().all(|token| is_token(token))
         {
             "`tokens` must contain valid subject tokens for 1 to 16 identifiers"

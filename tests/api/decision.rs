@@ -418,6 +418,7 @@ async fn batch_items_match_single_checks() {
         };
         let namespace = Namespace::default_namespace();
         let tokenizer = domain::Tokenizer {
+            types: &domain::TypeRules::default(),
             key: &TokenKey::new(TOKEN_KEY),
             namespace: &namespace,
             parent: None,

@@ -24,6 +24,7 @@ const LONG_AGO: Millis = Millis(1_700_000_000_000);
 
 fn tokens(namespace: &Namespace, addresses: &str) -> Vec<SubjectToken> {
     let naming = Tokenizer {
+        types: &refrain::node::domain::TypeRules::default(),
         key: &TokenKey::new([0x5b; 32]),
         namespace,
         parent: None,

@@ -1,7 +1,10 @@
 //! Linking of identifiers that belong to the same person.
 
 use refrain_auth::{Permission, Requirement};
-use refrain_domain::{Body, CommandOutcome, LinkIdentifiers, Rejection};
+use refrain_domain::{
+    Access, Body, CommandOutcome, IdentifierType, LinkIdentifiers, Rejection, ServiceName,
+    SubjectToken,
+};
 use refrain_proto::v1::{LinkIdentifiersRequest, LinkIdentifiersResponse};
 
 use crate::{
@@ -28,17 +31,29 @@ impl Api {
         };
         let (call, deadline) = (&call, call.deadline.step());
         let written = self.with_converter(call, subject, deadline, |converter| async move {
+            let mut tokens = converter.write_tokens(identifiers)?;
+            tokens.retain(|subject| subject.identifier_type != IdentifierType::PLACEHOLDER);
+            if SubjectToken::identifiers(&tokens).count() < identifiers.len().min(2) {
+                let why = "at least two identifiers are required that are not placeholders such \
+                           as `null`";
+                return Err(Rejection::LinkInvalid { why }.into());
+            }
+            let service = ServiceName::none();
+            let warnings = self
+                .review(&converter.settings, &service)
+                .add(identifiers, Access::Write)
+                .warnings();
             let link = LinkIdentifiers {
                 request_id,
                 namespace: namespace.clone(),
-                tokens: converter.write_tokens(identifiers)?,
+                tokens,
                 children: converter.child_tokens_for_linking(identifiers).await,
             };
             let body = Body::LinkIdentifiers(link.clone());
             let written = self.write_converted(call, &converter, body, deadline);
-            Ok((written.await?, link))
+            Ok((written.await?, link, warnings))
         });
-        let (outcome, link) = written.await?;
+        let (outcome, link, warnings) = written.await?;
         self.verify_link(call, &link).await?;
         let (event_id, revision, joined_accounts) = match outcome {
             CommandOutcome::Registry {
@@ -55,6 +70,7 @@ impl Api {
             changed: event_id.is_some(),
             request_id: request_id.to_string(),
             joined_accounts,
+            warnings,
         })
     }
 

@@ -6,8 +6,8 @@ use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection, RequestId,
-    national_suffix, value_sha256,
+    Access, Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection,
+    RequestId, ServiceName, national_suffix, value_sha256,
 };
 use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
@@ -175,6 +175,20 @@ fn partial(failure: Failure, report: &ImportOptOutsResponse) -> Failure {
     }
     let next_step = "call `GetImport` to find the row to resume from";
     Failure::Partial(Box::new(failure), next_step)
+}
+
+pub(super) async fn review_rows(
+    api: &Api,
+    converter: &Converter<'_>,
+    rows: &[v1::ImportRow],
+) -> Vec<v1::IdentifierWarning> {
+    let service = ServiceName::none();
+    let (mut review, mut pacer) = (api.review(&converter.settings, &service), Pacer::start());
+    for row in rows {
+        review.add(&row.identifiers, Access::Write);
+        pacer.pace().await;
+    }
+    review.warnings()
 }
 
 /// Tokenizes a row for a namespace and its children.
@@ -356,6 +370,7 @@ impl<'a> Import<'a> {
             self.flush().await?;
             self.first_row = message.first_row;
         }
+        self.review(&message.rows).await;
         let mut pacer = Pacer::start();
         for row in message.rows {
             pacer.pace().await;
@@ -376,6 +391,16 @@ impl<'a> Import<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Adds the warnings for `rows` to the report.
+    async fn review(&mut self, rows: &[v1::ImportRow]) {
+        for warning in review_rows(self.api, &self.converter, rows).await {
+            let warnings = &mut self.report.warnings;
+            if warnings.len() < limits::MAX_IDENTIFIER_WARNINGS && !warnings.contains(&warning) {
+                warnings.push(warning);
+            }
+        }
     }
 
     /// Writes the buffered rows, split into chunks that each fit in a log entry.

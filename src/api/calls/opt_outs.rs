@@ -3,7 +3,7 @@
 //! opt-out to be lost.
 
 use refrain_domain::{
-    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal,
+    Body, CommandOutcome, PurposeName, Rejection, ServiceName, SetPreference, Signal, SubjectToken,
 };
 use refrain_proto::v1::{Identifier, SetPreferencesRequest};
 
@@ -33,36 +33,41 @@ impl Api {
         }
         let deadline = call.deadline.step();
         let written = self.with_converter(call, subject, deadline, |converter| async move {
-            let set = self.valid_opt_outs(request, subject.identifiers, &converter);
+            let (tokens, positions) = converter.valid_tokens(subject.identifiers)?;
+            let set = self.valid_opt_outs(request, tokens, subject.identifiers, &converter);
             let set = set.await?;
             let requested = set.denied.clone();
             let written =
                 self.write_converted(call, &converter, Body::SetPreference(set), deadline);
-            Ok((written.await?, requested))
+            Ok((written.await?, requested, positions))
         });
-        let (recorded, purposes) = match written.await {
-            Ok((CommandOutcome::Preference(recorded), requested)) => (recorded, requested),
-            Ok((
-                CommandOutcome::OptOuts {
-                    recorded, purposes, ..
-                },
-                _,
-            )) => (recorded, purposes),
+        let (recorded, purposes, positions) = match written.await {
+            Ok(
+                (CommandOutcome::Preference(recorded), purposes, positions)
+                | (
+                    CommandOutcome::OptOuts {
+                        recorded, purposes, ..
+                    },
+                    _,
+                    positions,
+                ),
+            ) => (recorded, purposes, positions),
             Err(unknown @ Failure::Unknown(_)) => return unknown,
             _ => return failure,
         };
-        OptOutsTaken::wrap(failure, &recorded, &purposes)
+        let total = subject.identifiers.len();
+        OptOutsTaken::wrap_some(failure, &recorded, &purposes, &positions, total)
     }
 
     /// Builds an opt-out command from the valid parts of a request. Fails unless the request has at
-    /// least one valid identifier and at least one valid purpose.
+    /// least one valid purpose.
     async fn valid_opt_outs(
         &self,
         request: &SetPreferencesRequest,
+        tokens: Vec<SubjectToken>,
         identifiers: &[Identifier],
         converter: &Converter<'_>,
     ) -> Result<SetPreference, Rejection> {
-        let tokens = converter.valid_tokens(identifiers)?;
         let mut opt_out: Vec<PurposeName> = Vec::new();
         for name in request
             .opt_out

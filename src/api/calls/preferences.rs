@@ -3,8 +3,8 @@
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    DecisionQuery, Feature, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken,
-    TokenRole,
+    Access, DecisionQuery, IdentifierRef, Namespace, PurposeName, Rejection, ServiceName, State,
+    SubjectToken, TokenRole,
 };
 use refrain_feed::Head;
 use refrain_proto::v1::{
@@ -51,7 +51,10 @@ impl Api {
         };
         let (deadline, max_tokens) = (call.deadline.step(), identifiers.len() * tokens_per_named);
         let found = self.read_all_purposes(&call, deadline, needs, max_tokens, |state, at| {
-            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            let settings = state.read_settings(&namespace);
+            let tokens = settings
+                .tokenizer(&self.parts().token_key)
+                .tokens(&identifiers)?;
             check_not_ahead(state, schema_version, min_revision)?;
             let query = DecisionQuery {
                 namespace: &namespace,
@@ -64,15 +67,19 @@ impl Api {
                 region,
             };
             let (resolved, persons) = resolve_tokens(state, &namespace, &tokens, request.linked)?;
-            Ok((state.preferences_of(&resolved, &query)?, persons))
+            Ok((state.preferences_of(&resolved, &query)?, persons, settings))
         });
         let found = found.await;
         self.record_usage(&service, schema_version, &found);
-        let (found, persons) = found?;
+        let (found, persons, settings) = found?;
         let decisions = found.decisions.iter();
         let by_descendant = decisions.filter(|(_, verdict)| verdict.refused_part.is_some());
         let by_descendant = by_descendant.map(|(name, _)| name.to_string()).collect();
         let response = GetPreferencesResponse {
+            warnings: self
+                .review(&settings, &service)
+                .add(&identifiers, Access::Read)
+                .warnings(),
             linked: persons
                 .iter()
                 .map(|person| responses::linked(person))
@@ -132,17 +139,28 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
-        let read = self.read(&call, need, |state, _| {
-            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
-            super::check_namespace(state, &namespace)?;
-            // Return only one token per identifier until all members support multiple tokens.
-            Ok((tokens, state.supports(Feature::AlternateTokens)))
-        });
-        let (tokens, multi_token) = read.await?;
-        let identifiers = SubjectToken::identifiers(&tokens);
-        let groups = identifiers.map(|group| if multi_token { group } else { &group[..1] });
+        let read =
+            self.read(&call, need, |state, _| {
+                let settings = state.read_settings(&namespace);
+                let tokens = settings
+                    .tokenizer(&self.parts().token_key)
+                    .tokens_as_named(&identifiers)?;
+                let tokens = settings.own_parts(tokens)?;
+                super::check_namespace(state, &namespace)?;
+                let groups = SubjectToken::identifiers(&tokens).zip(identifiers.iter());
+                let groups = groups.map(|(group, named)| {
+                // Callers compare tokens with stored ones and with those in events, so the usual
+                // spelling keeps its single token unless that would miss a record.
+                let is_single = matches!(group, [_, other] if other.role == TokenRole::Alternate)
+                    && IdentifierRef::from(named).is_usual_spelling()
+                    && !state.needs_all_tokens(&namespace, group);
+                // Below feature level 4, some members cannot parse several tokens.
+                if is_single || !settings.has_roles { &group[..1] } else { group }
+            });
+                Ok(groups.map(responses::identifier_from_tokens).collect())
+            });
         Ok(GetTokensResponse {
-            tokens: groups.map(responses::identifier_from_tokens).collect(),
+            tokens: read.await?,
         })
     }
 }

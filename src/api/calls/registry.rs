@@ -325,6 +325,7 @@ impl Api {
             ask_again_after_days: settings.ask_again_after_days,
             phone_country: settings.phone_country,
             parent: settings.parent,
+            types: settings.types,
         });
         Ok(self
             .write_registry(&call, request_id, configure)
@@ -431,6 +432,8 @@ impl Api {
             |state, _| {
                 Ok(ListServicesResponse {
                     services: state.services().map(responses::service_seen).collect(),
+                    mistakes: self.identifier_mistakes(state),
+                    written_types: state.written_types(),
                     revision: state.revision(),
                 })
             },

@@ -5,10 +5,12 @@ use std::mem;
 use futures::TryFutureExt as _;
 use refrain_auth::Permission;
 use refrain_authority::AckLevel;
-use refrain_domain::{CommandOutcome, Namespace, Rejection, ServiceName, SetPreference};
+use refrain_domain::{
+    Access, Channel, CommandOutcome, Namespace, Rejection, ServiceName, SetPreference,
+};
 use refrain_proto::v1::{
-    Evidence, Identifier, SetOptInRequest, SetOptInResponse, SetOptOutRequest, SetOptOutResponse,
-    SetPreferencesRequest, SetPreferencesResponse,
+    Evidence, Identifier, IdentifierWarning, SetOptInRequest, SetOptInResponse, SetOptOutRequest,
+    SetOptOutResponse, SetPreferencesRequest, SetPreferencesResponse,
 };
 use tokio::time::Instant;
 
@@ -115,26 +117,16 @@ impl Api {
         converter: Converter<'_>,
         deadline: Instant,
     ) -> Result<SetPreferencesResponse, Failure> {
-        if request.confirm && !request.list.is_empty() {
-            return Err(Rejection::ConsentInvalid {
-                why: "`confirm` cannot be combined with `list`, because confirmation applies only \
-                    to opt-ins. Removing a person from a suppression list is not an opt-in, so \
-                    omit `confirm`",
-            }
-            .into());
-        }
-        let channel = convert::channel(request.channel)?;
-        let is_valid = match channel {
-            Some(_) => request.evidence.is_none() && !request.confirm,
-            None => request.reference.is_empty(),
-        };
-        if !is_valid || request.reference.len() > limits::MAX_EVIDENCE_STATEMENT_BYTES {
-            return Err(Input::ChannelInvalid.into());
-        }
+        let channel = checked_channel(request)?;
+        let service = ServiceName::parse(&request.service)?;
+        let warnings = self.review_change(&converter, &service, identifiers, request)?;
         if request.confirm {
             let requested =
                 self.request_confirmation(call, request, identifiers, &converter, deadline);
-            return Box::pin(requested).await;
+            return Ok(SetPreferencesResponse {
+                warnings,
+                ..Box::pin(requested).await?
+            });
         }
         // There is no need to check here that evidence and opt-ins come together. Domain validation
         // rejects a request that has one without the other.
@@ -156,7 +148,6 @@ impl Api {
         } else {
             converter.child_tokens(identifiers).await
         };
-        let service = ServiceName::parse(&request.service)?;
         let purposes = convert::purposes(request.opt_out.iter().chain(&request.opt_in))?;
         let (opt_out, opt_in) = purposes.split_at(request.opt_out.len());
         let signal = convert::signal(request.signal)?;
@@ -208,9 +199,26 @@ impl Api {
             request.receipt,
         );
         Ok(SetPreferencesResponse {
+            warnings,
             effective: !request.return_at_commit,
             ..response.await?
         })
+    }
+
+    /// Returns the warnings for a change. Only an opt-in can be rejected for its types.
+    fn review_change(
+        &self,
+        converter: &Converter<'_>,
+        service: &ServiceName,
+        identifiers: &[Identifier],
+        request: &SetPreferencesRequest,
+    ) -> Result<Vec<IdentifierWarning>, Rejection> {
+        let mut review = self.review(&converter.settings, service);
+        if request.opt_in.is_empty() {
+            Ok(review.add(identifiers, Access::Write).warnings())
+        } else {
+            review.strictly(identifiers, Access::Write)
+        }
     }
 
     /// Builds the response for a committed preference change.
@@ -246,9 +254,31 @@ impl Api {
             receipt,
             receipt_missing,
             confirmation_path: String::new(),
+            warnings: Vec::new(),
             committed: true,
             effective: true,
             joined_accounts: done.joined_accounts,
         })
     }
+}
+
+/// Rejects fields that exclude each other, and returns the channel.
+fn checked_channel(request: &SetPreferencesRequest) -> Result<Option<Channel>, Failure> {
+    if request.confirm && !request.list.is_empty() {
+        return Err(Rejection::ConsentInvalid {
+            why: "`confirm` cannot be combined with `list`, because confirmation applies only \
+                    to opt-ins. Removing a person from a suppression list is not an opt-in, so \
+                    omit `confirm`",
+        }
+        .into());
+    }
+    let channel = convert::channel(request.channel)?;
+    let is_valid = match channel {
+        Some(_) => request.evidence.is_none() && !request.confirm,
+        None => request.reference.is_empty(),
+    };
+    if !is_valid || request.reference.len() > limits::MAX_EVIDENCE_STATEMENT_BYTES {
+        return Err(Input::ChannelInvalid.into());
+    }
+    Ok(channel)
 }

@@ -4,7 +4,7 @@ use std::mem;
 
 use refrain_auth::Permission;
 use refrain_domain::{
-    Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
+    Access, Body, CommandOutcome, Namespace, PurposeName, ReportSignal, RequestId, ServiceName,
 };
 use refrain_proto::v1::{ReportSignalRequest, ReportSignalResponse};
 use tokio::time::Instant;
@@ -108,7 +108,8 @@ impl Api {
     ) -> Result<Body, Failure> {
         let identifiers = &signal.identifiers;
         let (request_id, opaque_key, tokens) = if is_partial {
-            (signal.partial_id, None, converter.valid_tokens(identifiers))
+            let valid = converter.valid_tokens(identifiers);
+            (signal.partial_id, None, valid.map(|(tokens, _)| tokens))
         } else {
             let (_, key) = self.idempotency_key(call, &signal.request.request_id, false)?;
             (signal.request_id, key, converter.write_tokens(identifiers))
@@ -139,8 +140,10 @@ impl Api {
         };
         let written = self.commit_signal(call, signal, true, deadline).await;
         Err(match written {
-            Ok(CommandOutcome::Signal { recorded, purposes }) => {
-                OptOutsTaken::wrap(rejection.into(), &recorded, &purposes)
+            Ok((CommandOutcome::Signal { recorded, purposes }, converter)) => {
+                let (_, positions) = converter.valid_tokens(&signal.identifiers)?;
+                let total = signal.identifiers.len();
+                OptOutsTaken::wrap_some(rejection.into(), &recorded, &purposes, &positions, total)
             }
             Err(outage @ (Failure::Unavailable(_) | Failure::Unknown(_))) => outage,
             _ => rejection.into(),
@@ -153,7 +156,7 @@ impl Api {
         signal: &PendingSignal,
         is_partial: bool,
         deadline: Instant,
-    ) -> Result<CommandOutcome, Failure> {
+    ) -> Result<(CommandOutcome, Converter<'_>), Failure> {
         let subject = RawSubject {
             namespace: &signal.namespace,
             identifiers: &signal.identifiers,
@@ -162,7 +165,10 @@ impl Api {
         let written = self.with_converter(call, subject, deadline, |converter| async move {
             let command = self.signal_command(call, signal, &converter, is_partial);
             let body = command.await?;
-            self.write_converted(call, &converter, body, deadline).await
+            let outcome = self
+                .write_converted(call, &converter, body, deadline)
+                .await?;
+            Ok((outcome, converter))
         });
         written.await
     }
@@ -176,14 +182,16 @@ impl Api {
         let written = self.commit_signal(call, signal, false, deadline);
         let (written, request) = (written.await, &signal.request);
         let signaled: &[PurposeName] = match &written {
-            Ok(CommandOutcome::Signal { purposes, .. }) => purposes,
+            Ok((CommandOutcome::Signal { purposes, .. }, _)) => purposes,
             _ => &[],
         };
         self.record_write_usage(&signal.service, request.schema_version, signaled, &written);
-        let CommandOutcome::Signal { recorded, purposes } = written? else {
+        let (CommandOutcome::Signal { recorded, purposes }, converter) = written? else {
             return Err(Failure::Panicked);
         };
+        let mut review = self.review(&converter.settings, &signal.service);
         Ok(ReportSignalResponse {
+            warnings: review.add(&signal.identifiers, Access::Write).warnings(),
             event_id: recorded.event_id.to_string(),
             revision: recorded.revision,
             changed: recorded.changed,

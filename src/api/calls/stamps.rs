@@ -61,7 +61,7 @@ impl Api {
             want_stamp: false,
             region: convert::region(&request.region)?,
         };
-        let check = Check { params, tokens };
+        let check = Check::new(params, tokens);
         // The stamp's claims have not been verified yet. Do not return the result of the check, or
         // any error from it, until the signature has been verified.
         let read = self.read(&call, check.params.need(), |state, at| {
@@ -202,6 +202,7 @@ fn with_roles(decision_id: &str, tokens: &[SubjectToken]) -> String {
         TokenRole::Primary => 'n',
         TokenRole::Alternate => 'a',
         TokenRole::PhoneSuffix => 'e',
+        TokenRole::Alias => 'o',
     });
     format!("{decision_id}.{}", letters.collect::<String>())
 }
@@ -217,6 +218,7 @@ fn tokens(claims: &Claims) -> Result<Vec<SubjectToken>, Failure> {
         let role = match letters.next() {
             Some(b'a') => TokenRole::Alternate,
             Some(b'e') => TokenRole::PhoneSuffix,
+            Some(b'o') => TokenRole::Alias,
             _ => TokenRole::Primary,
         };
         let token = SubjectToken::parse(&stamped, text)?.swap_remove(0);

@@ -6,9 +6,9 @@ use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::{ConnectorError, check_not_ahead};
 use refrain_base::Pacer;
 use refrain_domain::{
-    AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId, IdentifierType,
-    ImportRow, Millis, Namespace, PurposeName, Reason, Rejection, ServiceName, State, SubjectToken,
-    Token,
+    Access, AppendRows, Body, CheckPlan, Command, CommandOutcome, DecisionQuery, EventId,
+    IdentifierType, ImportRow, Millis, Namespace, PurposeName, Reason, Rejection, ServiceName,
+    State, SubjectToken, Token,
 };
 use refrain_proto::v1::{self, AudienceDecision, CheckResponse, Decision};
 
@@ -82,14 +82,19 @@ impl Api {
         self.record_usage(&service, request.schema_version, &plan);
         let (plan, mut pacer) = (plan?, Pacer::start());
         let mut results = Vec::with_capacity(identifiers.len());
+        let mut review = self.review(&converter.settings, &service);
         for group in identifiers.chunks(limits::IDENTIFIERS_PER_GROUP) {
-            for tokens in converter.tokens_of_each(group) {
+            for (identifier, tokens) in group.chunks(1).zip(converter.tokens_of_each(group)) {
+                if tokens.is_ok() {
+                    review.strictly(identifier, Access::Read)?;
+                }
                 results.push(decide(&plan, &tokens, request.explain));
                 pacer.pace().await;
             }
         }
         Ok(v1::CheckAudienceResponse {
             results,
+            warnings: review.warnings(),
             revision,
             cluster_id: state.cluster_id().map(hex::encode).unwrap_or_default(),
             parent_namespace: parent.map_or_else(String::new, |(_, name)| name.to_string()),
@@ -157,6 +162,7 @@ impl Api {
         let converter =
             self.authorized_converter(&call, Permission::Import, &namespace, call.deadline.step());
         let converter = converter.await?;
+        let warnings = super::import::review_rows(self, &converter, &request.rows).await;
         let (mut rows, mut rejected, mut pacer) = (Vec::new(), Vec::new(), Pacer::start());
         for (number, row) in (0..).zip(request.rows) {
             pacer.pace().await;
@@ -195,6 +201,7 @@ impl Api {
             response.changed += changed;
             response.revision = revision;
         }
+        response.warnings = warnings;
         rejected.sort_by_key(|(row, _)| *row);
         response.refusals = rejected.into_iter().map(super::import::refusal).collect();
         Ok(response)

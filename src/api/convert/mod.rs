@@ -3,6 +3,7 @@
 //! Raw identifiers are replaced by subject tokens here, before they reach any other layer.
 
 pub mod responses;
+mod review;
 mod subjects;
 
 use std::collections::BTreeSet;
@@ -11,8 +12,8 @@ use prost_types::Timestamp;
 use refrain_domain::{
     EventId, Evidence, Feature, IdentifierType, ListName, Millis, Namespace, NamespaceSettings,
     OpaqueKey, Parent, Purpose, PurposeName, Region, Rejection, RequestId, SEALING_RANDOM_BYTES,
-    SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token, check_purposes,
-    require_known_key,
+    SchemaFloor, SealedEvidence, ServiceName, Signal, SubjectToken, Token, TypeSettings,
+    check_purposes, require_known_key,
 };
 use refrain_proto::v1;
 use tokio::time::Instant;
@@ -142,6 +143,7 @@ pub fn settings(
         ask_again_after_days: message.ask_again_after_days,
         parent: parent.transpose()?,
         phone_country: region(&message.phone_country)?,
+        types: TypeSettings::parse(&message.identifier_types, &message.type_aliases)?,
     })
 }
 

@@ -135,6 +135,8 @@ pub fn settings(settings: &NamespaceSettings) -> v1::NamespaceSettings {
     v1::NamespaceSettings {
         gpc_purposes: purposes.map(PurposeName::to_string).collect(),
         linked_types: types.map(IdentifierType::to_string).collect(),
+        identifier_types: settings.types.declared_names(),
+        type_aliases: settings.types.alias_names(),
         ask_again_after_days: settings.ask_again_after_days,
         parent: parent.map_or_else(String::new, Parent::to_string),
         phone_country: settings
@@ -223,6 +225,7 @@ pub fn preferences(found: Preferences) -> v1::GetPreferencesResponse {
         event_id: event_id(decided.event_id),
     });
     v1::GetPreferencesResponse {
+        warnings: Vec::new(),
         preferences: preferences.collect(),
         decisions: decisions.collect(),
         revision: found.revision,

@@ -4,14 +4,14 @@
 //! therefore derives its tokens from the state that answers it ([`Api::tokens_at`]). A write uses
 //! the local settings, which the state machine verifies ([`Api::with_converter`]).
 
-use std::{ops::Deref, slice};
+use std::ops::Deref;
 
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
-    Body, CommandOutcome, IdentifierRef, Namespace, Rejection, State, SubjectToken, TokenKey,
-    TokenRole, TokenSettings, Tokenizer, TokensByNamespace, check_tokens, dedup_tokens,
+    Body, CommandOutcome, IdentifierRef, Namespace, Placeholder, Rejection, State, SubjectToken,
+    TokenKey, TokenRole, TokenSettings, Tokenizer, TokensByNamespace,
 };
 use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
@@ -27,6 +27,13 @@ impl RawIdentifiers {
     pub fn depend_on_country(&self) -> bool {
         let mut identifiers = self.iter().take(limits::MAX_IDENTIFIERS);
         identifiers.any(|identifier| IdentifierRef::from(identifier).depends_on_country())
+    }
+
+    /// Returns whether any of the identifiers may be a token that refers to a parent namespace.
+    fn depend_on_parent(&self) -> bool {
+        let is_extended =
+            |one: &Identifier| matches!(&one.form, Some(Form::Token(text)) if text.contains('.'));
+        self.iter().any(is_extended)
     }
 }
 
@@ -55,7 +62,8 @@ impl Drop for RawIdentifiers {
 /// Set `roles_supported` to `false` if some members run an older version that does not support
 /// `TokenRole`. The result is then limited to 16 tokens, and each token is treated as a separate
 /// identifier.
-pub fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<SubjectToken> {
+pub fn writable_tokens(mut tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<SubjectToken> {
+    assign_write_roles(&mut tokens);
     if roles_supported {
         return { tokens }
             .into_iter()
@@ -66,7 +74,7 @@ pub fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<
     let mut remaining = limits::MAX_IDENTIFIERS.saturating_sub(named);
     let writable_tokens = tokens.into_iter().filter(|subject| match subject.role {
         TokenRole::Primary => true,
-        TokenRole::Alternate => {
+        TokenRole::Alternate | TokenRole::Alias => {
             let fits = remaining > 0;
             remaining -= usize::from(fits);
             fits
@@ -78,6 +86,51 @@ pub fn writable_tokens(tokens: Vec<SubjectToken>, roles_supported: bool) -> Vec<
         ..subject
     });
     named.collect()
+}
+
+/// Makes alias tokens writable. An identifier that was given as a `sha256_email`, for example, gets
+/// its `email` token as the primary one, under which it is linked and listed.
+fn assign_write_roles(tokens: &mut [SubjectToken]) {
+    for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
+        let unwrapped = group.iter().position(|one| {
+            one.role == TokenRole::Alternate && one.identifier_type != group[0].identifier_type
+        });
+        if let Some(at) = unwrapped {
+            group.swap(0, at);
+            (group[0].role, group[at].role) = (TokenRole::Primary, TokenRole::Alternate);
+        }
+        for alias in group.iter_mut().filter(|one| one.role == TokenRole::Alias) {
+            alias.role = TokenRole::Alternate;
+        }
+    }
+}
+
+/// Converts as many of the first 16 identifiers as possible. Also returns the positions of those
+/// that the tokens cover, counted from 1.
+fn convert_valid<'a>(
+    identifiers: impl Iterator<Item = &'a Identifier>,
+    convert: impl Fn(&[IdentifierRef<'a>]) -> Result<Vec<SubjectToken>, Rejection>,
+) -> (Vec<SubjectToken>, Vec<usize>) {
+    let all: Vec<_> = identifiers
+        .take(limits::MAX_IDENTIFIERS)
+        .map(IdentifierRef::from)
+        .collect();
+    if let Ok(tokens) = convert(&all) {
+        return (tokens, (1..=all.len()).collect());
+    }
+    let (mut valid, mut tokens, mut positions) = (Vec::new(), Vec::new(), Vec::new());
+    for (position, identifier) in (1..).zip(all) {
+        valid.push(identifier);
+        let converted = convert(&valid);
+        if matches!(converted, Ok(_) | Err(Rejection::DuplicateIdentifier)) {
+            positions.push(position);
+        }
+        match converted {
+            Ok(more) => tokens = more,
+            Err(_) => valid.truncate(valid.len() - 1),
+        }
+    }
+    (tokens, positions)
 }
 
 /// Derives the tokens of a write from one version of a namespace's settings.
@@ -95,7 +148,8 @@ impl Converter<'_> {
     /// Converts 1 to 16 identifiers to distinct subject tokens. Each identifier's primary token is
     /// followed by the other tokens under which its records may be stored.
     pub fn tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        self.own_parts(self.tokenizer().tokens(identifiers)?)
+        self.settings
+            .own_parts(self.tokenizer().tokens(identifiers)?)
     }
 
     /// Returns the result of [`Self::tokens`] for each identifier on its own.
@@ -109,29 +163,12 @@ impl Converter<'_> {
             .tokens_of_each(identifiers.chunks(1), &mut tokens);
         let ranges = ranges.into_iter();
         ranges
-            .map(|range| self.own_parts(tokens[range?].to_vec()))
+            .map(|range| self.settings.own_parts(tokens[range?].to_vec()))
             .collect()
     }
 
-    fn tokenizer(&self) -> Tokenizer<'_> {
-        Tokenizer {
-            key: self.key,
-            namespace: &self.settings.namespace,
-            parent: self.settings.parent.as_ref(),
-            country: self.settings.country,
-        }
-    }
-
-    /// Replaces a child's extended tokens with their second part, which identifies the person here.
-    fn own_parts(&self, tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
-        let own_part = |subject: &SubjectToken| subject.in_parent(self.settings.index?);
-        if !tokens.iter().any(|subject| own_part(subject).is_some()) {
-            return Ok(tokens);
-        }
-        let tokens = tokens.into_iter().map(|one| own_part(&one).unwrap_or(one));
-        let tokens = dedup_tokens(tokens.collect());
-        check_tokens(&tokens)?;
-        Ok(tokens)
+    pub fn tokenizer(&self) -> Tokenizer<'_> {
+        self.settings.tokenizer(self.key)
     }
 
     /// Returns the tokens under which a change is stored.
@@ -142,22 +179,21 @@ impl Converter<'_> {
         ))
     }
 
-    /// Like [`Self::write_tokens`], but skips invalid, duplicate and excess identifiers.
-    pub fn valid_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
-        let mut tokens: Vec<SubjectToken> = Vec::new();
-        for identifier in identifiers.chunks(1).take(limits::MAX_IDENTIFIERS) {
-            for token in self.write_tokens(identifier).unwrap_or_default() {
-                if !tokens.iter().any(|existing| existing.token == token.token) {
-                    tokens.push(token);
-                }
-            }
-        }
+    /// Like [`Self::write_tokens`], but skips invalid, duplicate and excess identifiers. Also
+    /// returns the positions of the identifiers that are covered, counted from 1.
+    pub fn valid_tokens(
+        &self,
+        identifiers: &[Identifier],
+    ) -> Result<(Vec<SubjectToken>, Vec<usize>), Rejection> {
+        let (tokens, positions) = convert_valid(identifiers.iter(), |some| {
+            self.settings.own_parts(self.tokenizer().tokens(some)?)
+        });
         if tokens.is_empty() {
             // `with_converter` tries again after this error if the phone country was stale.
             let why = "none of the identifiers is valid";
             return Err(Rejection::IdentifierInvalid { why });
         }
-        Ok(tokens)
+        Ok((writable_tokens(tokens, self.settings.has_roles), positions))
     }
 
     /// Returns [`Self::write_tokens`], followed by the tokens for the trailing digits of each phone
@@ -171,6 +207,7 @@ impl Converter<'_> {
         if !self.settings.has_roles {
             return Ok(writable_tokens(tokens, false));
         }
+        assign_write_roles(&mut tokens);
         tokens.sort_by_key(|subject| subject.role == TokenRole::PhoneSuffix);
         Ok(tokens)
     }
@@ -185,28 +222,28 @@ impl Converter<'_> {
         }
         // A request with more than `MAX_IDENTIFIERS` identifiers is rejected anyway.
         let identifiers = &identifiers[..identifiers.len().min(limits::MAX_IDENTIFIERS)];
+        // An all-zero ID must not remain alone if the real identifiers are skipped.
+        let is_usable = |identifier: &&Identifier| {
+            let is_zeros =
+                IdentifierRef::from(*identifier).placeholder() == Some(Placeholder::Zeros);
+            !(matches!(identifier.form, Some(Form::Token(_))) || is_zeros && identifiers.len() > 1)
+        };
         let (mut by_child, mut pacer) = (Vec::new(), Pacer::start());
         for (namespace, country) in &self.settings.children {
+            pacer.pace().await;
             let tokenizer = Tokenizer {
-                key: self.key,
                 namespace,
                 parent: None,
                 country: *country,
+                ..self.tokenizer()
             };
-            let mut tokens = Vec::new();
-            for identifier in identifiers {
-                pacer.pace().await;
-                if !matches!(identifier.form, Some(Form::Token(_))) {
-                    tokens.extend(
-                        tokenizer
-                            .tokens(slice::from_ref(identifier))
-                            .unwrap_or_default(),
-                    );
-                }
-            }
-            let tokens = writable_tokens(dedup_tokens(tokens), self.settings.has_roles);
-            if check_tokens(&tokens).is_ok() {
-                by_child.push((namespace.clone(), tokens));
+            let usable = identifiers.iter().filter(is_usable);
+            let (tokens, _) = convert_valid(usable, |some| tokenizer.tokens(some));
+            if !tokens.is_empty() {
+                by_child.push((
+                    namespace.clone(),
+                    writable_tokens(tokens, self.settings.has_roles),
+                ));
             }
         }
         by_child
@@ -234,24 +271,16 @@ pub struct RawSubject<'a> {
 }
 
 impl Api {
-    /// Converts identifiers with the settings in `state`. Call it from the query of a read.
+    /// Converts identifiers with the settings in `state`. Call it from the query of a read. A check
+    /// must not use it, because it accepts a child's token, and would miss the child's opt-outs.
     pub fn tokens_at(
         &self,
         state: &State,
         namespace: &Namespace,
         identifiers: &[Identifier],
     ) -> Result<Vec<SubjectToken>, Rejection> {
-        let has_phone = identifiers
-            .iter()
-            .any(|identifier| identifier.r#type == "phone");
-        let parent = state.parent(namespace);
-        let tokenizer = Tokenizer {
-            key: &self.parts().token_key,
-            namespace,
-            parent: parent.as_ref(),
-            country: has_phone.then(|| state.phone_country(namespace)).flatten(),
-        };
-        tokenizer.tokens(identifiers)
+        self.converter(state.read_settings(namespace))
+            .tokens(identifiers)
     }
 
     pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
@@ -322,22 +351,24 @@ impl Api {
             .authorize_namespace(subject.permissions, namespace)?;
         let mut converter = self.write_converter(namespace, deadline).await?;
         loop {
-            let country = converter.settings.country;
+            let digest = converter.settings.digest();
             let rejection = match write(converter).await {
                 Err(Failure::Rejected(rejection)) => rejection,
                 result => return result,
             };
             let is_outdated = match rejection.reason() {
                 "SETTINGS_CHANGED" => true,
+                "IDENTIFIER_TYPE_UNDECLARED" => false,
                 "IDENTIFIER_INVALID" | "DUPLICATE_IDENTIFIER"
-                    if subject.identifiers.depend_on_country() =>
+                    if subject.identifiers.depend_on_country()
+                        || subject.identifiers.depend_on_parent() =>
                 {
                     false
                 }
                 _ => return Err(rejection.into()),
             };
             converter = self.current_converter(namespace, deadline).await?;
-            if !is_outdated && converter.settings.country == country {
+            if !is_outdated && converter.settings.digest() == digest {
                 return Err(rejection.into());
             }
         }

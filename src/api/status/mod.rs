@@ -73,17 +73,43 @@ pub enum Failure {
 
 /// Details of a failed request whose opt-outs were still recorded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{failure}; only the opt-outs for {} were recorded", .purposes.join(", "))]
+#[error("{failure}; only the opt-outs for {} were recorded{}", .purposes.join(", "), scope(.identifiers))]
 pub struct OptOutsTaken {
     pub failure: Failure,
     event_id: String,
     revision: u64,
     purposes: Vec<String>,
+    /// The positions of the identifiers that were recorded, or none if all of them were.
+    identifiers: Vec<String>,
+}
+
+fn scope(positions: &[String]) -> String {
+    if positions.is_empty() {
+        return String::new();
+    }
+    let positions = positions.join(", ");
+    format!(
+        ", and only for the identifiers at these positions: {positions}; send the others in \
+         another request"
+    )
 }
 
 impl OptOutsTaken {
     pub fn wrap(failure: Failure, recorded: &Recorded, purposes: &[PurposeName]) -> Failure {
+        Self::wrap_some(failure, recorded, purposes, &[], 0)
+    }
+
+    /// Like [`Self::wrap`], if only the identifiers at `positions` out of `total` were recorded.
+    pub fn wrap_some(
+        failure: Failure,
+        recorded: &Recorded,
+        purposes: &[PurposeName],
+        positions: &[usize],
+        total: usize,
+    ) -> Failure {
+        let listed = positions.iter().filter(|_| positions.len() < total);
         Failure::OptOutsTaken(Box::new(Self {
+            identifiers: listed.map(usize::to_string).collect(),
             failure,
             event_id: recorded.event_id.to_string(),
             revision: recorded.revision,
@@ -102,6 +128,9 @@ impl Failure {
                 ("event_id", partial.event_id.clone()),
                 ("revision", partial.revision.to_string()),
             ]);
+            if !partial.identifiers.is_empty() {
+                details.push(("recorded_identifiers", partial.identifiers.join(",")));
+            }
             return details;
         }
         self.detail().into_iter().collect()

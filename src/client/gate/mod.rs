@@ -4,6 +4,7 @@
 //! network call. The cluster acknowledges a write only after every gate has applied it or lost its
 //! lease, so a gate never returns ALLOW after an acknowledged opt-out.
 
+mod mistakes;
 mod renewal;
 mod state;
 
@@ -14,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::DropGuard;
 
 pub(super) use self::state::ResolvedCheck;
-use refrain_domain::{Decision, Region, SubjectToken};
+use refrain_domain::{Decision, SubjectToken};
 use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
 
 use self::{renewal::LeaseRenewer, state::Shared};
@@ -61,14 +62,14 @@ pub enum Answer {
 
 /// A person's precomputed subject tokens in the client's namespace, for use in repeated checks.
 ///
-/// The tokens become stale if the namespace's parent or default phone country changes. Checks then
-/// return [`Answer::Ask`], and you must create a new `Person`.
+/// The tokens become stale if the namespace's parent, phone country or type settings change. Checks
+/// then return [`Answer::Ask`], and you must create a new `Person`.
 #[derive(Clone)]
 pub struct Person {
     /// ID of the gate that computed the tokens. Another gate may use a different key or namespace.
     gate: u64,
     tokens: Vec<SubjectToken>,
-    country: Option<Region>,
+    settings: state::Derivation,
 }
 
 /// A handle to an in-process replica that evaluates checks locally.
@@ -118,11 +119,8 @@ impl Client {
 impl Gate {
     /// Checks a person in the client's namespace against the local replica, without a network call.
     pub fn check(&self, person: &[Identifier], purpose: &str) -> Answer {
-        answer(
-            self.0
-                .shared
-                .check(purpose, |naming| naming.tokens(person).ok()),
-        )
+        let shared = &self.0.shared;
+        answer(shared.check(purpose, |naming| shared.own_tokens(naming, person)))
     }
 
     /// Precomputes a person's subject tokens for repeated checks. Computing the tokens is the most
@@ -130,11 +128,11 @@ impl Gate {
     ///
     /// Returns `None` if an identifier is invalid or the gate has no lease.
     pub fn person(&self, identifiers: &[Identifier]) -> Option<Person> {
-        let (tokens, country) = self.0.shared.tokens(identifiers)?;
+        let (tokens, settings) = self.0.shared.tokens(identifiers)?;
         Some(Person {
             gate: self.0.shared.id,
             tokens,
-            country,
+            settings,
         })
     }
 
@@ -142,7 +140,8 @@ impl Gate {
     pub fn check_person(&self, person: &Person, purpose: &str) -> Answer {
         let shared = &self.0.shared;
         answer(shared.check(purpose, |naming| {
-            (person.gate == shared.id && person.country == naming.country).then_some(&person.tokens)
+            (person.gate == shared.id && person.settings.is_current(naming))
+                .then_some(&person.tokens)
         }))
     }
 

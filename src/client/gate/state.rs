@@ -13,10 +13,10 @@ use crossbeam_utils::sync::ShardedLock;
 use refrain_base::ignore_poison;
 use refrain_domain::{
     Decision, DecisionQuery, Millis, Namespace, PartialReplica, PurposeName, Region, ServiceName,
-    SubjectToken, TokenKey, Tokenizer, Verdict,
+    SubjectToken, TokenKey, Tokenizer, TypeRules, Verdict,
     decision_id::{self, DecisionKey, DecisionScope},
 };
-use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier};
+use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier, IdentifierWarning};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Client, Error, limits::MAX_GATE_SERVICES};
@@ -41,6 +41,7 @@ pub struct Shared {
     /// higher minimum schema version would reject.
     own_service_seen: AtomicBool,
     callers: Mutex<BTreeMap<ServiceName, u32>>,
+    pub(super) mistakes: Mutex<super::mistakes::Unreported>,
     /// The most recent error that prevented the gate from obtaining a lease.
     pub last_error: Mutex<Option<Error>>,
     pub stop: CancellationToken,
@@ -58,13 +59,27 @@ pub struct LeasedReplica {
 pub struct ResolvedCheck {
     namespace: Namespace,
     tokens: Vec<SubjectToken>,
-    /// The namespace's default country for phone numbers. The tokens are stale if it changes.
-    country: Option<Region>,
+    settings: Derivation,
+    warnings: Vec<IdentifierWarning>,
     purpose: PurposeName,
     service: ServiceName,
     schema_version: u32,
     min_revision: u64,
     region: Option<Region>,
+}
+
+/// The namespace settings with which tokens were derived. The tokens are stale if they change.
+#[derive(Clone)]
+pub struct Derivation(Option<Region>, TypeRules);
+
+impl Derivation {
+    fn of(naming: &Tokenizer<'_>) -> Self {
+        Self(naming.country, naming.types.clone())
+    }
+
+    pub fn is_current(&self, naming: &Tokenizer<'_>) -> bool {
+        self.0 == naming.country && self.1.has_same_settings(naming.types)
+    }
 }
 
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -89,6 +104,7 @@ impl Shared {
             observers: Mutex::default(),
             own_service_seen: AtomicBool::default(),
             callers: Mutex::default(),
+            mistakes: Mutex::default(),
             last_error: Mutex::default(),
             stop: CancellationToken::new(),
             stopped: CancellationToken::new(),
@@ -189,16 +205,25 @@ impl Shared {
         replica.naming(&self.keys.get()?.0, namespace)
     }
 
-    /// Returns the subject tokens for `identifiers`, and the default phone country used to compute
-    /// them.
-    pub fn tokens(
-        &self,
-        identifiers: &[Identifier],
-    ) -> Option<(Vec<SubjectToken>, Option<Region>)> {
+    pub fn tokens(&self, identifiers: &[Identifier]) -> Option<(Vec<SubjectToken>, Derivation)> {
         self.with_lease(|replica, _| {
             let naming = self.naming(replica, "")?;
-            Some((naming.tokens(identifiers).ok()?, naming.country))
+            Some((
+                self.own_tokens(&naming, identifiers)?,
+                Derivation::of(&naming),
+            ))
         })
+    }
+
+    /// Returns the subject tokens for a check by the client's own service.
+    pub fn own_tokens(
+        &self,
+        naming: &Tokenizer<'_>,
+        identifiers: &[Identifier],
+    ) -> Option<Vec<SubjectToken>> {
+        let tokens = naming.tokens(identifiers).ok()?;
+        self.review(naming, &self.service, identifiers)
+            .map(|_| tokens)
     }
 
     /// Evaluates a check against the replica. Avoids cloning the reference-counted names, because
@@ -242,16 +267,18 @@ impl Shared {
         let own_version = self.client.0.settings.schema_version;
         self.with_lease(|replica, _| {
             let naming = self.naming(replica, namespace).filter(|_| !want_stamp)?;
+            let service = if service.is_empty() {
+                self.service.clone()
+            } else {
+                service.parse().ok()?
+            };
             Some(ResolvedCheck {
                 namespace: naming.namespace.clone(),
-                country: naming.country,
+                settings: Derivation::of(&naming),
                 tokens: naming.tokens(identifiers).ok()?,
                 purpose: replica.purpose(purpose)?.into_owned(),
-                service: if service.is_empty() {
-                    self.service.clone()
-                } else {
-                    service.parse().ok()?
-                },
+                warnings: self.review(&naming, &service, identifiers)?,
+                service,
                 schema_version: if *schema_version == 0 {
                     own_version
                 } else {
@@ -317,7 +344,10 @@ impl Shared {
             evaluated_at: verdict.evaluated_at,
             decision: verdict.decision,
         };
-        Some(verdict.to_response(self.keys.get()?.1.issue(&scope, &outcome)))
+        Some(CheckResponse {
+            warnings: check.warnings.clone(),
+            ..verdict.to_response(self.keys.get()?.1.issue(&scope, &outcome))
+        })
     }
 
     fn decide(
@@ -327,7 +357,7 @@ impl Shared {
         at: Millis,
     ) -> Option<Verdict> {
         self.naming(replica, check.namespace.as_str())
-            .filter(|naming| naming.country == check.country)?;
+            .filter(|naming| check.settings.is_current(naming))?;
         let purpose = replica.purpose(check.purpose.as_str())?;
         replica.decide(&DecisionQuery {
             namespace: &check.namespace,

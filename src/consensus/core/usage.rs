@@ -6,7 +6,10 @@ use std::sync::{Mutex, MutexGuard};
 
 use hashbrown::HashMap;
 use refrain_base::ignore_poison;
-use refrain_domain::{EventId, OverrideUsage, ReportUsage, ServiceName, ServiceUsage};
+use refrain_domain::{
+    EventId, Millis, MistakeCount, MistakeSource, Mistakes, OverrideUsage, ReportUsage,
+    ServiceName, ServiceUsage,
+};
 
 use crate::limits::{MAX_USAGE_ENTRIES, USAGE_OVERRIDE_ENTRIES};
 
@@ -26,6 +29,7 @@ struct Counters {
     /// and schema version.
     services: HashMap<(ServiceName, u32), (u64, u64)>,
     overridden: HashMap<(EventId, ServiceName), u64>,
+    mistakes: Mistakes<MAX_USAGE_ENTRIES>,
     reports: u64,
     /// The usage reports that are not yet known to be committed. Each report is retried unchanged,
     /// so that the state machine can recognize a duplicate and count it only once.
@@ -71,6 +75,20 @@ impl Usage {
         *below += u64::from(below_floor) * count;
     }
 
+    pub fn count_mistake(&self, source: MistakeSource, calls: u64) {
+        self.counters().mistakes.add(source, calls, Millis(0));
+    }
+
+    /// Returns the mistakes that are not yet known to be committed.
+    pub fn unreported_mistakes(&self) -> Vec<MistakeCount> {
+        let counters = self.counters();
+        let sent = counters
+            .unacknowledged
+            .iter()
+            .flat_map(|report| report.mistakes.clone());
+        sent.chain(counters.mistakes.rows()).collect()
+    }
+
     /// Counts one decision that an override turned into an ALLOW.
     pub fn count_override(&self, override_id: EventId, service: &ServiceName) {
         let mut counters = self.counters();
@@ -105,7 +123,12 @@ impl Usage {
         if let Some(unacknowledged) = counters.unacknowledged.front() {
             return Some(unacknowledged.clone());
         }
-        if counters.services.is_empty() && counters.overridden.is_empty() && !force {
+        let mut mistakes: Vec<_> = std::mem::take(&mut counters.mistakes).rows().collect();
+        if counters.services.is_empty()
+            && counters.overridden.is_empty()
+            && mistakes.is_empty()
+            && !force
+        {
             return None;
         }
         let services = counters.services.drain().map(|(key, counts)| ServiceUsage {
@@ -132,6 +155,7 @@ impl Usage {
                 start: self.incarnation,
                 number: counters.reports,
                 services: std::mem::take(&mut services),
+                mistakes: std::mem::take(&mut mistakes),
                 lifted: part.take(MAX_USAGE_ENTRIES).cloned().collect(),
             };
             counters.unacknowledged.push_back(next_report);
@@ -149,7 +173,7 @@ impl Usage {
 
 #[cfg(test)]
 mod tests {
-    use refrain_domain::{Body, Millis, Proposal};
+    use refrain_domain::{Body, Proposal};
 
     use super::*;
 

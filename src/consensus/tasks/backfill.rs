@@ -1,16 +1,17 @@
-//! Backfills state from events that were recorded before feature level 3. Two things are
-//! backfilled: links between identifiers that appeared in the same event, and the revision at which
-//! each purpose received its current definition.
+//! Backfills state from the events before a feature level. The leader scans the journal once for
+//! each of these levels, in batches:
 //!
-//! The leader scans the journal once, in batches.
+//! - Level 3: links between identifiers that appeared in the same event, and the revision at which
+//!   each purpose received its current definition.
+//! - Level 16: the identifier types that have been written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use refrain_base::off_thread;
 use refrain_domain::{
-    BackfillLinks, Body, DatePurposes, Detail, Event, Proposal, Purpose, Revision, State,
-    linkable_identifiers,
+    BackfillLinks, BackfillTypes, Body, DatePurposes, Detail, Event, JournalScan, Proposal,
+    Purpose, Revision, State, TypeHistory, linkable_identifiers,
 };
 use refrain_proof::tiles::is_marker;
 use refrain_storage::journal::Journal;
@@ -20,7 +21,7 @@ use crate::{
     core::Core,
     limits::{
         FEED_READ_BYTES, MAX_BACKFILL_IDENTIFIERS, MAX_IDENTIFIERS, MAX_PURPOSES_PER_REQUEST,
-        TASK_INTERVAL,
+        TASK_INTERVAL, TYPE_BACKFILL_EVENTS,
     },
 };
 
@@ -30,20 +31,25 @@ pub async fn run(core: Arc<Core>) {
     loop {
         ticks.tick().await;
         while core.is_leader() {
-            let progress = core.with_state(State::link_backfill);
-            if progress.scanned_to >= progress.scan_until {
+            let links = core.with_state(State::link_backfill);
+            let types = core.with_state(State::type_backfill);
+            let (subject, scan, scanned) = if !links.is_done() {
+                ("links", links, backfill_links(&core, links).await)
+            } else if !types.is_done() {
+                ("types", types, backfill_types(&core, types).await)
+            } else {
                 break;
-            }
-            match backfill_batch(&core, progress.scanned_to, progress.scan_until).await {
-                Ok(to) if to >= progress.scan_until => {
-                    tracing::info!("finished backfilling identifier links from earlier events");
+            };
+            match scanned {
+                Ok(to) if to >= scan.scan_until => {
+                    tracing::info!("finished backfilling identifier {subject} from earlier events");
                 }
                 Ok(_) => {}
                 // Retry on the next tick. This node's journal may still be incomplete, or
                 // leadership may have changed.
                 Err(error) => {
                     if !std::mem::replace(&mut warned, true) {
-                        tracing::warn!(why = %error, "cannot backfill identifier links from \
+                        tracing::warn!(why = %error, "cannot backfill identifier {subject} from \
                              earlier events yet; retrying");
                     }
                     break;
@@ -54,9 +60,72 @@ pub async fn run(core: Arc<Core>) {
 }
 
 /// Backfills one batch of events. Returns the last revision processed.
-async fn backfill_batch(core: &Core, after: Revision, until: Revision) -> Result<Revision, String> {
+async fn backfill_types(core: &Core, scan: JournalScan) -> Result<Revision, String> {
     let journal = core.journal();
-    let read = off_thread(move || read(&journal, after, until)).await;
+    let read = off_thread(move || read_types(&journal, scan)).await;
+    let batch = read.map_err(|error| error.to_string())??;
+    let to = batch.to;
+    let done = core
+        .propose(&Proposal::internal(Body::BackfillTypes(batch)))
+        .await;
+    done.map(|_| to).map_err(|error| error.to_string())
+}
+
+fn read_types(journal: &Journal, scan: JournalScan) -> Result<BackfillTypes, String> {
+    let (mut found, mut entries, after) = (BTreeMap::new(), 0, scan.scanned_to);
+    let (mut to, until) = (after, scan.scan_until.min(after + TYPE_BACKFILL_EVENTS));
+    while to < until && entries < MAX_BACKFILL_IDENTIFIERS {
+        for (revision, event) in events(journal, to, until)? {
+            to = revision;
+            if let Some(event) = event
+                && let Some(namespace) = &event.namespace
+            {
+                let history = found.entry(namespace.clone()).or_insert_with(|| {
+                    entries += 1;
+                    TypeHistory {
+                        namespace: namespace.clone(),
+                        written: Vec::new(),
+                        has_left_parent: false,
+                    }
+                });
+                entries -= history.written.len();
+                history.add(&event);
+                entries += history.written.len();
+            }
+            if entries >= MAX_BACKFILL_IDENTIFIERS {
+                break;
+            }
+        }
+    }
+    let found = found.into_values().collect();
+    Ok(BackfillTypes { after, to, found })
+}
+
+/// Reads at least one of the events that follow `after`. A removed event is `None`.
+fn events(
+    journal: &Journal,
+    after: Revision,
+    until: Revision,
+) -> Result<Vec<(Revision, Option<Event>)>, String> {
+    let leaves = journal.read(after + 1, until, FEED_READ_BYTES);
+    let leaves = leaves.map_err(|error| error.to_string())?;
+    if leaves.is_empty() {
+        return Err(format!("the journal has no events after revision {after}"));
+    }
+    let events = leaves.into_iter().map(|(revision, leaf)| {
+        let event = (!is_marker(&leaf)).then(|| Event::decode(&leaf));
+        Ok((
+            revision,
+            event.transpose().map_err(|error| error.to_string())?,
+        ))
+    });
+    events.collect()
+}
+
+/// Like [`backfill_types`], for feature level 3.
+async fn backfill_links(core: &Core, scan: JournalScan) -> Result<Revision, String> {
+    let journal = core.journal();
+    let read = off_thread(move || read_links(&journal, scan.scanned_to, scan.scan_until)).await;
     let (links, purposes) = read.map_err(|error| error.to_string())??;
     let to = links.to;
     // Find the revision at which each purpose received its current definition. That is the revision
@@ -86,25 +155,20 @@ async fn backfill_batch(core: &Core, after: Revision, until: Revision) -> Result
 /// A purpose as defined by an event, with the event's revision.
 type PurposeDefinition = (Purpose, Revision);
 
-fn read(
+fn read_links(
     journal: &Journal,
     after: Revision,
     until: Revision,
 ) -> Result<(BackfillLinks, Vec<PurposeDefinition>), String> {
-    let leaves = journal.read(after + 1, until, FEED_READ_BYTES);
-    let leaves = leaves.map_err(|error| error.to_string())?;
     let (mut persons, mut identifiers) = (BTreeMap::new(), 0);
     let mut purposes = Vec::new();
     let mut to = after;
-    for (revision, leaf) in leaves {
+    for (revision, event) in events(journal, after, until)? {
         if identifiers + MAX_IDENTIFIERS > MAX_BACKFILL_IDENTIFIERS {
             break;
         }
-        if is_marker(&leaf) {
-            to = revision;
-            continue;
-        }
-        let event = Event::decode(&leaf).map_err(|error| error.to_string())?;
+        to = revision;
+        let Some(event) = event else { continue };
         if let Some((namespace, tokens)) = linkable_identifiers(&event) {
             identifiers += tokens.len();
             let of_namespace: &mut Vec<_> = persons.entry(namespace).or_default();
@@ -122,10 +186,6 @@ fn read(
             Detail::Purpose(purpose) => purposes.push((*purpose, revision)),
             _ => {}
         }
-        to = revision;
-    }
-    if to == after {
-        return Err(format!("the journal has no events after revision {after}"));
     }
     let links = BackfillLinks {
         after,

@@ -35,7 +35,8 @@ impl Body {
             Self::Propose(propose) => propose.change.validate(),
             Self::ConfigureAnomalies(configure) => configure.validate(),
             Self::ReportUsage(report) => {
-                fits(report.services.len().max(report.lifted.len()) <= limits::MAX_USAGE_ENTRIES)
+                let longest = report.services.len().max(report.lifted.len());
+                fits(longest.max(report.mistakes.len()) <= limits::MAX_USAGE_ENTRIES)
             }
             Self::ReportViolations(report) => report.validate(),
             Self::EraseEvidence(erase) => check_tokens(&erase.tokens),
@@ -54,6 +55,7 @@ impl Body {
                 })
             }
             Self::RenamePurpose(_)
+            | Self::BackfillTypes(_)
             | Self::AddNamespace(_)
             | Self::ExportEvidenceKeys(_)
             | Self::Approve(_)

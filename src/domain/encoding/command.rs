@@ -21,7 +21,7 @@ one_of! {
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, BackfillLinks,
         DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, CleanUpUndone, ReadEvidence,
-        ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents
+        ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents, BackfillTypes
     }
 }
 required!(Body = persisted::Body);

@@ -16,9 +16,10 @@ use crate::{
         ProposedChange, SchemaFloor, UndoImport, Unlink, Withdraw,
     },
     command::{
-        AddNamespace, AppendRows, BackfillLinks, CleanUpUndone, ConfigureNamespace, Create,
-        DatePurposes, Decision, ImportChunk, LinkIdentifiers, PutPurpose, RaiseFeatureLevel,
-        RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal, SetSchemaFloor,
+        AddNamespace, AppendRows, BackfillLinks, BackfillTypes, CleanUpUndone, ConfigureNamespace,
+        Create, DatePurposes, Decision, ImportChunk, LinkIdentifiers, PutPurpose,
+        RaiseFeatureLevel, RemoveNamespace, RemovePurpose, RenamePurpose, ReplaceKey, ReportSignal,
+        SetSchemaFloor, TypeHistory,
     },
     erasure::{EraseEvidence, ErasedEvidence, RewrapEvidence, RotateWrappingKey},
     event::{Detail, Event, EventToken, ListRef},
@@ -33,7 +34,7 @@ use crate::{
     purpose::Purpose,
     region::Region,
     token::SubjectToken,
-    usage::{OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage},
+    usage::{MistakeCount, MistakeSource, OverrideUsage, ReportUsage, ServiceSeen, ServiceUsage},
 };
 
 // Subjects, purposes, members, keys and evidence.
@@ -78,7 +79,7 @@ messages! {
     Restored = leaf::Restored { cluster_id, until, founder; former = former_cluster_id }
     SchemaFloor = v1::SchemaFloor { purpose, version }
     NamespaceSettings = leaf::NamespaceSettings {
-        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country
+        namespace, gpc_purposes, linked_types, ask_again_after_days, parent, phone_country, types
     }
     OverrideTerms = leaf::OverrideTerms {
         namespace, purposes, services, subject, reason;
@@ -145,7 +146,7 @@ messages! {
     AddNamespace = persisted::AddNamespace { request_id, namespace }
     ConfigureNamespace = persisted::ConfigureNamespace {
         request_id, namespace, gpc_purposes, linked_types, ask_again_after_days, parent,
-        phone_country
+        phone_country, types
     }
     SetSchemaFloor = persisted::SetSchemaFloor { request_id, floor }
     ConfigureAnomalies = persisted::ConfigureAnomalies { request_id, settings }
@@ -169,7 +170,11 @@ messages! {
     ExportEvidenceKeys = persisted::ExportEvidenceKeys { request_id }
     RewrapEvidence = persisted::RewrapEvidence { from, keys }
     RotateWrappingKey = persisted::RotateWrappingKey { node_id, since, retired, given_up }
-    ReportUsage = persisted::ReportUsage { node_id, start, number, services, lifted }
+    ReportUsage = persisted::ReportUsage { node_id, start, number, services, lifted, mistakes }
+    MistakeCount = persisted::MistakeCount { source, calls; last_seen = last_seen_ms }
+    MistakeSource = persisted::MistakeSource { namespace, service, kind, label }
+    BackfillTypes = persisted::BackfillTypes { after, to, found }
+    TypeHistory = persisted::TypeHistory { namespace, written, has_left_parent }
     ServiceUsage = persisted::ServiceUsage { service, schema_version, calls, below_floor }
     OverrideUsage = persisted::Lifted { override_id, service, count }
     ReportViolations = persisted::ReportViolations { node_id, start, number, judged, found }

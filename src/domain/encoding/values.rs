@@ -11,6 +11,7 @@ use crate::{
     command::{Change, Channel, Decision, Signal},
     event::EventKind,
     evidence::WrappingId,
+    identifier_types::{MistakeKind, TypeLabel},
     ids::{EventId, Millis, OpaqueKey, RequestId},
     member::{MembershipChange, PeerAddress},
     monitor::ViolationKind,
@@ -59,7 +60,8 @@ names!(
     Parent,
     Principal,
     PurposeName,
-    ServiceName
+    ServiceName,
+    TypeLabel
 );
 
 impl Stored<String> for Region {
@@ -103,6 +105,7 @@ numbers!(
     Channel,
     Decision,
     EventKind,
+    MistakeKind,
     RejectionKind,
     Signal,
     ViolationKind
@@ -197,7 +200,8 @@ impl Stored<u32> for TokenRole {
     fn store(&self) -> u32 {
         match self {
             Self::Primary => 0,
-            Self::Alternate => 1,
+            // A write stores an alias token as an alternate.
+            Self::Alternate | Self::Alias => 1,
             Self::PhoneSuffix => 2,
         }
     }

@@ -22,6 +22,11 @@ pub fn normalize_ctv(trimmed: &str) -> String {
     }
 }
 
+/// Returns whether `text` is a UUID, with or without hyphens or braces.
+pub fn is_uuid(text: &str) -> bool {
+    uuid::Uuid::try_parse(text).is_ok() && !text.starts_with("urn:")
+}
+
 /// Returns the 32 lowercase hex digits of `text` if it is a UUID.
 fn uuid(text: &str) -> Option<String> {
     let groups = text.split('-').map(str::len);

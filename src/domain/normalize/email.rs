@@ -12,6 +12,11 @@ const ENCLOSING: &[char] = &[
     '[', ']', '{', '}',
 ];
 
+/// The plain apostrophe, and the characters with which keyboards and word processors replace it.
+pub const APOSTROPHES: &[char] = &[
+    '\'', '\u{2019}', '\u{2018}', '\u{2bc}', '\u{b4}', '\u{2032}',
+];
+
 /// Punctuation that may follow an address in a sentence or list.
 const TRAILING: &[char] = &['.', ',', ';', ':', '/', '!', '?'];
 
@@ -221,7 +226,7 @@ fn strip_enclosing(text: &str) -> &str {
 
 /// Returns the forms of an email address that earlier versions of Refrain would have hashed. Those
 /// versions did not convert Unicode domains to ASCII, and they treated surrounding punctuation as
-/// part of the address.
+/// part of the address. Also returns the address with the two most common apostrophes.
 pub fn alternates(value: &str, trimmed: &str) -> Vec<String> {
     let mut alternates = Vec::new();
     if let Some((user, domain)) = value
@@ -232,6 +237,9 @@ pub fn alternates(value: &str, trimmed: &str) -> Vec<String> {
         if result.is_ok() {
             alternates.push(lowercase_nfc(&format!("{user}@{domain}")));
         }
+    }
+    if value.contains(APOSTROPHES) {
+        alternates.extend(["'", "\u{2019}"].map(|usual| value.replace(APOSTROPHES, usual)));
     }
     // Include the address as typed, but only if earlier versions would have accepted it.
     let typed = lowercase_nfc(trimmed);

@@ -16,14 +16,17 @@ use super::region::Region;
 use super::rejection::Rejection;
 use crate::limits;
 
+pub use device::is_uuid;
 pub use phone::{
     has_country_code, has_national_pattern, is_valid_phone, load_numbering_plans, national_suffix,
     region_for_calling_code,
 };
 
-/// The canonical form of an identifier, plus the other forms under which it may have been hashed.
+/// The forms under which an identifier may have been hashed.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Spellings {
+    /// The source of the primary token. Callers store that token, so this form keeps a UUID's
+    /// letter case and a typographic apostrophe.
     pub value: Zeroizing<String>,
     /// Other spellings of the identifier that earlier versions or other systems may have hashed.
     /// Contains no duplicates and does not include `value`.
@@ -47,17 +50,23 @@ pub fn is_canonical_address(raw: &str) -> bool {
 ///
 /// All values are trimmed. The remaining steps depend on the type:
 ///
-/// - `email`: NFC, lowercase, with an ASCII domain.
+/// - `email`: NFC, lowercase, with plain apostrophes and an ASCII domain.
 /// - `phone`: E.164.
 /// - `device`: 32 lowercase hex digits if the value is a UUID.
 /// - `ctv` (connected TV): lowercase letters and digits only.
-/// - Any other type: NFC.
+/// - Any other type: NFC, and lowercase if the value is a UUID.
 pub fn normalize(
     identifier_type: &IdentifierType,
     raw: &str,
     country: Option<Region>,
 ) -> Result<Zeroizing<String>, Rejection> {
-    normalize_trimmed(identifier_type, trim_and_validate(raw)?, country)
+    let mut value = normalize_trimmed(identifier_type, trim_and_validate(raw)?, country)?;
+    if identifier_type.as_str() == "email" && !value.is_ascii() {
+        value = Zeroizing::new(value.replace(email::APOSTROPHES, "'"));
+    } else if is_uuid(&value) {
+        value.make_ascii_lowercase();
+    }
+    Ok(value)
 }
 
 fn normalize_trimmed(
@@ -103,6 +112,9 @@ pub fn spellings(
         "ctv" => (vec![nfc(trimmed)], None),
         _ => (Vec::new(), None),
     };
+    if alternates.is_empty() && is_uuid(&value) {
+        alternates = vec![value.to_ascii_lowercase(), value.to_ascii_uppercase()];
+    }
     alternates.retain(|alternate| *alternate != *value);
     alternates.sort_unstable();
     alternates.dedup();

@@ -128,6 +128,7 @@ impl Apply<'_> {
             Body::RaiseFeatureLevel(raise) => self.raise_feature_level(*raise),
             Body::LinkIdentifiers(link) => self.link_identifiers(link),
             Body::BackfillLinks(backfill) => self.backfill_links(backfill),
+            Body::BackfillTypes(backfill) => Ok(self.backfill_types(backfill)),
             Body::DatePurposes(date) => self.date_purposes(date),
             Body::RemovePurpose(remove) => self.remove_purpose(remove),
             Body::RemoveNamespace(remove) => self.remove_namespace(remove),

@@ -310,6 +310,10 @@ impl State {
                         .as_ref()
                         .map(|_| current.parent.unwrap_or(Parent(None))),
                     phone_country: settings.phone_country.and(current.phone_country),
+                    types: crate::TypeSettings {
+                        declared: settings.types.declared.as_ref().and(current.types.declared),
+                        aliases: settings.types.aliases.as_ref().and(current.types.aliases),
+                    },
                     namespace: current.namespace,
                 })
             }

@@ -85,7 +85,10 @@ impl State {
         check_level(level)?;
         match &mut self.cluster {
             Some(cluster) if cluster.feature_level < level => {
-                cluster.feature_level = level;
+                let before = std::mem::replace(&mut cluster.feature_level, level);
+                if self.has_gained(Feature::IdentifierTypes, before) {
+                    self.type_backfill.scan_until = self.revision;
+                }
                 Ok(())
             }
             _ => inconsistent("the new feature level is not higher than the current one"),

@@ -79,11 +79,15 @@ impl PartHasher {
         let days = configure.ask_again_after_days.map(|days| days.to_string());
         let parent = configure.parent.as_ref().map(ToString::to_string);
         let country = configure.phone_country.map(|country| country.to_string());
+        let declared = configure.types.declared_names().into_iter();
+        let aliases = configure.types.alias_names().into_iter();
         types
             .fold(parts, Self::part)
             .optional_part(&days.unwrap_or_default())
             .optional_part(&parent.unwrap_or_default())
             .optional_part(&country.unwrap_or_default())
+            .optional_part(&declared.map(|name| name + ",").collect::<String>())
+            .optional_part(&aliases.map(|alias| alias + ";").collect::<String>())
     }
 
     /// Adds the ID and kind of a proposed change.

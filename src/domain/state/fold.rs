@@ -4,6 +4,7 @@
 use super::{State, push_bounded};
 use crate::{
     event::{Detail, Event, EventKind},
+    feature::Feature,
     limits,
     rejection::Rejection,
 };
@@ -90,6 +91,9 @@ impl State {
         {
             // The change was approved or withdrawn, so it is no longer pending.
             self.pending.remove(&change);
+        }
+        if self.supports(Feature::IdentifierTypes) {
+            self.fold_types(event);
         }
         self.revision = event.revision;
         self.log_time = self.log_time.max(at);

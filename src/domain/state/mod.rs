@@ -19,6 +19,7 @@ mod hash;
 mod idempotency;
 mod imports;
 mod members;
+mod mistakes;
 mod monitor;
 mod node_keys;
 mod opaque_keys;
@@ -57,13 +58,13 @@ use requests::Requests;
 use usage::Usage;
 
 pub use gates::{ChangeLog, GateDelta, PartialReplica};
+pub use mistakes::Mistakes;
 pub use node_keys::{JournalKey, StampKey};
 #[cfg(test)]
 pub(crate) use preferences::IGNORE_ROW_PLANS;
 pub use preferences::{
-    CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, LinkBackfill, OptOutOrigin,
-    PeopleCounts, Preferences, Reason, RemovalProgress, StoredPreference, Verdict,
-    linkable_identifiers,
+    CheckPlan, DecisionQuery, Erased, ErasedSubjects, ErasureScope, OptOutOrigin, PeopleCounts,
+    Preferences, Reason, RemovalProgress, StoredPreference, Verdict, linkable_identifiers,
 };
 pub use rewind::Rewind;
 pub use shares::SharedTable;
@@ -99,16 +100,33 @@ pub struct State {
     /// The time at which tracking of repeated opt-outs began, or 0 if tracking has always been
     /// enabled.
     repeats_tracked_since: Millis,
-    link_backfill: LinkBackfill,
+    link_backfill: JournalScan,
+    type_backfill: JournalScan,
     pending_repeats: PendingRepeats,
     requests: Requests,
     opaque_keys: OpaqueKeys,
     imports: Imports,
     usage: Usage,
+    mistakes: Arc<Mistakes<{ crate::limits::MAX_TRACKED_MISTAKES }>>,
     monitor: Arc<Monitor>,
     anomalies: Anomalies,
     evidence: EvidenceKeys,
     gates: Gates,
+}
+
+/// The progress of a scan that derives new state from the events before a feature level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct JournalScan {
+    /// The last revision that has been scanned.
+    pub scanned_to: Revision,
+    /// The last revision to scan, or 0 if no scan is needed.
+    pub scan_until: Revision,
+}
+
+impl JournalScan {
+    pub fn is_done(self) -> bool {
+        self.scanned_to >= self.scan_until
+    }
 }
 
 /// Prints only counters, because subject tokens are personal data.

@@ -12,9 +12,9 @@ use refrain_proto::persisted::{
     UsageSection, state_chunk::Section,
 };
 
-use super::State;
 use super::cluster::Cluster;
-use super::preferences::{LinkBackfill, RecordPosition, Records};
+use super::preferences::{RecordPosition, Records};
+use super::{JournalScan, State};
 use crate::{
     encoding::{DecodeError, Stored},
     feature::FEATURE_LEVEL,
@@ -75,6 +75,7 @@ impl State {
         let rules = self
             .floor_sections()
             .chain(self.settings_sections())
+            .chain(self.type_sections())
             .chain(self.change_sections())
             .chain(self.node_key_sections())
             .chain(self.anomaly_settings_section())
@@ -84,6 +85,7 @@ impl State {
         let usage = self
             .usage
             .sections()
+            .chain(self.mistakes.sections())
             .chain(self.anomalies.sections())
             .chain(self.monitor.sections(&self.registry))
             .chain(self.evidence.sections())
@@ -122,6 +124,7 @@ impl State {
             .chain(
                 self.floor_sections()
                     .chain(self.settings_sections())
+                    .chain(self.type_sections())
                     .map(Section::Rules),
             )
             .map(encode)
@@ -176,6 +179,8 @@ impl State {
             repeats_from_ms: self.repeats_tracked_since.0,
             recalled_to: self.link_backfill.scanned_to,
             recall_until: self.link_backfill.scan_until,
+            types_scanned_to: self.type_backfill.scanned_to,
+            types_scan_until: self.type_backfill.scan_until,
             linked_types: self.namespaces.extra_types(),
             gates: self.gates().map(Stored::store).collect(),
             gate_lease_ms: self.gates.lease_ms,
@@ -199,6 +204,7 @@ impl State {
             watched: self.anomalies.count(),
             evidence: self.evidence.count(),
             repeated: self.records.extra_count(),
+            type_histories: self.type_digest().store(),
         }
     }
 
@@ -255,6 +261,9 @@ impl State {
             Section::Rules(section) => {
                 self.restore_floors(&section.floors)?;
                 self.restore_settings(&section.settings)?;
+                for row in &section.type_histories {
+                    self.restore_type_history(row)?;
+                }
                 self.restore_node_keys(&section)?;
                 self.restore_anomaly_settings(section.anomaly_settings)?;
                 self.restore_members(&section.members)?;
@@ -269,6 +278,7 @@ impl State {
             Section::Imports(section) => self.imports.restore_rows(&section.imports),
             Section::Usage(section) => {
                 self.usage.restore(&section)?;
+                Arc::make_mut(&mut self.mistakes).restore(&section)?;
                 self.anomalies.restore(&section)?;
                 self.restore_evidence(&section)?;
                 self.records.restore_repeats(&section.repeats)?;
@@ -302,9 +312,13 @@ impl State {
         self.log_time = Millis(header.log_time_ms);
         self.repeat_count = header.repeats;
         self.repeats_tracked_since = Millis(header.repeats_from_ms);
-        self.link_backfill = LinkBackfill {
+        self.link_backfill = JournalScan {
             scanned_to: header.recalled_to,
             scan_until: header.recall_until,
+        };
+        self.type_backfill = JournalScan {
+            scanned_to: header.types_scanned_to,
+            scan_until: header.types_scan_until,
         };
         self.requests
             .restore_floor(Stored::load(&header.request_floor)?);

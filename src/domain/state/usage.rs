@@ -1,7 +1,7 @@
 //! Usage counters reported by nodes. They change without events, so they are excluded from the
 //! state hash.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use refrain_proto::persisted::{self, UsageSection};
 
@@ -10,6 +10,7 @@ use super::apply::Apply;
 use super::snapshot::{append, unhashed_sections};
 use crate::{
     encoding::{DecodeError, Stored},
+    feature::Feature,
     ids::{EventId, Millis},
     limits,
     names::ServiceName,
@@ -87,27 +88,36 @@ impl Apply<'_> {
     pub fn report_usage(&mut self, report: &ReportUsage) -> CommandOutcome {
         let state = &mut *self.state;
         let override_exists = |id| state.overrides.contains_key(&id);
-        state
+        let is_new = state
             .usage
             .merge_report(report, state.log_time, override_exists);
+        if is_new && state.supports(Feature::IdentifierTypes) {
+            for row in &report.mistakes {
+                Arc::make_mut(&mut state.mistakes).add(
+                    row.source.clone(),
+                    row.calls,
+                    state.log_time,
+                );
+            }
+        }
         self.done()
     }
 }
 
 impl Usage {
-    /// Adds a report to the counters, unless it is a duplicate. Ignores the counts of any override
-    /// for which `override_exists` returns `false`.
+    /// Adds a report to the counters, or returns `false` if it is a duplicate. Ignores the counts
+    /// of any override for which `override_exists` returns `false`.
     fn merge_report(
         &mut self,
         report: &ReportUsage,
         at: Millis,
         override_exists: impl Fn(EventId) -> bool,
-    ) {
+    ) -> bool {
         if !self
             .reports
             .register(report.node_id, report.start, report.number)
         {
-            return;
+            return false;
         }
         for usage in &report.services {
             self.count(usage, at);
@@ -121,6 +131,7 @@ impl Usage {
             let count = self.overridden.entry(key).or_default();
             *count = count.saturating_add(overridden.count);
         }
+        true
     }
 
     fn override_counts(&self, id: EventId) -> impl Iterator<Item = (&ServiceName, u64)> {
@@ -241,6 +252,7 @@ mod tests {
                 })
                 .collect(),
             lifted: Vec::new(),
+            mistakes: Vec::new(),
         }
     }
 

@@ -4,12 +4,11 @@ use std::ops::Range;
 
 use refrain_sha256::{Digest, Hashes, Sha256, Tags};
 
-use super::{IdentifierRef, Source, Tokenizer, dedup_tokens, parent_part};
+use super::{IdentifierRef, Source, Tokenizer, distinct, parent_part};
 use crate::{
     names::Namespace,
     rejection::Rejection,
-    token::{SubjectToken, Token, TokenRole, first_half},
-    validate::check_tokens,
+    token::{SubjectToken, Token, first_half},
 };
 
 /// The position of a token that is not computed yet, and the hash of its value.
@@ -20,7 +19,7 @@ impl Tokenizer<'_> {
     /// `tokens`. The ranges need not be adjacent.
     pub fn tokens_of_each<'i, I: 'i>(
         &self,
-        subjects: impl ExactSizeIterator<Item = &'i [I]>,
+        subjects: impl ExactSizeIterator<Item = &'i [I]> + Clone,
         tokens: &mut Vec<SubjectToken>,
     ) -> Vec<Result<Range<usize>, Rejection>>
     where
@@ -29,7 +28,7 @@ impl Tokenizer<'_> {
         let count = subjects.len();
         let (mut values, mut positions) = (Hashes::with_capacity(count), Vec::with_capacity(count));
         let (mut pending, empty): (Vec<Pending>, _) = (Vec::new(), Sha256::default());
-        let ranges = subjects.map(|identifiers| {
+        let ranges = subjects.clone().map(|identifiers| {
             let first = tokens.len();
             self.parse(identifiers, |identifier_type, source| {
                 let role = match source {
@@ -38,9 +37,9 @@ impl Tokenizer<'_> {
                         positions.push(tokens.len());
                         role
                     }
-                    Source::Hash(hash) => {
+                    Source::Hash(role, hash) => {
                         pending.push((tokens.len(), *hash));
-                        TokenRole::Primary
+                        role
                     }
                     Source::Token(subject) => return tokens.push(subject),
                 };
@@ -55,16 +54,16 @@ impl Tokenizer<'_> {
         let mut ranges: Vec<_> = ranges.collect();
         pending.extend(positions.into_iter().zip(values.finish()));
         self.complete(&pending, tokens);
-        for result in &mut ranges {
+        for (result, identifiers) in ranges.iter_mut().zip(subjects) {
             if let Ok(range) = result
                 && range.len() != 1
             {
-                let distinct = dedup_tokens(tokens[range.clone()].to_vec());
-                range.end = range.start + distinct.len();
-                tokens[range.clone()].clone_from_slice(&distinct);
-                if let Err(rejection) = check_tokens(&distinct) {
-                    *result = Err(rejection);
-                }
+                let (start, mut own) = (range.start, tokens[range.clone()].to_vec());
+                self.isolate_placeholders(&mut own, identifiers.iter().map(Into::into));
+                *result = distinct(own).map(|own| {
+                    tokens[start..start + own.len()].clone_from_slice(&own);
+                    start..start + own.len()
+                });
             }
         }
         ranges
@@ -122,6 +121,10 @@ mod tests {
             ),
             ("phone", "(\\+1)?202555010[01]".prop_map(Form::Value)),
             ("phone", "(\\+?1)?202555010[01]".prop_map(hash)),
+            (
+                "device|sha256_email",
+                "null|0{32}|[aA]{32}|a{64}".prop_map(Form::Value)
+            ),
             ("email|account|t{32}|X", ".{0,3}".prop_map(Form::Value)),
             ("email", "[12]:0{31}[01](\\.A1{32})?".prop_map(Form::Token)),
         ];
@@ -145,6 +148,7 @@ mod tests {
                 namespace: &Namespace::parse(&namespace).unwrap(),
                 parent: parent.as_ref(),
                 country: Region::from_stored("US").filter(|_| has_country),
+                types: &crate::TypeRules::default(),
             };
             let expected: Vec<_> = subjects.iter().map(|one| tokenizer.tokens(one)).collect();
             let (mut tokens, mut ranges) = (Vec::new(), Vec::new());

@@ -31,7 +31,7 @@ pub async fn visit(
     // The link contains only tokens, whose conversion does not depend on any setting.
     let converter = ctx.web.local_converter(&namespace);
     let holder = LinkHolder {
-        tokens: converter.tokens(&link.subject.identifiers)?,
+        tokens: converter.tokenizer().tokens(&link.subject.identifiers)?,
         namespace,
         call: Call::new(
             Caller::link(page_link_permissions(link.for_site))?,

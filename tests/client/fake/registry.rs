@@ -51,6 +51,8 @@ impl RegistryService for Api {
     async fn list_services(&self, _: Request<ListServicesRequest>) -> Reply<ListServicesResponse> {
         self.response(|model| {
             Ok(ListServicesResponse {
+                mistakes: Vec::new(),
+                written_types: Vec::new(),
                 services: model.services.clone(),
                 revision: model.revision(),
             })

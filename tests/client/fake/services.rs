@@ -371,6 +371,7 @@ impl PreferenceService for Api {
             let (event_id, revision, changed) =
                 model.set(&request.request_id, &request.identifiers, &[], true)?;
             Ok(LinkIdentifiersResponse {
+                warnings: Vec::new(),
                 joined_accounts: false,
                 event_id,
                 revision,
@@ -392,6 +393,7 @@ impl PreferenceService for Api {
             let (event_id, revision, changed) =
                 model.set(&request.request_id, &request.identifiers, &purposes, true)?;
             Ok(ReportSignalResponse {
+                warnings: Vec::new(),
                 joined_accounts: false,
                 event_id,
                 revision,

@@ -471,7 +471,11 @@ impl Generator<'_> {
         for (name, settings) in [
             (
                 "company",
-                json!({ "linked_types": ["email", "phone", "account", "card"] }),
+                json!({
+                    "linked_types": ["email", "phone", "account", "card"],
+                    "identifier_types": ["email", "phone", "account", "card"],
+                    "type_aliases": ["account_id=account"],
+                }),
             ),
             (
                 "brand",

@@ -6,6 +6,7 @@
 
 mod clients;
 mod evidence;
+mod identifiers;
 mod speed;
 mod transfer;
 

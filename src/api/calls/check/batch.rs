@@ -8,9 +8,9 @@ use std::{mem, ops::Range};
 use prost::Message as _;
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::{
-    CheckPlan, Millis, Rejection, Revision, State, SubjectToken, Tokenizer, Verdict,
+    Access, CheckPlan, Millis, Rejection, Revision, State, SubjectToken, Verdict,
 };
-use refrain_proto::v1::CheckRequest;
+use refrain_proto::v1::{CheckRequest, IdentifierWarning};
 use tokio::time::Instant;
 
 use super::{
@@ -62,6 +62,7 @@ struct Item {
     /// An index into [`Decided::runs`].
     run: usize,
     tokens: Range<usize>,
+    warnings: Vec<IdentifierWarning>,
     verdict: Result<Verdict, Rejection>,
 }
 
@@ -73,31 +74,40 @@ impl Decided {
         self.items.iter().map(|item| {
             let item = item.as_ref()?;
             let (params, tokens) = (&self.runs[item.run], &self.tokens[item.tokens.clone()]);
-            Ok((Check { params, tokens }, &item.verdict))
+            let warnings = &item.warnings;
+            Ok((
+                Check {
+                    params,
+                    tokens,
+                    warnings,
+                },
+                &item.verdict,
+            ))
         })
     }
 
-    /// Evaluates a run, given the position of each check's tokens.
+    /// Evaluates a run, given the position of each check's tokens and its warnings.
     fn add_run(
         &mut self,
         (state, at): (&State, Millis),
         params: CheckParams,
-        subjects: impl Iterator<Item = Result<Range<usize>, Rejection>>,
+        subjects: impl Iterator<Item = Result<(Range<usize>, Vec<IdentifierWarning>), Rejection>>,
     ) {
         // The plan is made from the first check that succeeds.
         let mut plan: Option<CheckPlan<'_>> = None;
-        self.items.extend(subjects.map(|range| {
-            let range = range?;
+        self.items.extend(subjects.map(|subject| {
+            let (range, warnings) = subject?;
             let (params, tokens) = (&params, &self.tokens[range.clone()]);
             let verdict = match &plan {
                 Some(plan) => plan.decide(tokens),
                 None => state
-                    .plan_check(&Check { params, tokens }.query(at))
+                    .plan_check(&Check::new(params, tokens).query(at))
                     .and_then(|new| plan.insert(new).decide(tokens)),
             };
             Ok(Item {
                 run: self.runs.len(),
                 tokens: range,
+                warnings,
                 verdict,
             })
         }));
@@ -163,24 +173,28 @@ impl Api {
         };
         let mut rest = batch.group(decided.items.len());
         // The rest of the group is tokenized at its first authorized run.
-        let mut subjects = None;
+        let (mut settings, mut subjects) = (None, None);
         for run in rest.chunk_by(|one, next| one.0 == next.0) {
             match authorize(&run[0].0) {
                 Ok(params) => {
+                    let settings =
+                        settings.get_or_insert_with(|| state.read_settings(&params.namespace));
                     let subjects = subjects.get_or_insert_with(|| {
-                        let parent = state.parent(&params.namespace);
-                        let tokenizer = Tokenizer {
-                            key: &self.parts().token_key,
-                            namespace: &params.namespace,
-                            parent: parent.as_ref(),
-                            country: state.phone_country(&params.namespace),
-                        };
                         let identifiers = rest.iter().map(|item| batch.identifiers(item));
+                        let tokenizer = settings.tokenizer(&self.parts().token_key);
                         tokenizer
                             .tokens_of_each(identifiers, &mut decided.tokens)
                             .into_iter()
                     });
-                    decided.add_run((state, at), params, subjects.take(run.len()));
+                    let service = params.service.clone();
+                    let mut review = self.review(settings, &service);
+                    let reviewed = run.iter().zip(subjects).map(|(item, range)| {
+                        Ok((
+                            range?,
+                            review.strictly(batch.identifiers(item), Access::Read)?,
+                        ))
+                    });
+                    decided.add_run((state, at), params, reviewed);
                 }
                 Err(failure) => {
                     // Skip this run's tokens, or the next run would be evaluated with them.

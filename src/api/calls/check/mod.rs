@@ -9,14 +9,14 @@ use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    DecisionQuery, Millis, Namespace, PurposeName, Region, Rejection, Revision, ServiceName, State,
-    SubjectToken, Verdict, wire::Writer,
+    Access, DecisionQuery, Millis, Namespace, PurposeName, Region, Rejection, Revision,
+    ServiceName, State, SubjectToken, Verdict, wire::Writer,
 };
 use refrain_proto::{
     RawCodec,
     v1::{
         BatchCheckItem, BatchCheckRequest, BatchCheckResponse, CheckRequest, CheckResponse,
-        ItemError, batch_check_item,
+        IdentifierWarning, ItemError, batch_check_item,
     },
 };
 use refrain_telemetry::traces;
@@ -58,6 +58,7 @@ pub struct CheckParams {
 pub struct Check<'a> {
     pub params: &'a CheckParams,
     pub tokens: &'a [SubjectToken],
+    pub warnings: &'a [IdentifierWarning],
 }
 
 static NO_SERVICE: ServiceName = ServiceName::none();
@@ -84,6 +85,14 @@ impl CheckParams {
 }
 
 impl<'a> Check<'a> {
+    pub fn new(params: &'a CheckParams, tokens: &'a [SubjectToken]) -> Self {
+        Self {
+            params,
+            tokens,
+            warnings: &[],
+        }
+    }
+
     /// Evaluates this check with [`State::decide`].
     pub fn decide(self, state: &State, at: Millis) -> Result<Verdict, Rejection> {
         state.decide(&self.query(at))
@@ -115,19 +124,21 @@ impl Api {
         let params = &params?;
         let deadline = call.deadline.step();
         let read = self.read_with_deadline(&call, deadline, params.need(), |state, at| {
-            let tokens = self.tokens_at(state, &params.namespace, &identifiers)?;
-            let check = Check {
-                params,
-                tokens: &tokens,
-            };
+            let settings = state.read_settings(&params.namespace);
+            let tokens = settings
+                .tokenizer(&self.parts().token_key)
+                .tokens(&identifiers)?;
+            let mut review = self.review(&settings, &params.service);
+            let warnings = review.strictly(&identifiers, Access::Read)?;
             let reached = check_not_ahead(state, params.schema_version, params.min_revision);
-            let verdict = reached.and_then(|()| check.decide(state, at));
-            Ok((tokens, verdict))
+            let verdict = reached.and_then(|()| Check::new(params, &tokens).decide(state, at));
+            Ok((tokens, warnings, verdict))
         });
-        let (tokens, verdict) = read.await?;
+        let (tokens, warnings, verdict) = read.await?;
         let check = Check {
             params,
             tokens: &tokens,
+            warnings: &warnings,
         };
         let signer = if params.want_stamp && verdict.is_ok() {
             self.authority().signer(deadline).await

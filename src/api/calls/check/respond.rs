@@ -200,6 +200,9 @@ impl Api {
             }
             None => response.stamp.clear(),
         }
+        if !(check.warnings.is_empty() && response.warnings.is_empty()) {
+            check.warnings.clone_into(&mut response.warnings);
+        }
         response.no_override_for.clear();
         if verdict.reason == Reason::OptedOut
             && !params.speaks_for_service

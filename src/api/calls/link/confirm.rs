@@ -5,7 +5,7 @@ use refrain_auth::{Caller, Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
     Body, Feature, OpaqueKey, Principal, Proposal, PurposeName, Rejection, ServiceName,
-    SetPreference, Signal,
+    SetPreference, Signal, TokenRole,
 };
 use refrain_proto::v1::{Evidence, Identifier, SetPreferencesRequest, SetPreferencesResponse};
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl Api {
             channel: None,
             opaque_key,
         };
-        let confirmed = SetPreference {
+        let mut confirmed = SetPreference {
             denied: Vec::new(),
             opt_in: purposes.clone(),
             signal: Signal::User,
@@ -93,9 +93,19 @@ impl Api {
         } else {
             &self.parts().link_key
         };
-        let signed = key.sign_confirmation(&Proposal {
-            principal: Principal::parse("link")?,
-            body: Body::SetPreference(confirmed),
+        let principal = Principal::parse("link")?;
+        let sign = |opt_in: &SetPreference| {
+            key.sign_confirmation(&Proposal {
+                principal: principal.clone(),
+                body: Body::SetPreference(opt_in.clone()),
+            })
+        };
+        // If the link is too long, omit the other spellings. A check uses the newest record.
+        let signed = sign(&confirmed).or_else(|| {
+            confirmed
+                .tokens
+                .retain(|subject| subject.role == TokenRole::Primary);
+            sign(&confirmed)
         });
         let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);
         let (namespace, service) = (unconfirmed.namespace.clone(), unconfirmed.service.clone());

@@ -9,11 +9,11 @@ use refrain_auth::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
     Body, Feature, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal,
-    State, SubjectToken, TokensByNamespace,
+    State, SubjectToken, TokenRole, TokensByNamespace,
 };
 use refrain_proto::v1::{
     CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
-    GetTokensRequest,
+    GetTokensRequest, Identifier, identifier::Form,
 };
 use tokio::time::Instant;
 
@@ -83,6 +83,15 @@ pub fn page_link_permissions(for_site: bool) -> &'static [Permission] {
     }
 }
 
+/// Shortens a subject token for a link that would be too long.
+fn keep_primary_token(identifier: &mut Identifier) {
+    if let Some(Form::Token(text)) = &mut identifier.form
+        && let Some(role) = text.find(|c: char| c.is_ascii_uppercase())
+    {
+        text.truncate(role.saturating_sub(1));
+    }
+}
+
 impl Api {
     pub async fn create_link(
         &self,
@@ -108,7 +117,7 @@ impl Api {
             ))
         });
         let (tokens, with_parent, resolved) = read.await?;
-        let link = UnsubscribeLink {
+        let mut link = UnsubscribeLink {
             namespace,
             tokens,
             purposes,
@@ -118,10 +127,9 @@ impl Api {
         // members run a version that cannot parse them, and when the link would be too long for an
         // email header.
         let key = &self.parts().link_key;
-        let signed = with_parent
-            .then(|| key.sign_unsubscribe(&link))
-            .flatten()
-            .or_else(|| {
+        let sign = |link: &UnsubscribeLink| {
+            let signed = with_parent.then(|| key.sign_unsubscribe(link)).flatten();
+            signed.or_else(|| {
                 let tokens = link
                     .tokens
                     .iter()
@@ -131,7 +139,14 @@ impl Api {
                     tokens,
                     ..link.clone()
                 })
-            });
+            })
+        };
+        // A check by value finds an opt-out under the primary token alone.
+        let signed = sign(&link).or_else(|| {
+            link.tokens
+                .retain(|subject| subject.role == TokenRole::Primary);
+            sign(&link)
+        });
         let signed = signed.ok_or(Input::LinkTooLarge)?;
         if let Some(unknown) = resolved.unknown {
             let purpose = unknown.to_string();
@@ -174,10 +189,18 @@ impl Api {
         };
         subject.identifiers = self.get_tokens(call, subject.clone()).await?.tokens;
         let expires_at = Millis(self.authority().time_for_ids().0 + u64::from(minutes) * 60_000);
-        let signed = self.parts().opt_in_link_key.sign_page(&PageLink {
+        let mut link = PageLink {
             subject,
             expires_at,
             for_site: request.for_site,
+        };
+        let key = &self.parts().opt_in_link_key;
+        let signed = key.sign_page(&link).or_else(|| {
+            link.subject
+                .identifiers
+                .iter_mut()
+                .for_each(keep_primary_token);
+            key.sign_page(&link)
         });
         Ok(CreatePageLinkResponse {
             path: format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?),
@@ -241,11 +264,15 @@ impl Api {
     /// and whether the opt-out was committed or only spooled (queued on this node's disk).
     pub async fn unsubscribe(
         &self,
-        link: UnsubscribeLink,
+        mut link: UnsubscribeLink,
         children: TokensByNamespace,
         signal: Signal,
         deadline: Instant,
     ) -> Result<(Vec<(PurposeName, String)>, SubmitOutcome), Failure> {
+        // Links from older versions can contain placeholders.
+        self.local_converter(&link.namespace)
+            .tokenizer()
+            .isolate_placeholders(&mut link.tokens, std::iter::empty());
         let (authority, caller) = (self.authority(), Caller::link(&[Permission::OptOut])?);
         let resolved =
             self.usable_link_purposes(&link, authority.deadline_before_spooling(deadline));

@@ -71,7 +71,7 @@ impl State {
             Anomaly, EventsRemoved, Linked, OptIn, OptOut, Preferences, Released, Repeated,
             Violation,
         };
-        let assignments = self.namespaces.assignments();
+        let version = self.namespaces.version();
         self.records.touched = self.has_gates().then(Vec::new);
         let applied = self.apply(command);
         let mut touched = self.records.touched.take().unwrap_or_default();
@@ -103,7 +103,7 @@ impl State {
                 touched: touched.into(),
                 removed: removed.into(),
             },
-            changes_rules: !keeps_rules || assignments != self.namespaces.assignments(),
+            changes_rules: !keeps_rules || version != self.namespaces.version(),
         };
         (applied, Some(delta))
     }

@@ -16,9 +16,8 @@ use crate::{
     gate::Subscription,
     ids::Millis,
     names::{Namespace, PurposeName, ServiceName},
-    region::Region,
     token::{SubjectToken, TokenKey},
-    tokenizer::Tokenizer,
+    tokenizer::{TokenSettings, Tokenizer},
 };
 
 /// Bloom filter bits per subject token. A new filter starts two-thirds full, with a false positive
@@ -46,19 +45,12 @@ pub struct PartialReplica {
     // The remaining fields are derived from `rules`.
     scope: Scope,
     purposes: HashMap<PurposeName, OnceLock<DefaultDecision>>,
-    namespaces: Vec<SubscribedNamespace>,
+    namespaces: Vec<TokenSettings>,
 }
 
 /// A purpose's cached decision for subjects without records, with the namespace and schema version
 /// for which it was computed.
 type DefaultDecision = ((NamespaceId, u32), Option<Decision>);
-
-struct SubscribedNamespace {
-    name: Namespace,
-    id: Option<NamespaceId>,
-    parent: Option<(u16, Namespace)>,
-    country: Option<Region>,
-}
 
 impl PartialReplica {
     /// Creates an empty replica that is sized for a snapshot of `rows` rows.
@@ -165,14 +157,7 @@ impl PartialReplica {
             .map(|name| (name.clone(), OnceLock::new()))
             .collect();
         let namespaces = self.subscription.namespaces.iter();
-        self.namespaces = namespaces
-            .map(|name| SubscribedNamespace {
-                name: name.clone(),
-                id: rules.namespaces.id(name).ok(),
-                parent: rules.parent(name),
-                country: rules.phone_country(name),
-            })
-            .collect();
+        self.namespaces = namespaces.map(|name| rules.read_settings(name)).collect();
         if let Some(exact) = &mut self.exact {
             let records = std::mem::replace(&mut exact.records, Records::small());
             *exact = State {
@@ -195,13 +180,8 @@ impl PartialReplica {
         let subscribed = self
             .namespaces
             .iter()
-            .find(|subscribed| subscribed.name.as_str() == namespace)?;
-        Some(Tokenizer {
-            key,
-            namespace: &subscribed.name,
-            parent: subscribed.parent.as_ref(),
-            country: subscribed.country,
-        })
+            .find(|subscribed| subscribed.namespace.as_str() == namespace)?;
+        Some(subscribed.tokenizer(key))
     }
 
     pub fn registry(&self) -> std::sync::Arc<crate::Registry> {
@@ -259,8 +239,9 @@ impl PartialReplica {
         let id = self
             .namespaces
             .iter()
-            .find(|subscribed| subscribed.name == *namespace)?
-            .id?;
+            .find(|subscribed| subscribed.namespace == *namespace)?
+            .index
+            .map(NamespaceId)?;
         if self.may_have_records(tokens) || self.rules.check_parent_tokens(id, tokens).is_err() {
             return decide();
         }

@@ -15,7 +15,7 @@ use crate::{
     purpose::Purpose,
     region::Region,
     registry::PurposeId,
-    token::{SubjectToken, TokenRole},
+    token::SubjectToken,
 };
 
 /// The reason for a decision.
@@ -310,9 +310,7 @@ impl Evaluation<'_> {
         if purpose.regions.is_empty() {
             return purpose.default_deny;
         }
-        let mut full_tokens = tokens
-            .iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix);
+        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
         let recorded = full_tokens
             .find_map(|subject| records.region(&Key::new(self.namespace, subject.token)));
         match (self.query.region, recorded) {

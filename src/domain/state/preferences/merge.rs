@@ -1,12 +1,15 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
+use std::collections::BTreeSet;
+
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::{Records, SubjectRecords};
 use crate::{
     ids::{Millis, Revision},
-    token::{SubjectToken, TokenRole},
+    names::Namespace,
+    token::SubjectToken,
 };
 
 /// A view of all records that apply to one identifier.
@@ -71,7 +74,7 @@ impl Records {
             let mut add = |namespace, token, stated: &mut Vec<Record>| {
                 let partitions = self.of_token(token);
                 for (id, records) in partitions.filter(|(id, _)| owner(*id) == namespace) {
-                    if id == namespace && subject.role != TokenRole::PhoneSuffix {
+                    if id == namespace && !subject.role.only_denies() {
                         keep_newest(stated, records.iter());
                     } else {
                         let opt_outs = records.iter().filter(|record| record.opts_out());
@@ -116,6 +119,23 @@ impl State {
             first: merged.next(),
             others: merged.collect(),
         }
+    }
+
+    /// Returns whether an identifier's other tokens have a preference that its primary one lacks.
+    pub fn needs_all_tokens(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> bool {
+        let Ok(id) = self.namespaces.id(namespace) else {
+            return false;
+        };
+        let summary = |tokens| {
+            let owner = |id| self.namespaces.owner(id);
+            let merged = self
+                .records
+                .merge(id, self.namespaces.parent(id), owner, tokens);
+            let key = |record: &Record| (record.selector(), record.opts_out(), record.stated_at());
+            [merged.own, merged.inherited, merged.listed]
+                .map(|records| records.iter().map(key).collect::<BTreeSet<_>>())
+        };
+        summary(tokens) != summary(&tokens[..1])
     }
 
     /// Returns a view of one token's records, evaluated at time `at`.

@@ -48,7 +48,6 @@ pub use erasure::ErasureScope;
 pub use links::linkable_identifiers;
 pub use lists::ListRow;
 pub use merge::MergedRecords;
-pub use person::LinkBackfill;
 pub use query::{Preferences, StoredPreference};
 pub use record::{Key, Record, Selector};
 pub use records::{RecordPosition, Records};

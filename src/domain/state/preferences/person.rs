@@ -5,9 +5,9 @@
 
 use smallvec::SmallVec;
 
-use super::super::State;
 use super::super::apply::Apply;
 use super::super::registry::{NamespaceId, Namespaces};
+use super::super::{JournalScan, State};
 use super::change::SubjectChange;
 use super::links::{Identifier, Linkability, Person, PersonCache};
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     command::{BackfillLinks, LinkIdentifiers, TokensByNamespace},
     event::{Detail, Event, EventKind, ListRef},
     feature::Feature,
-    ids::{EventId, Revision},
+    ids::EventId,
     limits,
     names::{Namespace, ServiceName},
     outcome::{CommandOutcome, Recorded, Reply},
@@ -27,19 +27,9 @@ use crate::{
 /// it is far above any import row number and below the ordinals used for anomaly events.
 const DERIVED_ORDINAL_BASE: u64 = 1 << 62;
 
-/// The progress of the journal scan that creates links from events recorded before linking was
-/// enabled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct LinkBackfill {
-    /// The last revision that has been scanned.
-    pub scanned_to: Revision,
-    /// The last revision to scan, or 0 if no backfill is needed.
-    pub scan_until: Revision,
-}
-
 impl State {
     /// Returns the progress of the link backfill.
-    pub fn link_backfill(&self) -> LinkBackfill {
+    pub fn link_backfill(&self) -> JournalScan {
         self.link_backfill
     }
 
@@ -289,11 +279,14 @@ impl Apply<'_> {
     /// Handles an explicit request to link the identifiers of one person.
     pub fn link_identifiers(&mut self, link: &LinkIdentifiers) -> Reply {
         let id = self.state.namespaces.id(&link.namespace)?;
-        if link
-            .tokens
-            .iter()
-            .any(|subject| self.state.namespaces.identifier(id, subject).is_none())
-        {
+        let is_linkable = |subject| self.state.namespaces.identifier(id, subject).is_some();
+        let are_linkable = if self.state.supports(Feature::IdentifierTypes) {
+            // The tokens of one identifier can have different types.
+            SubjectToken::identifiers(&link.tokens).all(|group| group.iter().any(is_linkable))
+        } else {
+            link.tokens.iter().all(is_linkable)
+        };
+        if !are_linkable {
             return Err(Rejection::LinkInvalid {
                 why: "only the identifier types listed in the namespace's settings can be linked \
                      (by default `email`, `phone` and `account`)",

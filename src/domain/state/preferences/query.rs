@@ -175,6 +175,7 @@ impl State {
         };
         let known: Vec<SubjectToken> = with_role(TokenRole::Primary)
             .chain(with_role(TokenRole::Alternate))
+            .chain(with_role(TokenRole::Alias))
             .collect();
         let subject = |identifier| self.namespaces.subject(identifier);
         let persons = self.persons(id, &known).into_iter();

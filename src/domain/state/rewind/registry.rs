@@ -95,7 +95,20 @@ impl State {
         }
         let gpc_purposes = self.more_signal_purposes(&later.namespace, &later.gpc_purposes)?;
         let longer = |days: &u32| Some(*days) > current.ask_again_after_days;
+        let mut aliases = current.types.aliases.unwrap_or_default();
+        let added = later.types.aliases.iter().flatten();
+        let added: Vec<_> = added
+            .filter(|one| !aliases.contains(one))
+            .cloned()
+            .collect();
+        aliases.extend_from_slice(&added);
+        // Keep the later declaration, or the services that use a newer type would be rejected.
+        let declared = later.types.declared.clone();
         let stricter = NamespaceSettings {
+            types: crate::TypeSettings {
+                declared: declared.filter(|list| !list.is_empty()),
+                aliases: (!added.is_empty()).then_some(aliases),
+            },
             namespace: current.namespace,
             gpc_purposes: gpc_purposes.unwrap_or_default(),
             linked_types,

@@ -267,6 +267,7 @@ fn outdated_proposal_is_rejected() {
             ask_again_after_days: None,
             parent: None,
             phone_country: None,
+            types: crate::TypeSettings::default(),
         })));
     };
     let less = NamespaceSettings {
@@ -276,6 +277,7 @@ fn outdated_proposal_is_rejected() {
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     };
     let raised = |harness: &mut StateHarness| raise(harness, 2);
     let cases: [(ProposedChange, InterleavedWrite); 3] = [

@@ -76,6 +76,7 @@ fn census_matches_one_check_per_person() {
 fn unlinked_identifier_with_alternate_tokens_counts_once() {
     let (key, namespace) = (TokenKey::new([7; 32]), Namespace::default_namespace());
     let tokenizer = Tokenizer {
+        types: &crate::TypeRules::default(),
         key: &key,
         namespace: &namespace,
         parent: None,

@@ -139,6 +139,7 @@ fn services_below_floor_are_tracked_for_one_day() {
     };
     let report = |number, services| {
         Body::ReportUsage(ReportUsage {
+            mistakes: Vec::new(),
             node_id: 1,
             start: 1,
             number,

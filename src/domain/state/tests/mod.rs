@@ -11,6 +11,7 @@ mod erasure;
 mod evaluate;
 mod evidence;
 mod floors;
+mod identifier_types;
 mod imports;
 mod journal_keys;
 mod lists;

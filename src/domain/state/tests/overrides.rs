@@ -187,6 +187,7 @@ fn override_end_event_contains_usage_totals() {
     let (mut harness, id) = overridden();
     let report = |number, count| {
         Body::ReportUsage(ReportUsage {
+            mistakes: Vec::new(),
             node_id: 1,
             start: 1,
             number,

@@ -15,6 +15,7 @@ fn settings(text: &str) -> NamespaceSettings {
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     }
 }
 
@@ -35,6 +36,7 @@ fn configure(harness: &mut StateHarness, settings: NamespaceSettings) -> Reply {
         ask_again_after_days: settings.ask_again_after_days,
         parent: settings.parent,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     }))
 }
 

@@ -101,6 +101,7 @@ fn referenced_purpose_cannot_be_removed() {
                     ask_again_after_days: None,
                     parent: None,
                     phone_country: None,
+                    types: crate::TypeSettings::default(),
                 };
                 harness.send(Body::ConfigureNamespace(configure)).unwrap();
             },

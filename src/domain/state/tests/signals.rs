@@ -29,6 +29,7 @@ fn signal_opts_out_of_configured_purposes() {
             ask_again_after_days: None,
             parent: None,
             phone_country: None,
+            types: crate::TypeSettings::default(),
         });
         harness.send(body)
     };
@@ -167,6 +168,7 @@ fn narrowing_gpc_purposes_requires_approval() {
             ask_again_after_days: None,
             parent: None,
             phone_country: None,
+            types: crate::TypeSettings::default(),
         };
         let configure = |harness: &mut StateHarness, purposes: &[&str]| {
             let NamespaceSettings {
@@ -183,6 +185,7 @@ fn narrowing_gpc_purposes_requires_approval() {
                 ask_again_after_days: None,
                 parent: None,
                 phone_country: None,
+                types: crate::TypeSettings::default(),
             }))
         };
         let less = ["sale", "sharing"];
@@ -233,6 +236,7 @@ fn settings_with_essential_purpose_survive_snapshot() {
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     });
     harness.send(configure).unwrap();
     let essential = Purpose {

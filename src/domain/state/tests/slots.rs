@@ -209,6 +209,7 @@ fn adopt(harness: &mut StateHarness, child: &str, parent: &str) {
         ask_again_after_days: None,
         parent: Some(Parent::parse(parent).unwrap()),
         phone_country: None,
+        types: crate::TypeSettings::default(),
     };
     harness.send(Body::ConfigureNamespace(configure)).unwrap();
 }

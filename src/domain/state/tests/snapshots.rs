@@ -96,7 +96,7 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
     let usage = |chunk: &Vec<u8>| chunk[0] == 0x4A;
     let sections = chunks.len() - chunks.iter().filter(|chunk| usage(chunk)).count();
     assert_eq!(
-        sections, 7,
+        sections, 8,
         "expected one chunk for each section other than usage"
     );
     for at in 0..chunks.len() {
@@ -126,8 +126,8 @@ fn missing_duplicate_and_swapped_chunks_are_rejected() {
 fn corruption_of_hashed_data_is_detected() {
     let harness = populated();
     let chunks: Vec<_> = harness.state.chunks().collect();
-    // Corrupt the chunks for purposes, namespaces and records, and the final hash.
-    for chunk in [1, 2, 3, chunks.len() - 1] {
+    // Corrupt the chunks for purposes, namespaces, types and records, and the final hash.
+    for chunk in [1, 2, 3, 4, chunks.len() - 1] {
         let step = chunks[chunk].len() / 97 + 1;
         for byte in (0..chunks[chunk].len()).step_by(step) {
             let mut damaged = chunks.clone();

@@ -35,6 +35,7 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     };
     let raise = SetSchemaFloor {
         request_id: driven.next_request_id(),
@@ -86,6 +87,7 @@ fn admin_commands(driven: &mut StateHarness) -> Vec<Body> {
         ..withdraw
     };
     let report = ReportUsage {
+        mistakes: Vec::new(),
         node_id: 0xFEED,
         start: 7,
         number: 1,
@@ -196,6 +198,7 @@ fn proposal_with_credential_matches_golden() {
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     });
     let request_id = driven.next_request_id();
     let propose = Body::Propose(Propose {

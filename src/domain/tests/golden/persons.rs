@@ -136,6 +136,7 @@ fn settings_digest_matches_golden() {
     let mut driven = StateHarness::at_level(13);
     let named = |text| Namespace::parse(text).unwrap();
     let settings = TokenSettings {
+        types: crate::TypeRules::default(),
         parent: Some((3, named("group"))),
         country: Region::parse("GB").ok(),
         children: vec![(named("a"), None), (named("b"), Region::parse("DE").ok())],

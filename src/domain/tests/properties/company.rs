@@ -415,6 +415,7 @@ impl Company {
                 ask_again_after_days: None,
                 parent,
                 phone_country: None,
+                types: crate::TypeSettings::default(),
             };
             let change = ProposedChange::Settings(configure.settings());
             (Some(Body::ConfigureNamespace(configure)), Some(change))

@@ -236,6 +236,7 @@ region: None,
                 // mistaken for effects of the retry.
                 let idle = Command {
                     body: Body::ReportUsage(ReportUsage {
+                        mistakes: Vec::new(),
                         node_id: 9,
                         start: 9,
                         number: 1,
@@ -247,8 +248,14 @@ region: None,
                 state.apply(&idle);
                 let (revision, hash) = (state.revision(), state.hash());
                 let retried = state.apply(&again);
-                prop_assert!(retried.events.is_empty());
-                prop_assert_eq!((state.revision(), state.hash()), (revision, hash));
+                // The opt-outs of a mixed request count as repeated, which may be journaled.
+                let is_mixed = matches!(&again.body, Body::SetPreference(set) if set.has_opt_out());
+                for (event, _) in &retried.events {
+                    prop_assert!(is_mixed && event.kind == EventKind::Repeated);
+                }
+                if retried.events.is_empty() {
+                    prop_assert_eq!((state.revision(), state.hash()), (revision, hash));
+                }
                 match (&reply, &retried.reply) {
                     (
                         Ok(CommandOutcome::Import { next_row, .. }),

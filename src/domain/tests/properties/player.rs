@@ -84,6 +84,7 @@ impl Player {
                 ask_again_after_days: None,
                 parent: None,
                 phone_country: None,
+                types: crate::TypeSettings::default(),
             }),
             ProposalSpec::Floor { purpose, version } => {
                 ProposedChange::SchemaFloor(floor(purpose, *version))
@@ -141,6 +142,7 @@ impl Player {
                 ask_again_after_days: None,
                 parent: None,
                 phone_country: None,
+                types: crate::TypeSettings::default(),
             }),
             Step::Floor { purpose, version } => Body::SetSchemaFloor(SetSchemaFloor {
                 request_id: self.driven.next_request_id(),
@@ -182,6 +184,7 @@ impl Player {
                 number,
                 lifted,
             } => Body::ReportUsage(ReportUsage {
+                mistakes: Vec::new(),
                 node_id: *node,
                 start: 1,
                 number: *number,

@@ -30,6 +30,7 @@ pub(super) fn settings() -> impl Strategy<Value = NamespaceSettings> {
                     ask_again_after_days,
                     parent: parent.map(Parent),
                     phone_country: None,
+                    types: crate::TypeSettings::default(),
                 }
             },
         )
@@ -100,6 +101,7 @@ pub(super) fn reports() -> impl Strategy<Value = ReportUsage> {
         });
     (any::<[u64; 3]>(), vec(usage, 0..3), vec(lifted, 0..3)).prop_map(
         |([node_id, start, number], services, lifted)| ReportUsage {
+            mistakes: Vec::new(),
             node_id,
             start,
             number,
@@ -258,6 +260,7 @@ pub(super) fn later_bodies() -> impl Strategy<Value = Body> {
         signal,
         (request_ids(), settings()).prop_map(|(request_id, settings)| Body::ConfigureNamespace(
             ConfigureNamespace {
+                types: crate::TypeSettings::default(),
                 request_id,
                 namespace: settings.namespace,
                 gpc_purposes: settings.gpc_purposes,

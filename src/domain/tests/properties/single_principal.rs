@@ -66,7 +66,7 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::ReportUsage(_)
         | Body::RaiseFeatureLevel(_)
         | Body::LinkIdentifiers(_)
-        | Body::BackfillLinks(_)
+        | Body::BackfillLinks(_) | Body::BackfillTypes(_)
         | Body::DatePurposes(_)
         | Body::RemovePurpose(_)
         | Body::RemoveNamespace(_)
@@ -399,6 +399,7 @@ fn extra_commands(driven: &mut StateHarness) -> Vec<Body> {
                 ask_again_after_days: None,
                 parent: None,
                 phone_country: None,
+                types: crate::TypeSettings::default(),
             }));
         }
     }

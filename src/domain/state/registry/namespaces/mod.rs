@@ -2,6 +2,7 @@
 
 mod settings;
 mod slots;
+mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -20,6 +21,7 @@ use crate::{
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
     feature::Feature,
+    identifier_types::NamespaceTypes,
     ids::{EventId, Revision},
     limits,
     names::{IdentifierType, ListName, Namespace, PurposeName},
@@ -93,8 +95,8 @@ impl ListInfo {
 pub struct Namespaces {
     /// Slots, indexed by `NamespaceId`.
     rows: Vec<NamespaceRow>,
-    /// Counts the changes of a slot's occupant since the table was loaded.
-    assignments: u64,
+    /// Counts the changes of a slot's occupant or types since the table was loaded.
+    version: u64,
     /// The number of slots that may not be used. Always 0 outside of tests.
     withheld_slots: usize,
     by_name: HashMap<Namespace, NamespaceId>,
@@ -119,6 +121,7 @@ struct NamespaceRow {
     parent: Option<NamespaceId>,
     /// Default country for phone numbers without a country code, if configured.
     phone_country: Option<Region>,
+    types: Option<Arc<NamespaceTypes>>,
     /// Slots of this namespace's lists.
     lists: BTreeMap<ListName, NamespaceId>,
     /// Set if this row represents an imported list instead of a namespace. The fields above are
@@ -136,6 +139,14 @@ impl NamespaceRow {
             || self.ask_again_after.is_some()
             || self.parent.is_some()
             || self.phone_country.is_some()
+            || !self.type_settings().is_empty()
+    }
+
+    fn type_settings(&self) -> crate::TypeSettings {
+        self.types
+            .as_deref()
+            .map(NamespaceTypes::settings)
+            .unwrap_or_default()
     }
 
     fn is_configured(&self) -> bool {
@@ -242,15 +253,24 @@ impl Namespaces {
     }
 
     /// Returns the numeric ID of an identifier type, or `None` if the namespace does not have
-    /// linking enabled for that type.
+    /// linking enabled for that type. An alias of a linked type has that type's ID.
     pub fn linked_type(&self, id: NamespaceId, name: &IdentifierType) -> Option<u8> {
-        let configured = self.row(self.owner(id));
-        let configured = configured.and_then(|row| row.linked.as_deref());
-        let number = u8::try_from(self.type_index(name)?).ok()?;
-        let linked = configured.map_or(usize::from(number) < LINKED_TYPES.len(), |numbers| {
-            numbers.contains(&number)
-        });
-        linked.then_some(number)
+        let id = self.owner(id);
+        let configured = self.row(id).and_then(|row| row.linked.as_deref());
+        let linked = |name: &IdentifierType| {
+            let number = u8::try_from(self.type_index(name)?).ok()?;
+            let is_default = usize::from(number) < LINKED_TYPES.len();
+            configured
+                .map_or(is_default, |numbers| numbers.contains(&number))
+                .then_some(number)
+        };
+        linked(name).or_else(|| {
+            let rules = self.type_rules(id, false);
+            rules
+                .other_names(name.as_str())
+                .into_iter()
+                .find_map(linked)
+        })
     }
 
     /// Returns the identifier type with the given numeric ID.
@@ -332,6 +352,7 @@ impl Namespaces {
             ask_again_after_days: row.ask_again_after,
             parent: parent.map(|name| Parent(Some(name))),
             phone_country: row.phone_country,
+            types: row.type_settings(),
         })
     }
 
@@ -421,19 +442,30 @@ impl State {
     /// Returns the settings that determine the tokens of a write. An unknown namespace has the
     /// default settings.
     pub fn token_settings(&self, namespace: &Namespace) -> TokenSettings {
+        let (namespaces, mut settings) = (&self.namespaces, self.read_settings(namespace));
+        let ids = settings.index.into_iter().map(NamespaceId);
+        let children = ids.flat_map(|id| namespaces.children(id));
+        let children = children.map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
+        settings.children.extend(children);
+        settings
+            .children
+            .sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        settings
+    }
+
+    /// Returns [`Self::token_settings`] without the children, which reads do not need.
+    pub fn read_settings(&self, namespace: &Namespace) -> TokenSettings {
         let namespaces = &self.namespaces;
         let id = namespaces.by_name.get(namespace).copied();
-        let children = id.into_iter().flat_map(|id| namespaces.children(id));
-        let children = children.map(|(id, name)| (name.clone(), namespaces.phone_country(id)));
-        let mut children: Vec<_> = children.collect();
-        children.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         let parent = id.and_then(|id| namespaces.parent_with_name(id));
+        let types = id.map(|id| namespaces.type_rules(id, self.knows_all_types()));
         TokenSettings {
             namespace: namespace.clone(),
             index: id.map(|id| id.0),
             parent: parent.map(|(id, name)| (id.0, name)),
             country: id.and_then(|id| namespaces.phone_country(id)),
-            children,
+            types: types.unwrap_or_default(),
+            children: Vec::new(),
             has_roles: self.supports(Feature::AlternateTokens),
             links_children: self.supports(Feature::ChildLinks),
             is_verified: self.supports(Feature::SettingsDigest),

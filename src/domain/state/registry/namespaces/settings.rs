@@ -10,6 +10,7 @@ use crate::{
     command::ConfigureNamespace,
     encoding::{DecodeError, Stored},
     event::{Detail, Event, EventKind},
+    identifier_types::BUILT_IN,
     limits,
     names::{Namespace, PurposeName},
     outcome::Reply,
@@ -116,8 +117,20 @@ impl State {
         // phone number without a country code would then identify a different person.
         let country = (settings.phone_country, namespaces.phone_country(id));
         let other_country = matches!(country, (Some(new), Some(old)) if new != old);
+        let current = namespaces.types(id).cloned().unwrap_or_default();
+        let declared = settings
+            .types
+            .declared
+            .as_ref()
+            .unwrap_or(&current.declared);
+        let aliases = settings.types.aliases.as_ref().unwrap_or(&current.aliases);
+        let fewer_aliases = !current.aliases.iter().all(|alias| aliases.contains(alias));
+        let same_types = aliases.len() == current.aliases.len()
+            && declared.len() == current.declared.len()
+            && declared.iter().all(|name| current.declared.contains(name));
         Ok(
             if fewer_signals
+                || fewer_aliases
                 || fewer_links
                 || other_country
                 || current_parent.is_some_and(|current| parent != Some(current))
@@ -129,6 +142,7 @@ impl State {
                 && (gpc.is_empty() || namespaces.gpc(id) == Some(&gpc))
                 && types.iter().all(|name| linked.contains(name))
                 && parent == current_parent
+                && same_types
                 && after.is_none_or(|days| days == namespaces.ask_again_after(id))
             {
                 SettingsEffect::Unchanged
@@ -154,6 +168,7 @@ impl State {
             ask_again_after_days: Some(self.namespaces.ask_again_after(id)),
             parent: parent.map(|name| Parent(Some(name))),
             phone_country: self.namespaces.phone_country(id),
+            types: self.namespaces.rows[usize::from(id.0)].type_settings(),
         })
     }
 
@@ -192,6 +207,19 @@ impl State {
         };
         let namespaces = Arc::make_mut(&mut self.namespaces);
         let linked = namespaces.intern_types(&settings.linked_types)?;
+        let types = namespaces.types_mut(id);
+        if let Some(declared) = &settings.types.declared {
+            types.declared.clone_from(declared);
+        }
+        if let Some(aliases) = &settings.types.aliases {
+            types.aliases.clone_from(aliases);
+        }
+        if !linked.is_empty() {
+            types.linked.clone_from(&settings.linked_types);
+            types
+                .linked
+                .retain(|name| name.as_str() != "none" && !BUILT_IN.contains(&name.as_str()));
+        }
         let row = &mut namespaces.rows[usize::from(id.0)];
         if !gpc.is_empty() {
             row.gpc = Some(gpc);

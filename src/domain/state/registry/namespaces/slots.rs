@@ -61,9 +61,9 @@ impl Namespaces {
         Ok(namespaces)
     }
 
-    /// Returns a counter that changes whenever a slot gets a new occupant.
-    pub fn assignments(&self) -> u64 {
-        self.assignments
+    /// Returns a counter that changes whenever a slot gets a new occupant or new identifier types.
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// Returns the namespace that owned a slot at `revision`.
@@ -90,7 +90,7 @@ impl Namespaces {
     pub(super) fn put_namespace(&mut self, slot: NamespaceId, name: Namespace) {
         self.by_name.insert(name.clone(), slot);
         self.row_mut(slot).name = Some(name);
-        self.assignments += 1;
+        self.version += 1;
     }
 
     pub(super) fn put_list(&mut self, slot: NamespaceId, mut list: ListInfo) {
@@ -100,7 +100,7 @@ impl Namespaces {
             list.imports = history.last_import;
         }
         self.row_mut(slot).list = Some(Box::new(list));
-        self.assignments += 1;
+        self.version += 1;
     }
 
     /// Returns a slot's row, extending the table if the slot is new.

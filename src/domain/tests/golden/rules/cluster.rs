@@ -99,7 +99,18 @@ impl Script {
             service: self.service(),
             count: 1 + self.below(5),
         });
+        let mistake = self.since(16, 2).then(|| MistakeCount {
+            source: MistakeSource {
+                namespace: self.namespace.clone(),
+                service: self.service(),
+                kind: self.pick(&[MistakeKind::TypeUnknown, MistakeKind::ValuePlaceholder]),
+                label: TypeLabel::of(self.pick(&["account_id", "u4711"])),
+            },
+            calls: 3,
+            last_seen: Millis(0),
+        });
         let report = ReportUsage {
+            mistakes: mistake.into_iter().collect(),
             node_id: self.node(),
             start: self.steps / 500,
             number: self.steps,

@@ -67,4 +67,5 @@ kinds! {
     AppendRows: 11, 10, append_rows;
     ErasePerson: 15, 14, erase_person;
     RemoveEvents: 15, 3, remove_events;
+    BackfillTypes: 16, 3, backfill_types;
 }

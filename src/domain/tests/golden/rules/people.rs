@@ -163,7 +163,11 @@ impl Script {
     pub fn link_identifiers(&mut self) {
         let mut named = self.distinct_identifiers(self.pick(&[2, 2, 3]));
         if self.one_in(20) {
-            let kind = self.pick(&["account", "device"]);
+            let kind = if self.since(16, 2) {
+                self.pick(&["account_id", "u4711", "sha256_email"])
+            } else {
+                self.pick(&["account", "device"])
+            };
             let extra = (0..11 + self.below(3)).map(|number| Form::Extra(kind, number));
             named.extend(extra.map(|form| (self.person, form)));
         }
@@ -187,6 +191,19 @@ impl Script {
             after,
             to: self.state.revision().min(after + 50),
             persons: vec![(self.namespace.clone(), persons.into())],
+        }));
+    }
+
+    pub fn backfill_types(&mut self) {
+        let after = self.state.type_backfill().scanned_to;
+        self.send_unreliably(Body::BackfillTypes(BackfillTypes {
+            after,
+            to: after + 500,
+            found: vec![TypeHistory {
+                namespace: self.namespace.clone(),
+                written: vec![TypeLabel::of(self.pick(&["user_id", "emial", "u4712"]))],
+                has_left_parent: self.one_in(4),
+            }],
         }));
     }
 

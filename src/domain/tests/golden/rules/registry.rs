@@ -23,6 +23,7 @@ fn unchanged_settings(request_id: RequestId, namespace: Namespace) -> ConfigureN
         ask_again_after_days: None,
         parent: None,
         phone_country: None,
+        types: crate::TypeSettings::default(),
     }
 }
 
@@ -164,6 +165,12 @@ impl Script {
     fn changed_settings(&self) -> ConfigureNamespace {
         let mut new = unchanged_settings(self.request_id(), self.namespace.clone());
         match self.below(8) {
+            _ if self.since(16, 3) => {
+                let declared = self.pick(&["any", "email", "account"]).to_owned();
+                let alias =
+                    self.pick(&["none", "account_id=account", "u4711=device", "email=mail"]);
+                new.types = TypeSettings::parse(&[declared], &[alias.to_owned()]).unwrap();
+            }
             0..3 if self.level >= 3 => {
                 let types = ["email", "account", "phone", "device"].into_iter();
                 let types = types.take(self.pick(&[2, 3, 3, 4, 4, 4]));

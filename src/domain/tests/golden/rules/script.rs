@@ -257,6 +257,7 @@ fn has_effect(mut before: State, command: &Command, applied: &Applied, after: &S
         && match command.body {
             // These commands have no events.
             Body::ReportUsage(_)
+            | Body::BackfillTypes(_)
             | Body::RewrapEvidence(_)
             | Body::RotateWrappingKey(_)
             | Body::ChangeGates(_) => before.chunks().ne(after.chunks()),

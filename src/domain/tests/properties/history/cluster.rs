@@ -291,6 +291,7 @@ impl Cluster {
             ask_again_after_days: None,
             parent: Some(Parent::parse(parent).unwrap()),
             phone_country: None,
+            types: crate::TypeSettings::default(),
         };
         let change = ProposedChange::Settings(configure.settings());
         match self.send(Body::ConfigureNamespace(configure)) {

@@ -213,6 +213,7 @@ impl Model {
             | Body::RaiseFeatureLevel(_)
             | Body::LinkIdentifiers(_)
             | Body::BackfillLinks(_)
+            | Body::BackfillTypes(_)
             | Body::DatePurposes(_)
             | Body::RenamePurpose(_)
             | Body::CleanUpUndone(_) => Err("test scripts never generate this command"),

@@ -1,0 +1,125 @@
+//! Mistakes in identifiers, and their descriptions.
+
+use refrain_proto::v1::IdentifierWarning;
+
+use super::{TypeLabel, TypeRules};
+use crate::{names::IdentifierType, rejection::Rejection};
+
+/// The reason of an [`IdentifierWarning`], most serious first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum MistakeKind {
+    TypeUndeclared = 1,
+    TypeNotEmail = 2,
+    TypeUnknown = 3,
+    ValueMalformed = 4,
+    ValuePlaceholder = 5,
+    TokenUnverified = 6,
+}
+
+impl MistakeKind {
+    pub fn reason(self) -> &'static str {
+        match self {
+            Self::TypeUndeclared => "TYPE_UNDECLARED",
+            Self::TypeNotEmail => "TYPE_NOT_EMAIL",
+            Self::TypeUnknown => "TYPE_UNKNOWN",
+            Self::ValueMalformed => "VALUE_MALFORMED",
+            Self::ValuePlaceholder => "VALUE_PLACEHOLDER",
+            Self::TokenUnverified => "TOKEN_UNVERIFIED",
+        }
+    }
+
+    pub fn from_reason(reason: &str) -> Option<Self> {
+        let mut all = (1..).map_while(|number| Self::try_from(number).ok());
+        all.find(|kind| kind.reason() == reason)
+    }
+}
+
+/// A likely mistake in one identifier of a request.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Mistake {
+    pub kind: MistakeKind,
+    pub identifier_type: IdentifierType,
+}
+
+impl TypeRules {
+    /// Describes a mistake with the type `name`.
+    pub fn warning(&self, kind: MistakeKind, name: &str) -> IdentifierWarning {
+        let nearest = match kind {
+            MistakeKind::TypeNotEmail => Some("email"),
+            MistakeKind::TypeUndeclared | MistakeKind::TypeUnknown => self.nearest(name),
+            _ => None,
+        };
+        let problem = match kind {
+            MistakeKind::TypeUndeclared => format!(
+                "the namespace does not declare the identifier type `{name}`, so opt-outs with it \
+                 are recorded, but checks and opt-ins fail"
+            ),
+            MistakeKind::TypeNotEmail => format!(
+                "an email address was given the identifier type `{name}`, which does not match \
+                 the opt-outs under `email`"
+            ),
+            MistakeKind::TypeUnknown => format!(
+                "the identifier type `{name}` has not been written in this namespace before, so \
+                 it matches no earlier opt-out"
+            ),
+            MistakeKind::ValueMalformed => format!(
+                "a `{name}` value is not valid for the type that this name stands for, so it does \
+                 not match that type's opt-outs; check the value's format"
+            ),
+            MistakeKind::ValuePlaceholder => format!(
+                "an identifier of the type `{name}` is a placeholder, such as `null` or all \
+                 zeros, which many people share and which is never linked; omit it"
+            ),
+            MistakeKind::TokenUnverified => format!(
+                "a subject token of the type `{name}` may belong to another namespace, and then \
+                 matches nobody here; get a new token for this namespace"
+            ),
+        };
+        IdentifierWarning {
+            reason: kind.reason().to_owned(),
+            identifier_type: name.to_owned(),
+            nearest_type: nearest.unwrap_or_default().to_owned(),
+            message: match nearest {
+                Some(nearest) => format!("{problem}; did you mean `{nearest}`?"),
+                None => problem,
+            },
+        }
+    }
+
+    /// Returns the error of a check or an opt-in with an undeclared type.
+    pub fn refusal(&self, name: &IdentifierType) -> Rejection {
+        let declared: Vec<_> = self.declared().iter().map(IdentifierType::as_str).collect();
+        let label = self.label(name);
+        Rejection::IdentifierTypeUndeclared {
+            which: if label.is_checksum() {
+                "one of the request's identifier types".to_owned()
+            } else {
+                format!("the identifier type `{label}`")
+            },
+            declared: declared.join(", "),
+        }
+    }
+
+    /// Returns the label under which a mistake is recorded. Keeps the name of a configured type,
+    /// even with a typing error.
+    pub fn label(&self, name: &IdentifierType) -> TypeLabel {
+        let is_near = |known: &str| strsim::osa_distance(known, name.as_str()) <= 1;
+        if self.configured().any(is_near) {
+            TypeLabel::verbatim(name)
+        } else {
+            TypeLabel::of(name.as_str())
+        }
+    }
+
+    /// Returns whether a recorded mistake would still be one.
+    pub(crate) fn still_applies(&self, kind: MistakeKind, label: &TypeLabel) -> bool {
+        let is_labeled = |name: &&str| label.is_checksum() && TypeLabel::checksum(name) == *label;
+        let name = self.configured().find(is_labeled).unwrap_or(label.as_str());
+        match kind {
+            MistakeKind::TypeUndeclared => !self.accepts(name),
+            MistakeKind::TypeNotEmail | MistakeKind::TypeUnknown => self.is_new(name),
+            _ => true,
+        }
+    }
+}

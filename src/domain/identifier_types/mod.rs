@@ -1,0 +1,23 @@
+//! A namespace's identifier types: those that it declares, their aliases, and those that have been
+//! written. Nodes and gates use them to detect mistakes in requests.
+
+mod label;
+mod listed;
+mod mistake;
+mod rules;
+mod settings;
+mod similarity;
+
+pub use label::TypeLabel;
+pub use mistake::{Mistake, MistakeKind};
+pub(crate) use rules::NamespaceTypes;
+pub use rules::TypeRules;
+pub use settings::{TypeAlias, TypeSettings};
+
+/// The types that need not be written or configured to be known.
+pub(crate) const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "ctv"];
+
+/// Returns `email` for `sha256_email`, and `None` for a type without that prefix.
+pub(crate) fn hashed_type(name: &str) -> Option<&str> {
+    name.strip_prefix("sha256_")
+}

@@ -1,0 +1,238 @@
+//! Lookups in the types of a namespace and its parent.
+
+use std::{iter, sync::Arc};
+
+use super::similarity::{is_related, is_similar, stem};
+use super::{BUILT_IN, TypeAlias, TypeLabel, TypeSettings, hashed_type};
+use crate::{limits, names::IdentifierType};
+
+/// The types of one namespace.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NamespaceTypes {
+    pub declared: Vec<IdentifierType>,
+    pub aliases: Vec<TypeAlias>,
+    /// The custom types in the setting `linked_types`.
+    pub linked: Vec<IdentifierType>,
+    /// Whether the namespace may have issued tokens under a parent that it no longer has.
+    pub has_left_parent: bool,
+    /// Sorted, so checksums come first.
+    written: Vec<TypeLabel>,
+    /// The built-in types that are similar to a written type.
+    resembled: Vec<&'static str>,
+}
+
+impl NamespaceTypes {
+    pub fn settings(&self) -> TypeSettings {
+        TypeSettings {
+            declared: Some(self.declared.clone()).filter(|list| !list.is_empty()),
+            aliases: Some(self.aliases.clone()).filter(|list| !list.is_empty()),
+        }
+    }
+
+    pub fn written(&self) -> &[TypeLabel] {
+        &self.written
+    }
+
+    pub fn is_written(&self, name: &str) -> bool {
+        self.written.iter().any(|label| label.as_str() == name)
+            || self.written.first().is_some_and(TypeLabel::is_checksum)
+                && !BUILT_IN.contains(&name)
+                && self.written.contains(&TypeLabel::checksum(name))
+    }
+
+    /// Returns whether a label is new and fits. Names and checksums have separate limits, so that
+    /// misplaced identifiers cannot fill the table.
+    pub fn accepts(&self, label: &TypeLabel) -> bool {
+        let is_alike = |other: &&TypeLabel| other.is_checksum() == label.is_checksum();
+        let has_room = self.written.iter().filter(is_alike).count() < limits::MAX_WRITTEN_TYPES;
+        !self.written.contains(label) && (has_room || BUILT_IN.contains(&label.as_str()))
+    }
+
+    pub fn insert(&mut self, label: TypeLabel) {
+        let similar = BUILT_IN
+            .iter()
+            .filter(|name| is_similar(name, label.as_str()));
+        self.resembled.extend(similar);
+        self.written.push(label);
+        self.written.sort_unstable();
+    }
+}
+
+/// The types of a namespace and its parent at one revision. Cloning is cheap.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TypeRules {
+    own: Option<Arc<NamespaceTypes>>,
+    parent: Option<Arc<NamespaceTypes>>,
+    /// Whether the tables reflect every event, including those before feature level 16.
+    is_complete: bool,
+    // These two let a check by email address skip all lookups.
+    pub(crate) has_aliases: bool,
+    /// Whether the type `email` could be a mistake.
+    pub(crate) questions_email: bool,
+}
+
+impl TypeRules {
+    pub(crate) fn new(
+        own: Option<Arc<NamespaceTypes>>,
+        parent: Option<Arc<NamespaceTypes>>,
+        is_complete: bool,
+    ) -> Self {
+        let rules = Self {
+            own,
+            parent,
+            is_complete,
+            ..Self::default()
+        };
+        let has_aliases = rules.aliases().next().is_some();
+        Self {
+            has_aliases,
+            questions_email: !rules.accepts("email") || rules.has_similar("email"),
+            ..rules
+        }
+    }
+
+    /// Returns whether the namespace has certainly never had a parent other than its current one.
+    pub(crate) fn has_kept_parent(&self) -> bool {
+        self.is_complete && !self.own.as_ref().is_some_and(|own| own.has_left_parent)
+    }
+
+    fn tables(&self) -> impl Iterator<Item = &NamespaceTypes> + Clone {
+        self.own
+            .as_deref()
+            .into_iter()
+            .chain(self.parent.as_deref())
+    }
+
+    pub(crate) fn declared(&self) -> &[IdentifierType] {
+        self.own.as_ref().map_or(&[], |own| &own.declared)
+    }
+
+    pub fn aliases(&self) -> impl Iterator<Item = &TypeAlias> + Clone {
+        self.tables().flat_map(|table| &table.aliases)
+    }
+
+    /// Returns whether both have the same declared types and aliases.
+    pub fn has_same_settings(&self, other: &Self) -> bool {
+        self.declared() == other.declared() && self.aliases().eq(other.aliases())
+    }
+
+    /// Returns the names that aliases connect with `name`, directly or through each other.
+    pub(crate) fn other_names(&self, name: &str) -> Vec<&IdentifierType> {
+        let mut names: Vec<&IdentifierType> = Vec::new();
+        loop {
+            let is_found = |one: &IdentifierType| one.as_str() == name || names.contains(&one);
+            let next = self.aliases().find_map(|TypeAlias { alias, target }| {
+                match (is_found(alias), is_found(target)) {
+                    (true, false) => Some(target),
+                    (false, true) => Some(alias),
+                    _ => None,
+                }
+            });
+            match next {
+                Some(next) => names.push(next),
+                None => return names,
+            }
+        }
+    }
+
+    /// Returns whether `test` holds for a type, the type that it is a hash of, or their aliases.
+    fn any_name(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
+        iter::once(name).chain(hashed_type(name)).any(|name| {
+            test(name)
+                || self
+                    .other_names(name)
+                    .iter()
+                    .any(|other| test(other.as_str()))
+        })
+    }
+
+    fn is_declared(&self, name: &str) -> bool {
+        self.any_name(name, |name| {
+            self.declared().iter().any(|one| one.as_str() == name)
+        })
+    }
+
+    /// Returns whether checks and opt-ins may use a type.
+    pub(crate) fn accepts(&self, name: &str) -> bool {
+        self.declared().is_empty() || self.is_declared(name)
+    }
+
+    pub(crate) fn is_written(&self, name: &str) -> bool {
+        self.any_name(name, |name| {
+            self.tables().any(|table| table.is_written(name))
+        })
+    }
+
+    /// Returns the types that a setting names.
+    pub(super) fn configured(&self) -> impl Iterator<Item = &str> + Clone {
+        let listed = self
+            .tables()
+            .flat_map(|table| table.declared.iter().chain(&table.linked));
+        let joined = self.aliases().flat_map(|one| [&one.target, &one.alias]);
+        listed.chain(joined).map(IdentifierType::as_str)
+    }
+
+    fn written_names(&self) -> impl Iterator<Item = &str> + Clone {
+        let labels = self.tables().flat_map(|table| &table.written);
+        labels
+            .filter(|label| !label.is_checksum())
+            .map(TypeLabel::as_str)
+    }
+
+    /// Returns whether a type has certainly never been written, and no setting names it.
+    pub(crate) fn is_new(&self, name: &str) -> bool {
+        self.is_complete
+            && !self.is_written(name)
+            && !self.any_name(name, |name| self.configured().any(|one| one == name))
+    }
+
+    /// Returns whether a type that is similar to `name` has been written.
+    pub(crate) fn has_similar(&self, name: &str) -> bool {
+        if BUILT_IN.contains(&name) {
+            return self.tables().any(|table| table.resembled.contains(&name));
+        }
+        self.similar(name).is_some()
+    }
+
+    fn similar<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let named = self.written_names().find(|other| is_similar(name, other));
+        // The stem may be stored as a checksum.
+        named.or_else(|| Some(stem(name)).filter(|stem| *stem != name && self.is_written(stem)))
+    }
+
+    /// Returns the accepted type that a caller probably meant by `name`.
+    pub(super) fn nearest<'a>(&'a self, name: &'a str) -> Option<&'a str> {
+        let known = self.similar(name).into_iter().chain(self.written_names());
+        let known = known.chain(self.configured()).chain(BUILT_IN);
+        let mut known = known.filter(|other| *other != name && self.accepts(other));
+        let similar = known.clone().find(|other| is_similar(name, other));
+        similar.or_else(|| known.find(|other| is_related(name, other)))
+    }
+
+    /// Returns the aliases that would join similar written types, unless they are joined or both
+    /// declared. A pair within the parent is left to the parent.
+    pub(crate) fn missing_aliases(&self) -> Vec<String> {
+        let stems = self
+            .written_names()
+            .map(stem)
+            .filter(|stem| self.is_written(stem));
+        let mut names: Vec<&str> = self.written_names().chain(stems).collect();
+        names.sort_unstable_by_key(|name| (!BUILT_IN.contains(name), name.len(), *name));
+        names.dedup();
+        let is_listed = |name: &str| self.declared().iter().any(|one| one.as_str() == name);
+        let in_parent = |name: &str| self.parent.iter().any(|parent| parent.is_written(name));
+        let pairs = names.iter().enumerate().filter_map(|(at, alias)| {
+            let target = names[..at]
+                .iter()
+                .find(|target| is_similar(alias, target))?;
+            let is_settled = self
+                .other_names(alias)
+                .iter()
+                .any(|one| one.as_str() == *target)
+                || is_listed(alias) && is_listed(target)
+                || in_parent(alias) && in_parent(target);
+            (!is_settled).then(|| format!("{alias}={target}"))
+        });
+        pairs.collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! Guesses which type names mean the same.
+
+use super::hashed_type;
+
+/// Endings that do not change the meaning of a name, longest first.
+const ENDINGS: [&str; 11] = [
+    "identifier",
+    "address",
+    "number",
+    "addr",
+    "uuid",
+    "guid",
+    "key",
+    "num",
+    "_no",
+    "_nr",
+    "id",
+];
+
+/// Stems that are often, but not always, used for the same identifier.
+const RELATED: [&[&str]; 2] = [
+    &[
+        "account", "user", "customer", "member", "client", "uid", "id",
+    ],
+    &[
+        "device",
+        "advertising",
+        "idfa",
+        "gaid",
+        "aaid",
+        "adid",
+        "maid",
+        "ifa",
+    ],
+];
+
+/// Returns the significant part of a name, such as `account` for `account_id`.
+pub fn stem(name: &str) -> &str {
+    let name = hashed_type(name).unwrap_or(name);
+    let short = ENDINGS.iter().find_map(|ending| name.strip_suffix(ending));
+    let short = short.filter(|short| short.len() > 2).unwrap_or(name);
+    match short.trim_end_matches('_') {
+        hashed
+            if ["hash", "md5", "sha1"]
+                .iter()
+                .any(|word| hashed.contains(word)) =>
+        {
+            hashed
+        }
+        "mail" | "e_mail" => "email",
+        "mobile" | "cell" | "sms" | "tel" | "telephone" | "msisdn" => "phone",
+        "acct" => "account",
+        qualified if qualified.ends_with("_email") => "email",
+        qualified if qualified.ends_with("_phone") => "phone",
+        other => other,
+    }
+}
+
+/// Returns whether two different names have the same stem, apart from one typing error.
+pub fn is_similar(one: &str, other: &str) -> bool {
+    let (first, second) = (stem(one), stem(other));
+    // Names such as `shop_de` and `shop_dk` differ on purpose.
+    let is_word = |stem: &str| stem.bytes().all(|byte| byte.is_ascii_lowercase());
+    let is_typo = || {
+        first.len().max(second.len()) > 4
+            && is_word(first)
+            && is_word(second)
+            && strsim::osa_distance(first, second) == 1
+    };
+    one != other && (first == second || is_typo())
+}
+
+/// Returns whether `known` is worth suggesting for `name`, although they may differ in meaning.
+pub fn is_related(name: &str, known: &str) -> bool {
+    let (first, second) = (stem(name), stem(known));
+    let has_both = |stems: &&[&str]| stems.contains(&first) && stems.contains(&second);
+    RELATED.iter().any(has_both)
+        || name.contains(second)
+        || strsim::osa_distance(name, known) <= name.len() / 4
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_similar_only_if_they_mean_the_same() {
+        for (one, other, expected) in [
+            ("account_id", "account", true),
+            ("userid", "user_id", true),
+            ("emial", "email", true),
+            ("emailaddress", "email", true),
+            ("mobile_number", "phone", true),
+            ("sha256_email", "email", true),
+            ("md5_email", "email", false),
+            ("user_id", "account", false),
+            ("idfa", "idfv", false),
+            ("crm_id", "erp_id", false),
+            ("shop_de_id", "shop_dk_id", false),
+        ] {
+            assert_eq!(is_similar(one, other), expected, "{one} {other}");
+        }
+    }
+}
