@@ -252,7 +252,7 @@ pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
     {
         return Err(AdminError::NotAVoter { id: format_id(id) });
     }
-    let target = choose_successor(core, to).await?;
+    let target = choose_successor(core, |id| to.is_none_or(|to| to == id)).await?;
     if !core.is_leader() {
         return Err(not_leader());
     }
@@ -275,11 +275,14 @@ pub async fn transfer(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
     })
 }
 
-/// Returns `to`, or by default the most up-to-date voter, provided that it responds. A transfer to
-/// a voter that is down would stop writes until an election.
-async fn choose_successor(core: &Core, to: Option<u64>) -> Result<u64, AdminError> {
+/// Returns the most up-to-date `eligible` voter that responds. A transfer to a voter that is down
+/// would stop writes until an election.
+pub async fn choose_successor(
+    core: &Core,
+    eligible: impl Fn(u64) -> bool,
+) -> Result<u64, AdminError> {
     let mut voters = core.other_members();
-    voters.retain(|(id, _, is_voter)| *is_voter && to.is_none_or(|to| to == *id));
+    voters.retain(|(id, _, is_voter)| *is_voter && eligible(*id));
     let mut probes = FuturesUnordered::new();
     for (id, peer, _) in &voters {
         probes.push(async move {

@@ -107,7 +107,7 @@ pub async fn readmit(core: &Core, node: u64) -> Result<Position, Unavailable> {
         // election.
         tracing::warn!(node = %NodeId(node), "this leader's election relied on a vote from a node \
             that lost part of its log; transferring leadership to force a new election");
-        let to = changes::most_caught_up(core, |id| id != node);
+        let to = changes::choose_successor(core, |id| id != node).await.ok();
         let transferred = changes::transfer(core, Some(to.ok_or(Unavailable::NoQuorum)?)).await;
         if let Err(error) = transferred {
             tracing::warn!(%error, "cannot transfer leadership");
