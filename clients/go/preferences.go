@@ -58,7 +58,8 @@ func (c *Client) Preferences(ctx context.Context, r PreferencesRequest) (Prefere
 }
 
 type linkResponse struct {
-	Path string `json:"path"`
+	Path     string   `json:"path"`
+	Warnings Warnings `json:"warnings"`
 }
 
 func (l *linkResponse) valid() bool { return strings.HasPrefix(l.Path, "/u/") }
@@ -71,6 +72,7 @@ func (c *Client) UnsubscribeLink(ctx context.Context, person Person, purposes ..
 	if err := c.call(ctx, request{method: http.MethodPost, path: "links", body: body}, &link); err != nil {
 		return "", err
 	}
+	c.warnings.record(ctx, link.Warnings)
 	return link.Path, nil
 }
 
@@ -96,11 +98,19 @@ func (c *Client) SiteLink(ctx context.Context, r SiteLinkRequest) (SiteLink, err
 		SiteLinkRequest
 		ForSite bool `json:"for_site"`
 	}{r, true}
-	var link SiteLink
+	return c.createPageLink(ctx, body)
+}
+
+func (c *Client) createPageLink(ctx context.Context, body any) (SiteLink, error) {
+	var link struct {
+		SiteLink
+		Warnings Warnings `json:"warnings"`
+	}
 	if err := c.call(ctx, request{method: http.MethodPost, path: "page-links", body: body}, &link); err != nil {
 		return SiteLink{}, err
 	}
-	return link, nil
+	c.warnings.record(ctx, link.Warnings)
+	return link.SiteLink, nil
 }
 
 // PageLinkRequest asks for a link to the preference center.
@@ -117,15 +127,9 @@ type PageLink struct {
 	ExpiresAt time.Time `json:"expires_at"`
 }
 
-func (l *PageLink) valid() bool { return (*SiteLink)(l).valid() }
-
 // PageLink creates a link to the preference center. Anyone with the link can act as the person, so
 // send it to their own address, or redirect them to it after they sign in.
 func (c *Client) PageLink(ctx context.Context, r PageLinkRequest) (PageLink, error) {
-	create := request{method: http.MethodPost, path: "page-links", body: r}
-	var link PageLink
-	if err := c.call(ctx, create, &link); err != nil {
-		return PageLink{}, err
-	}
-	return link, nil
+	link, err := c.createPageLink(ctx, r)
+	return PageLink(link), err
 }

@@ -89,3 +89,17 @@ func TestGuardLogsAnUndeclaredType(t *testing.T) {
 		equal(t, strings.Contains(output.String(), reason), status == 503)
 	}
 }
+
+func TestLinksLogTheirWarnings(t *testing.T) {
+	output := captureLog(t)
+	client := fakeNode(t, func(w http.ResponseWriter, r *http.Request) {
+		warnings := []Warning{{Reason: "TYPE_UNKNOWN", IdentifierType: r.URL.Path}}
+		body := map[string]any{"path": "/u/a", "expires_at": "2030-01-01T00:00:00Z", "warnings": warnings}
+		equal(t, json.NewEncoder(w).Encode(body), nil)
+	})
+	_, err := client.UnsubscribeLink(context.Background(), ada, "sale")
+	equal(t, err, nil)
+	_, err = client.PageLink(context.Background(), PageLinkRequest{Person: ada})
+	equal(t, err, nil)
+	equal(t, strings.Count(output.String(), "TYPE_UNKNOWN"), 2)
+}

@@ -25,7 +25,7 @@ pub const MAX_IDENTIFIERS: usize = 16;
 /// that large usually means that many people share one address.
 pub const MAX_LINKED_TOKENS: usize = 64;
 /// Maximum number of subject tokens for one subject in a request. An identifier has a token for
-/// each of its spellings and for each alias of its type. Error: `TOO_MANY_IDENTIFIERS`.
+/// each of its spellings and for each alias of its type. Error: `IDENTIFIER_INVALID`.
 pub const MAX_SUBJECT_TOKENS: usize = 96;
 /// Maximum number of identifier types that a namespace can declare. Error:
 /// `NAMESPACE_SETTINGS_INVALID`.

@@ -158,6 +158,20 @@ impl SyncArgs {
             flags.cert_file = flags.cert_file.or(cluster.cert_file.clone());
         }
         flags.resolve(|flag| on_command_line(flag) || (flag == "endpoint" && has_endpoints))?;
+        if let (None, Some(config), Some(name)) = (&self.command, &config, &flags.namespace)
+            && !name.is_empty()
+            && config.uses("default")
+            && !config.uses(name)
+        {
+            let text = format!(
+                "the connectors use the namespace `default`, not `{name}`; set `namespace` in \
+                 their sections of the configuration file"
+            );
+            if on_command_line("namespace") {
+                return Err(Failure::usage(text));
+            }
+            output.note(format_args!("warning: {text}"));
+        }
         let session = Session::new(flags, output)?;
         match (&self.command, config) {
             (None, Some(config)) => self.run_connectors(&config, &session).await,

@@ -166,7 +166,9 @@ impl Client {
         mut request: v1::CreatePageLinkRequest,
     ) -> Result<v1::CreatePageLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Read, request).await
+        let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 
     /// Lists the most recent imports, grouped by the name of the imported list.
@@ -195,6 +197,8 @@ impl Client {
         mut request: v1::CreateLinkRequest,
     ) -> Result<v1::CreateLinkResponse, Error> {
         self.set_namespace(&mut request.namespace);
-        self.call(Effect::Read, request).await
+        let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 }

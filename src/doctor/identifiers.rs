@@ -107,6 +107,10 @@ impl TypeReport {
             );
             found.push((Severity::Fix, text, vec![Repair::Join(alias, target)]));
         }
+        let omitted = self
+            .settings(namespace)
+            .and_then(|settings| self.omitted_types(namespace, settings));
+        found.extend(omitted.map(|text| (Severity::Note, text, Vec::new())));
         let mistakes = self
             .services
             .mistakes
@@ -231,7 +235,7 @@ impl Repair<'_> {
 }
 
 fn unhashed(name: &str) -> &str {
-    name.strip_prefix("sha256_").unwrap_or(name)
+    refrain_domain::hashed_type(name).unwrap_or(name)
 }
 
 /// Returns whether an entry of the written types, which may be a checksum, stands for `name`.

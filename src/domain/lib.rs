@@ -72,7 +72,9 @@ pub use evidence::{
 pub use evidence_access::{ExportEvidenceKeys, ReadEvidence};
 pub use feature::{FEATURE_LEVEL, Feature, pending_features};
 pub use gate::{ChangeGates, RegisteredGate, Subscription};
-pub use identifier_types::{Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings};
+pub use identifier_types::{
+    Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings, hashed_type,
+};
 pub use ids::{EventId, Millis, NodeId, OpaqueKey, RequestId, Revision};
 pub use member::{Member, MembershipChange, PeerAddress, RecordMembership, Restored};
 pub use monitor::{

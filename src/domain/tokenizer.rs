@@ -9,7 +9,7 @@ mod review;
 use refrain_proto::v1::{Identifier, identifier::Form};
 use sha2::{Digest as _, Sha256};
 
-use super::identifier_types::TypeRules;
+use super::identifier_types::{TypeRules, hashed_type};
 use super::names::{IdentifierType, Namespace};
 use super::normalize::{has_country_code, is_canonical_address, is_uuid};
 use super::region::Region;
@@ -28,9 +28,18 @@ pub struct IdentifierRef<'a> {
 }
 
 impl IdentifierRef<'_> {
+    /// Returns whether this is an `email` that is given by value, as in most checks.
+    #[inline]
+    fn is_address(&self) -> bool {
+        matches!(
+            (self.r#type.as_bytes(), self.form),
+            (b"email", Some(FormRef::Value(_)))
+        )
+    }
+
     /// Returns whether this is a lowercase UUID or an address with a plain apostrophe. Every other
     /// spelling is also recorded under this one.
-    pub fn is_usual_spelling(&self) -> bool {
+    fn is_usual_spelling(&self) -> bool {
         match (self.r#type, self.form) {
             ("phone" | "device" | "ctv", _) => false,
             ("email", Some(FormRef::Value(raw))) => {
@@ -195,12 +204,36 @@ impl Tokenizer<'_> {
         distinct(tokens)
     }
 
-    /// Like [`Self::tokens`], but keeps every identifier and its type.
-    pub fn tokens_as_named(
+    /// Returns the tokens to record or to hand out. Unlike [`Self::tokens`], this does not isolate
+    /// placeholders unless `isolates` is set.
+    ///
+    /// The usual spelling of a UUID or an apostrophe keeps its single token, unless the other
+    /// spelling `is_stored`. This saves memory, and stored tokens stay equal to those in events.
+    pub fn lasting_tokens<'i, I>(
         &self,
-        identifiers: &[Identifier],
-    ) -> Result<Vec<SubjectToken>, Rejection> {
-        distinct(self.derive(identifiers)?)
+        identifiers: &'i [I],
+        isolates: bool,
+        is_stored: &dyn Fn(&SubjectToken) -> bool,
+    ) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let mut tokens = self.derive(identifiers)?;
+        if tokens.len() == 1 {
+            return Ok(tokens);
+        }
+        let groups = SubjectToken::identifiers(&tokens).zip(identifiers);
+        let unused = groups.filter_map(|(group, identifier)| {
+            let mut others = group.iter().filter(|one| one.role == TokenRole::Alternate);
+            let only = others.next().filter(|_| others.next().is_none())?;
+            (identifier.into().is_usual_spelling() && !is_stored(only)).then(|| only.clone())
+        });
+        let unused: Vec<_> = unused.collect();
+        tokens.retain(|subject| !unused.contains(subject));
+        if isolates {
+            self.isolate_placeholders(&mut tokens, identifiers.iter().map(Into::into));
+        }
+        distinct(tokens)
     }
 
     fn derive<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
@@ -254,7 +287,12 @@ impl Tokenizer<'_> {
                 Some(FormRef::Token(text)) => {
                     let parsed = SubjectToken::parse(&identifier_type, text)?;
                     require_known_key(parsed[0].token)?;
-                    for subject in parsed {
+                    let hashed = hashed_type(identifier.r#type)
+                        .and_then(|name| name.parse::<IdentifierType>().ok());
+                    for mut subject in parsed {
+                        if let (TokenRole::Alternate, Some(hashed)) = (subject.role, &hashed) {
+                            subject.identifier_type = hashed.clone();
+                        }
                         visit(&identifier_type, Source::Token(subject));
                     }
                 }
@@ -263,7 +301,7 @@ impl Tokenizer<'_> {
                     let input =
                         input.ok_or_else(|| invalid("`sha256` must be exactly 32 bytes"))?;
                     self.visit_spellings(&identifier_type, input, TokenRole::Primary, &mut visit)?;
-                    if identifier.r#type != "email" || self.types.has_aliases {
+                    if !identifier.is_address() || self.types.has_aliases {
                         // `review` reports a value that is invalid under another name.
                         self.visit_other_names(identifier, &mut visit);
                     }
@@ -295,7 +333,8 @@ fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
         dedup_tokens(tokens)
     };
     if too_many(&tokens, 1) {
-        return Err(Rejection::TooManyIdentifiers);
+        let why = "the identifiers have more than 96 spellings and aliases; send fewer of them";
+        return Err(Rejection::IdentifierInvalid { why });
     }
     check_tokens(&tokens)?;
     Ok(tokens)

@@ -73,7 +73,7 @@ fn key(identifier: Identifier, kinds: &[String]) -> Key {
         Some(Form::Sha256(hash)) => (format!("sha256_{}", identifier.r#type), hex::encode(hash)),
         _ => return Key::default(),
     };
-    if kind.starts_with("sha256_") && !kinds.contains(&kind) {
+    if refrain_domain::hashed_type(&kind).is_some() && !kinds.contains(&kind) {
         return Key::default();
     }
     Key { kind, value }

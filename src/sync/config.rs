@@ -109,6 +109,16 @@ impl Config {
         Self::parse(&text, directory).with_context(|| path.display().to_string())
     }
 
+    /// Returns whether any connector works in `namespace`.
+    pub fn uses(&self, namespace: &str) -> bool {
+        self.postgres.values().any(|one| one.namespace == namespace)
+            || self.postfix.values().any(|one| one.namespace == namespace)
+            || self
+                .providers
+                .iter()
+                .any(|(_, one)| one.settings.namespace == namespace)
+    }
+
     pub(crate) fn parse(text: &str, directory: &Path) -> Result<Self> {
         // The error's own text quotes the line, which may contain a password.
         let file: File = toml::from_str(text).map_err(|error| {

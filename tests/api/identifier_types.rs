@@ -169,11 +169,11 @@ async fn unknown_type_is_reported_until_it_is_written() {
     for (who, warning) in [
         ("account_id:42", "TYPE_UNKNOWN account_id account"),
         ("user_id:42", "TYPE_UNKNOWN user_id account"),
-        ("emial:ada@example.com", "TYPE_NOT_EMAIL emial email"),
+        ("emial:o'hara@example.com", "TYPE_NOT_EMAIL emial email"),
         ("patron_id:7", "TYPE_UNKNOWN patron_id patron"),
         ("phone:+12025550101", "TYPE_UNKNOWN phone mobile"),
         ("lovelace:account", "TYPE_UNKNOWN lovelace"),
-        ("patron:8 device:1", ""),
+        ("patron:8 device:1 name_vin:#1", ""),
     ] {
         calls.expect(who, Decision::Allow, warning).await;
     }
@@ -325,6 +325,8 @@ async fn other_spellings_match_by_value_hash_and_token() {
             "email:O\u{2019}Hara@example.com",
         ),
         ("email:ada@example.com", &format!("sha256_email:{hash}")),
+        ("email:ada@example.com", &format!("email_sha256:{hash}")),
+        ("email:cyd@example.com", "sha256_email:Cyd@example.com"),
         ("email:bob@example.com", "id:email:Bob@example.com"),
     ] {
         let tokens = (calls.tokens(one).await, calls.tokens(other).await);
@@ -347,7 +349,6 @@ async fn other_spellings_match_by_value_hash_and_token() {
             calls.expect(first, Decision::Allow, "").await;
         }
         calls.opt_out(&format!("{one} {other}")).await;
-        assert_eq!(calls.tokens(one).await, tokens.0);
     }
     assert_eq!(calls.services().await.written_types[0].similar, [""; 0]);
     // A hash reaches only one spelling, as did every write of an earlier version.
@@ -393,6 +394,7 @@ async fn placeholders_connect_nobody() {
     for null in [
         "account:null",
         "account:#undefined",
+        "account:nan",
         &company.tokens("account:None").await,
     ] {
         company
@@ -448,8 +450,79 @@ async fn partial_opt_out_lists_the_recorded_identifiers() {
     let mut many: Vec<_> = (1..=18).map(|number| format!("device:{number}")).collect();
     many[1] = "email:invalid".to_owned();
     let error = calls.set(&many.join(" "), "sale", "").await.unwrap_err();
-    assert!(error.message().contains("positions: 1, 3, 4,"), "{error}");
-    assert!(error.message().contains("15, 16; send"), "{error}");
+    assert!(error.message().contains("from 1: 1, 3, 4,"), "{error}");
+    assert!(error.message().contains("15, 16; correct"), "{error}");
     calls.expect("device:16", Decision::Deny, "").await;
     calls.expect("device:17", Decision::Allow, "").await;
+}
+
+#[tokio::test]
+async fn link_with_a_misspelled_type_warns_its_creator() {
+    let node = Node::start().await;
+    Calls(&node, "default")
+        .opt_out("email:ada@example.com")
+        .await;
+    let identifiers = subject("emial:bob@example.com");
+    let page = v1::CreatePageLinkRequest {
+        identifiers: identifiers.clone(),
+        ..Default::default()
+    };
+    let page = node
+        .preferences()
+        .create_page_link(page)
+        .await
+        .unwrap()
+        .into_inner();
+    let link = v1::CreateLinkRequest {
+        identifiers,
+        purposes: words("sale"),
+        ..Default::default()
+    };
+    let link = node
+        .preferences()
+        .create_link(link)
+        .await
+        .unwrap()
+        .into_inner();
+    assert_eq!(summary(&link.warnings), "TYPE_NOT_EMAIL emial email");
+    assert_eq!(link.warnings, page.warnings);
+}
+
+#[tokio::test]
+async fn token_has_the_same_effect_as_its_value() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    let account = format!("account:{UUID}");
+    let token = calls.tokens(&account).await;
+    calls.opt_out(&account).await;
+    assert_eq!(calls.tokens(&account).await, token);
+    calls.set(&token, "", "sale").await.unwrap();
+    calls
+        .link(&format!("{account} email:ada@example.com"))
+        .await
+        .unwrap();
+    calls
+        .expect("email:ada@example.com", Decision::Allow, "")
+        .await;
+
+    let hash = hex::encode(value_sha256("bob@example.com"));
+    calls
+        .link(
+            &calls
+                .tokens(&format!("sha256_email:{hash} account:2"))
+                .await,
+        )
+        .await
+        .unwrap();
+    calls.opt_out("id:account:2").await;
+    calls
+        .expect("email:bob@example.com", Decision::Deny, "")
+        .await;
+    calls
+        .expect(
+            "id:bob@example.com",
+            Decision::Allow,
+            "TYPE_NOT_EMAIL id email",
+        )
+        .await;
 }

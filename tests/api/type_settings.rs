@@ -257,3 +257,47 @@ async fn person_page_warns_and_records_opt_out_with_undeclared_type() {
     let page = browser.post("/console/person/address", &form).await;
     page.assert_contains("the address that you looked up");
 }
+
+#[tokio::test]
+async fn synonym_is_reported_at_its_first_write_and_while_undeclared() {
+    let node = Node::start().await;
+    opt_out(&node, "account:1 --email ada@example.com").await;
+    for (id, hint) in [
+        ("user_id:2", Some("account")),
+        ("hashed_email:ab", Some("sha256_email")),
+        ("customer_id:3 --id account:3", None),
+    ] {
+        let output = cli(&node, &format!("opt-out --id {id} --purpose sale"), 0).await;
+        let found = output
+            .split_once("did you mean `")
+            .and_then(|(_, rest)| rest.split('`').next());
+        assert_eq!(found, hint, "{output}");
+    }
+    let output = configure(
+        &node,
+        "--identifier-types email,account --type-aliases acount=account",
+    )
+    .await;
+    assert_contains(&output, &["import those people again"]);
+    opt_out(&node, "account:4").await;
+    assert!(!cli(&node, "services -o json", 0).await.contains("acount"));
+    assert_contains(
+        &cli(&node, "doctor", 0).await,
+        &["customer_id, hashed_email, user_id"],
+    );
+}
+
+#[tokio::test]
+async fn sync_rejects_a_namespace_flag_that_no_connector_uses() {
+    let (node, file) = (Node::start().await, tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(
+        &file,
+        "[postfix.mail]\nlisten = '127.0.0.1:0'\npurpose = 'sale'\n",
+    )
+    .unwrap();
+    let line = format!(
+        "sync --once --namespace brand --config {}",
+        file.path().display()
+    );
+    assert_contains(&cli(&node, &line, 64).await, &["not `brand`"]);
+}

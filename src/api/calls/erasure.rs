@@ -142,7 +142,8 @@ impl Api {
         let mut erase = ErasePerson {
             request_id,
             namespace: namespace.clone(),
-            tokens: converter.write_tokens(&identifiers)?,
+            // Processing reports can name a spelling that has no records.
+            tokens: convert::writable_tokens(converter.tokens(&identifiers)?, true),
             linked: request.linked,
             related: self.related_tokens(&call, covered, &identifiers)?,
             children: Vec::new(),
@@ -207,7 +208,8 @@ impl Api {
             let namespace = settings.namespace.clone();
             self.authority()
                 .authorize(&call.caller, &need(&namespace).into())?;
-            let tokens = self.converter(settings).write_tokens(identifiers)?;
+            let tokens =
+                convert::writable_tokens(self.converter(settings).tokens(identifiers)?, true);
             Ok((
                 namespace,
                 tokens.iter().map(SubjectToken::without_parent).collect(),

@@ -7,7 +7,7 @@ use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
     Access, Body, CommandOutcome, ImportChunk, ImportRow, ListName, Namespace, Rejection,
-    RequestId, ServiceName, national_suffix, value_sha256,
+    RequestId, ServiceName, TokenRole, hashed_type, national_suffix, value_sha256,
 };
 use refrain_proto::v1::{
     self, GetImportRequest, GetImportResponse, ImportHeader, ImportOptOutsRequest,
@@ -204,8 +204,13 @@ pub(super) async fn convert_row(
     if converter.settings.country.is_none() {
         identifiers.0.iter_mut().for_each(use_phone_suffix);
     }
+    let mut tokens = converter.write_tokens(&identifiers)?;
+    // A check under `sha256_email` also reads `email`, so a large list needs only that token.
+    tokens.retain(|one| {
+        one.role == TokenRole::Primary || hashed_type(one.identifier_type.as_str()).is_none()
+    });
     Ok(ImportRow::OptOut {
-        tokens: converter.write_tokens(&identifiers)?,
+        tokens,
         purposes: convert::purposes(&row.purposes)?,
         // Ignore an invalid timestamp instead of rejecting the row, so that the opt-out is not
         // lost. The row is then treated like one without a timestamp.

@@ -3,8 +3,7 @@
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    Access, DecisionQuery, IdentifierRef, Namespace, PurposeName, Rejection, ServiceName, State,
-    SubjectToken, TokenRole,
+    DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,
 };
 use refrain_feed::Head;
 use refrain_proto::v1::{
@@ -76,10 +75,7 @@ impl Api {
         let by_descendant = decisions.filter(|(_, verdict)| verdict.refused_part.is_some());
         let by_descendant = by_descendant.map(|(name, _)| name.to_string()).collect();
         let response = GetPreferencesResponse {
-            warnings: self
-                .review(&settings, &service)
-                .add(&identifiers, Access::Read)
-                .warnings(),
+            warnings: self.review(&settings, &service).of_lookup(&identifiers),
             linked: persons
                 .iter()
                 .map(|person| responses::linked(person))
@@ -139,26 +135,25 @@ impl Api {
         let identifiers = RawIdentifiers(request.identifiers);
         let namespace = convert::namespace(&request.namespace)?;
         let need = Requirement::within(Permission::Check, &namespace, AccessScope::Any);
-        let read =
-            self.read(&call, need, |state, _| {
-                let settings = state.read_settings(&namespace);
-                let tokens = settings
-                    .tokenizer(&self.parts().token_key)
-                    .tokens_as_named(&identifiers)?;
-                let tokens = settings.own_parts(tokens)?;
-                super::check_namespace(state, &namespace)?;
-                let groups = SubjectToken::identifiers(&tokens).zip(identifiers.iter());
-                let groups = groups.map(|(group, named)| {
-                // Callers compare tokens with stored ones and with those in events, so the usual
-                // spelling keeps its single token unless that would miss a record.
-                let is_single = matches!(group, [_, other] if other.role == TokenRole::Alternate)
-                    && IdentifierRef::from(named).is_usual_spelling()
-                    && !state.needs_all_tokens(&namespace, group);
-                // Below feature level 4, some members cannot parse several tokens.
-                if is_single || !settings.has_roles { &group[..1] } else { group }
+        let read = self.read(&call, need, |state, _| {
+            let settings = state.read_settings(&namespace);
+            let tokens = settings.tokenizer(&self.parts().token_key).lasting_tokens(
+                &identifiers,
+                false,
+                &|one| state.is_stored(one),
+            )?;
+            let tokens = settings.own_parts(tokens)?;
+            super::check_namespace(state, &namespace)?;
+            // Below feature level 4, some members cannot parse several tokens.
+            let groups = SubjectToken::identifiers(&tokens).map(|group| {
+                if settings.has_roles {
+                    group
+                } else {
+                    &group[..1]
+                }
             });
-                Ok(groups.map(responses::identifier_from_tokens).collect())
-            });
+            Ok(groups.map(responses::identifier_from_tokens).collect())
+        });
         Ok(GetTokensResponse {
             tokens: read.await?,
         })

@@ -52,6 +52,9 @@ impl Review<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
+        if self.settings.types.is_beyond_doubt(identifiers) {
+            return Ok(Vec::new());
+        }
         let mistakes = self
             .settings
             .tokenizer(&self.api.parts().token_key)
@@ -62,7 +65,7 @@ impl Review<'_> {
         let shown = mistakes.iter().take(limits::MAX_IDENTIFIER_WARNINGS);
         let warnings = shown.map(|mistake| self.count(mistake)).collect();
         if worst.kind == MistakeKind::TypeUndeclared {
-            return Err(self.settings.types.refusal(&worst.identifier_type));
+            return Err(self.settings.types.rejection(&worst.identifier_type));
         }
         Ok(warnings)
     }
@@ -87,6 +90,13 @@ impl Review<'_> {
         shown.map(|(_, warning, _)| warning.clone()).collect()
     }
 
+    /// Returns the warnings for a lookup without counting them, because staff try several types.
+    pub fn of_lookup(mut self, identifiers: &[Identifier]) -> Vec<IdentifierWarning> {
+        let warnings = self.add(identifiers, Access::Read).warnings();
+        self.found.clear();
+        warnings
+    }
+
     #[cold]
     fn count(&mut self, mistake: &Mistake) -> IdentifierWarning {
         let at = self
@@ -109,6 +119,9 @@ impl Review<'_> {
 
 impl Drop for Review<'_> {
     fn drop(&mut self) {
+        if self.found.is_empty() {
+            return;
+        }
         // Most unverified tokens are correct, so only the caller is told about them.
         let found = self.found.iter();
         for (mistake, _, calls) in

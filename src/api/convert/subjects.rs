@@ -11,7 +11,7 @@ use refrain_authority::{AckLevel, Unavailable};
 use refrain_base::Pacer;
 use refrain_domain::{
     Body, CommandOutcome, IdentifierRef, Namespace, Placeholder, Rejection, State, SubjectToken,
-    TokenKey, TokenRole, TokenSettings, Tokenizer, TokensByNamespace,
+    TokenRole, TokenSettings, Tokenizer, TokensByNamespace,
 };
 use refrain_proto::v1::{Identifier, identifier::Form};
 use tokio::time::Instant;
@@ -135,7 +135,7 @@ fn convert_valid<'a>(
 
 /// Derives the tokens of a write from one version of a namespace's settings.
 pub struct Converter<'a> {
-    key: &'a TokenKey,
+    api: &'a Api,
     pub settings: TokenSettings,
 }
 
@@ -168,13 +168,31 @@ impl Converter<'_> {
     }
 
     pub fn tokenizer(&self) -> Tokenizer<'_> {
-        self.settings.tokenizer(self.key)
+        self.settings.tokenizer(&self.api.parts().token_key)
+    }
+
+    /// Locks the local state, so it must not be called from the query of a read. A stale result is
+    /// harmless, because checks by value read every spelling.
+    fn is_stored(&self, subject: &SubjectToken) -> bool {
+        self.api
+            .authority()
+            .with_local_state(|state| state.is_stored(subject))
+    }
+
+    fn lasting_tokens<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        let tokens = self
+            .tokenizer()
+            .lasting_tokens(identifiers, true, &|one| self.is_stored(one));
+        self.settings.own_parts(tokens?)
     }
 
     /// Returns the tokens under which a change is stored.
     pub fn write_tokens(&self, identifiers: &[Identifier]) -> Result<Vec<SubjectToken>, Rejection> {
         Ok(writable_tokens(
-            self.tokens(identifiers)?,
+            self.lasting_tokens(identifiers)?,
             self.settings.has_roles,
         ))
     }
@@ -185,9 +203,8 @@ impl Converter<'_> {
         &self,
         identifiers: &[Identifier],
     ) -> Result<(Vec<SubjectToken>, Vec<usize>), Rejection> {
-        let (tokens, positions) = convert_valid(identifiers.iter(), |some| {
-            self.settings.own_parts(self.tokenizer().tokens(some)?)
-        });
+        let (tokens, positions) =
+            convert_valid(identifiers.iter(), |some| self.lasting_tokens(some));
         if tokens.is_empty() {
             // `with_converter` tries again after this error if the phone country was stale.
             let why = "none of the identifiers is valid";
@@ -203,7 +220,7 @@ impl Converter<'_> {
         &self,
         identifiers: &[Identifier],
     ) -> Result<Vec<SubjectToken>, Rejection> {
-        let mut tokens = self.tokens(identifiers)?;
+        let mut tokens = self.lasting_tokens(identifiers)?;
         if !self.settings.has_roles {
             return Ok(writable_tokens(tokens, false));
         }
@@ -238,7 +255,9 @@ impl Converter<'_> {
                 ..self.tokenizer()
             };
             let usable = identifiers.iter().filter(is_usable);
-            let (tokens, _) = convert_valid(usable, |some| tokenizer.tokens(some));
+            let (tokens, _) = convert_valid(usable, |some| {
+                tokenizer.lasting_tokens(some, true, &|one| self.is_stored(one))
+            });
             if !tokens.is_empty() {
                 by_child.push((
                     namespace.clone(),
@@ -284,8 +303,10 @@ impl Api {
     }
 
     pub fn converter(&self, settings: TokenSettings) -> Converter<'_> {
-        let key = &self.parts().token_key;
-        Converter { key, settings }
+        Converter {
+            api: self,
+            settings,
+        }
     }
 
     /// Returns a converter with this node's settings, which may be stale.

@@ -48,7 +48,8 @@ impl Subjects {
         };
         // A part of a hash, such as its leading digits, would only cause a false warning.
         let is_hash = |text: &String| parse_sha256(text).is_some();
-        let is_hashed = kind.starts_with("sha256_") && readings.values.iter().all(is_hash);
+        let is_hashed =
+            refrain_domain::hashed_type(kind).is_some() && readings.values.iter().all(is_hash);
         let variants = readings.variants.difference(&readings.values);
         let variants = variants.filter(|variant| !is_hashed || is_hash(variant));
         // Fast path: a single value needs no deduplication, and the check normalizes it anyway.

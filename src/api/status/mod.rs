@@ -89,8 +89,8 @@ fn scope(positions: &[String]) -> String {
     }
     let positions = positions.join(", ");
     format!(
-        ", and only for the identifiers at these positions: {positions}; send the others in \
-         another request"
+        ", and only for the identifiers at these positions, counted from 1: {positions}; correct \
+         the others if necessary, and send them in another request"
     )
 }
 

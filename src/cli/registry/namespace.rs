@@ -209,6 +209,7 @@ impl ConfigureArgs {
             session.output.note(format_args!("warning: {text}"));
         }
         let sets_types = has_type_settings(&settings);
+        let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
         if self.change.propose {
             let change = NamespaceChange {
@@ -234,6 +235,13 @@ impl ConfigureArgs {
                      only the other settings";
                 return Err(Failure::rejected(message).advise("upgrade the cluster and try again"));
             }
+        }
+        if sets_aliases && response.changed {
+            session.output.note(format_args!(
+                "note: earlier opt-outs under an alias match only the value as it was sent, and \
+                 reach linked identifiers only after `refrain identifiers link`; to cover both, \
+                 import those people again"
+            ));
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));

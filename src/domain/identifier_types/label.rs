@@ -11,12 +11,12 @@ use super::BUILT_IN;
 use crate::{names::IdentifierType, rejection::Rejection, token::value_sha256};
 
 /// Words that end type names and are unlikely to end a person's name.
-const TYPE_WORDS: &str = "aaid account acct addr address adid advertising anon anonymous browser \
-    card cell client code contact cookie crm ctv cust customer device email employee external \
-    gaid guid handle hash id identifier idfa idfv ids ifa install ip key lead login loyalty maid \
-    mail md5 member mobile msisdn name ndz no nr num number nvin order patient person phone player \
-    profile push recipient ref session sha1 sha256 shopper sms student sub subject subscriber tel \
-    telephone tenant token uid uid2 user uuid vin visitor";
+const TYPE_WORDS: &str = "aaid accnt account acct addr address adid advertising anon anonymous \
+    browser card cell client code contact cookie crm ctv cust customer device email employee \
+    external gaid guid handle hash id identifier idfa idfv ids ifa install ip key lead login \
+    loyalty maid mail md5 member mobile msisdn name ndz no nr num number nvin order patient \
+    person phone player profile push recipient ref session sha1 sha256 shopper sms student sub \
+    subject subscriber tel telephone tenant token uid uid2 user uuid vin visitor zip";
 
 /// The name of an identifier type, or `#` and a 16-bit checksum if the name could be a misplaced
 /// identifier. The checksum is too short to identify anyone.
@@ -65,7 +65,7 @@ impl fmt::Display for TypeLabel {
     }
 }
 
-/// Returns whether a name has no number in it, and ends with one or two [`TYPE_WORDS`] or with a
+/// Returns whether a name has no number in it, and ends with one or two [`TYPE_WORDS`] or is a
 /// misspelled built-in type.
 fn is_type_name(name: &str) -> bool {
     let is_listed = |word: &str| TYPE_WORDS.split(' ').any(|listed| listed == word);
@@ -74,7 +74,7 @@ fn is_type_name(name: &str) -> bool {
     let mut rests = TYPE_WORDS
         .split(' ')
         .filter_map(|word| last.strip_prefix(word));
-    let is_typo = |known: &&str| known.len() > 3 && strsim::osa_distance(known, last) == 1;
+    let is_typo = |known: &&str| known.len() > 3 && strsim::osa_distance(known, name) == 1;
     !name.split('_').any(has_number)
         && (rests.any(|rest| rest.is_empty() || is_listed(rest)) || BUILT_IN.iter().any(is_typo))
 }
@@ -97,6 +97,7 @@ mod tests {
         for name in [
             "ada_lovelace",
             "david",
+            "ada_gmail",
             "emily",
             "user_ada",
             "u4711_id",

@@ -81,6 +81,9 @@ impl TypeRules {
             identifier_type: name.to_owned(),
             nearest_type: nearest.unwrap_or_default().to_owned(),
             message: match nearest {
+                Some(nearest) if name.contains("hash") => {
+                    format!("{problem}; did you mean `sha256_{nearest}`?")
+                }
                 Some(nearest) => format!("{problem}; did you mean `{nearest}`?"),
                 None => problem,
             },
@@ -88,7 +91,7 @@ impl TypeRules {
     }
 
     /// Returns the error of a check or an opt-in with an undeclared type.
-    pub fn refusal(&self, name: &IdentifierType) -> Rejection {
+    pub fn rejection(&self, name: &IdentifierType) -> Rejection {
         let declared: Vec<_> = self.declared().iter().map(IdentifierType::as_str).collect();
         let label = self.label(name);
         Rejection::IdentifierTypeUndeclared {

@@ -17,7 +17,8 @@ pub use settings::{TypeAlias, TypeSettings};
 /// The types that need not be written or configured to be known.
 pub(crate) const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "ctv"];
 
-/// Returns `email` for `sha256_email`, and `None` for a type without that prefix.
-pub(crate) fn hashed_type(name: &str) -> Option<&str> {
+/// Returns `email` for `sha256_email` or `email_sha256`, and `None` for a type that is no hash.
+pub fn hashed_type(name: &str) -> Option<&str> {
     name.strip_prefix("sha256_")
+        .or_else(|| name.strip_suffix("_sha256"))
 }

@@ -2,7 +2,7 @@
 
 use std::{iter, sync::Arc};
 
-use super::similarity::{is_related, is_similar, stem};
+use super::similarity::{is_related, is_similar, is_synonym, stem};
 use super::{BUILT_IN, TypeAlias, TypeLabel, TypeSettings, hashed_type};
 use crate::{limits, names::IdentifierType};
 
@@ -77,18 +77,35 @@ impl TypeRules {
         parent: Option<Arc<NamespaceTypes>>,
         is_complete: bool,
     ) -> Self {
-        let rules = Self {
+        let is_plain = |table: &Option<Arc<NamespaceTypes>>| match table {
+            Some(table) => {
+                table.declared.is_empty() && table.aliases.is_empty() && table.resembled.is_empty()
+            }
+            None => true,
+        };
+        let mut rules = Self {
             own,
             parent,
             is_complete,
-            ..Self::default()
+            has_aliases: false,
+            questions_email: false,
         };
-        let has_aliases = rules.aliases().next().is_some();
-        Self {
-            has_aliases,
-            questions_email: !rules.accepts("email") || rules.has_similar("email"),
-            ..rules
+        if !(is_plain(&rules.own) && is_plain(&rules.parent)) {
+            let has_aliases = rules.aliases().next().is_some();
+            rules.has_aliases = has_aliases;
+            rules.questions_email = !rules.accepts("email") || rules.has_similar("email");
         }
+        rules
+    }
+
+    /// Returns the custom type under which an earlier version stored hashes of `name`, if any.
+    pub(crate) fn earlier_hash_type(&self, name: &str) -> Option<IdentifierType> {
+        let mut labels = self.tables().flat_map(|table| &table.written);
+        labels
+            .find(|label| hashed_type(label.as_str()) == Some(name))?
+            .as_str()
+            .parse()
+            .ok()
     }
 
     /// Returns whether the namespace has certainly never had a parent other than its current one.
@@ -192,6 +209,13 @@ impl TypeRules {
             return self.tables().any(|table| table.resembled.contains(&name));
         }
         self.similar(name).is_some()
+    }
+
+    /// Returns the written built-in type for which `name` may be another word, as `user_id` is.
+    pub(crate) fn written_synonym(&self, name: &str) -> Option<&'static str> {
+        BUILT_IN
+            .into_iter()
+            .find(|known| is_synonym(name, known) && self.is_written(known))
     }
 
     fn similar<'a>(&'a self, name: &'a str) -> Option<&'a str> {

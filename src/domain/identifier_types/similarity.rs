@@ -17,8 +17,7 @@ const ENDINGS: [&str; 11] = [
     "id",
 ];
 
-/// Stems that are often, but not always, used for the same identifier.
-const RELATED: [&[&str]; 2] = [
+const SYNONYMS: [&[&str]; 2] = [
     &[
         "account", "user", "customer", "member", "client", "uid", "id",
     ],
@@ -49,7 +48,7 @@ pub fn stem(name: &str) -> &str {
         }
         "mail" | "e_mail" => "email",
         "mobile" | "cell" | "sms" | "tel" | "telephone" | "msisdn" => "phone",
-        "acct" => "account",
+        "acct" | "accnt" => "account",
         qualified if qualified.ends_with("_email") => "email",
         qualified if qualified.ends_with("_phone") => "phone",
         other => other,
@@ -70,12 +69,19 @@ pub fn is_similar(one: &str, other: &str) -> bool {
     one != other && (first == second || is_typo())
 }
 
+/// Returns whether two names are often, but not always, used for the same identifier.
+pub fn is_synonym(name: &str, known: &str) -> bool {
+    let (first, second) = (stem(name), stem(known));
+    SYNONYMS
+        .iter()
+        .any(|stems| stems.contains(&first) && stems.contains(&second))
+        || name.contains("hash") && name.split('_').any(|word| word == known)
+}
+
 /// Returns whether `known` is worth suggesting for `name`, although they may differ in meaning.
 pub fn is_related(name: &str, known: &str) -> bool {
-    let (first, second) = (stem(name), stem(known));
-    let has_both = |stems: &&[&str]| stems.contains(&first) && stems.contains(&second);
-    RELATED.iter().any(has_both)
-        || name.contains(second)
+    is_synonym(name, known)
+        || name.contains(stem(known))
         || strsim::osa_distance(name, known) <= name.len() / 4
 }
 

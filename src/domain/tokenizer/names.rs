@@ -44,6 +44,8 @@ impl<'a> IdentifierRef<'a> {
     /// `TYPE:VALUE` for `id`.
     pub(super) fn unwrapped(&self) -> Option<(IdentifierType, Input<'a>)> {
         let (name, input) = match (hashed_type(self.r#type), self.input()?) {
+            // The caller forgot to hash the address.
+            (Some("email"), Input::Value(raw)) if raw.contains('@') => ("email", Input::Value(raw)),
             (Some(name), Input::Value(raw)) => (name, Input::Hash(parse_sha256(raw)?)),
             (Some(name), hash) => (name, hash),
             (None, Input::Value(raw)) if self.r#type == "id" => {
@@ -110,7 +112,12 @@ impl Tokenizer<'_> {
     }
 
     fn visit_aliases(&self, name: &str, input: Input<'_>, visit: Visit<'_>) -> bool {
-        let others = self.types.other_names(name);
+        let is_hash = matches!(input, Input::Hash(_));
+        let earlier = is_hash
+            .then(|| self.types.earlier_hash_type(name))
+            .flatten();
+        let mut others = self.types.other_names(name);
+        others.extend(&earlier);
         if others.is_empty() {
             return true;
         }

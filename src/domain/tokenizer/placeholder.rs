@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use super::{FormRef, IdentifierRef, Tokenizer, names::Input};
 use crate::{
     names::IdentifierType,
-    token::{SubjectToken, value_sha256},
+    token::{SubjectToken, first_half, value_sha256},
 };
 
 /// A value that many unrelated people share.
@@ -17,7 +17,7 @@ pub enum Placeholder {
     Word,
 }
 
-const VALUES: [(&str, Placeholder); 9] = [
+const VALUES: [(&str, Placeholder); 17] = [
     ("00000000-0000-0000-0000-000000000000", Placeholder::Zeros),
     ("00000000000000000000000000000000", Placeholder::Zeros),
     ("null", Placeholder::Word),
@@ -25,6 +25,14 @@ const VALUES: [(&str, Placeholder); 9] = [
     ("undefined", Placeholder::Word),
     ("None", Placeholder::Word),
     ("NaN", Placeholder::Word),
+    ("nan", Placeholder::Word),
+    ("(null)", Placeholder::Word),
+    ("none", Placeholder::Word),
+    ("nil", Placeholder::Word),
+    ("N/A", Placeholder::Word),
+    ("<NA>", Placeholder::Word),
+    ("\\N", Placeholder::Word),
+    ("[object Object]", Placeholder::Word),
     ("<nil>", Placeholder::Word),
     // Invalid as a value, but common as a hash.
     ("", Placeholder::Word),
@@ -88,9 +96,16 @@ impl Tokenizer<'_> {
                 Some(named) if !matches!(named.form, Some(FormRef::Token(_))) => {
                     named.placeholder()
                 }
-                _ => Placeholder::by_hash(|hash| {
-                    self.key.token(self.namespace, identifier_type, hash) == *token
-                }),
+                // No placeholder is a valid address or number.
+                _ if matches!(identifier_type.as_str(), "email" | "phone") => None,
+                _ => {
+                    let prefix = self.key.token_prefix(self.namespace, identifier_type);
+                    Placeholder::by_hash(|hash| {
+                        let mut mac = prefix.clone();
+                        mac.update(hash);
+                        first_half(&mac.finish()) == token.bytes
+                    })
+                }
             };
             std::iter::repeat_n(kind, group.len())
         });

@@ -1,11 +1,13 @@
 //! Finds the mistakes in a subject's identifiers because of which an opt-out could be missed.
 
+use smallvec::SmallVec;
+
 use super::{FormRef, IdentifierRef, Placeholder, Tokenizer};
 use crate::{
-    identifier_types::{BUILT_IN, Mistake, MistakeKind},
+    identifier_types::{BUILT_IN, Mistake, MistakeKind, TypeRules},
     limits,
     names::IdentifierType,
-    normalize::is_plain_address,
+    normalize::normalize,
 };
 
 /// The kind of call that an identifier is part of.
@@ -16,6 +18,20 @@ pub enum Access {
     Write,
 }
 
+/// The types of California's deletion lists, which callers check before any list is imported.
+const COMPOSITE: [&str; 2] = ["name_birth_zip", "name_vin"];
+
+impl TypeRules {
+    /// Returns whether a subject is a single email address that needs no review.
+    #[inline]
+    pub fn is_beyond_doubt<'i, I>(&self, identifiers: &'i [I]) -> bool
+    where
+        &'i I: Into<IdentifierRef<'i>>,
+    {
+        !self.questions_email && matches!(identifiers, [one] if one.into().is_address())
+    }
+}
+
 impl Tokenizer<'_> {
     /// Returns the distinct mistakes in a subject's identifiers, most serious first.
     #[inline]
@@ -23,20 +39,16 @@ impl Tokenizer<'_> {
     where
         &'i I: Into<IdentifierRef<'i>>,
     {
-        let identifiers = &identifiers[..identifiers.len().min(limits::MAX_IDENTIFIERS)];
-        let has_real = || {
-            identifiers
-                .iter()
-                .any(|one| one.into().placeholder().is_none())
-        };
-        let mut mistakes = Vec::new();
-        for identifier in identifiers {
-            let identifier: IdentifierRef<'_> = identifier.into();
-            let is_address =
-                identifier.r#type == "email" && matches!(identifier.form, Some(FormRef::Value(_)));
-            if !is_address || self.types.questions_email {
-                self.review_one(identifier, access, &has_real, &mut mistakes);
-            }
+        if self.types.is_beyond_doubt(identifiers) {
+            return Vec::new();
+        }
+        let subject = identifiers
+            .iter()
+            .take(limits::MAX_IDENTIFIERS)
+            .map(Into::into);
+        let (subject, mut mistakes): (SmallVec<[_; 4]>, _) = (subject.collect(), Vec::new());
+        for identifier in &subject {
+            self.review_one(*identifier, access, &subject, &mut mistakes);
         }
         mistakes
     }
@@ -45,7 +57,7 @@ impl Tokenizer<'_> {
         &self,
         identifier: IdentifierRef<'_>,
         access: Access,
-        has_real: &dyn Fn() -> bool,
+        subject: &[IdentifierRef<'_>],
         mistakes: &mut Vec<Mistake>,
     ) {
         // Tools test their settings with this hash, which identifies nobody.
@@ -53,13 +65,15 @@ impl Tokenizer<'_> {
             return;
         }
         let of_value = match identifier.placeholder() {
-            Some(Placeholder::Zeros) if has_real() => None,
+            Some(Placeholder::Zeros) if subject.iter().any(|one| one.placeholder().is_none()) => {
+                None
+            }
             Some(_) => Some(MistakeKind::ValuePlaceholder),
             None if self.visit_other_names(identifier, &mut |_, _| {}) => None,
             None => Some(MistakeKind::ValueMalformed),
         };
         for kind in self
-            .review_type(identifier, access)
+            .review_type(identifier, access, subject)
             .into_iter()
             .chain(of_value)
         {
@@ -75,10 +89,19 @@ impl Tokenizer<'_> {
         }
     }
 
-    fn review_type(&self, identifier: IdentifierRef<'_>, access: Access) -> Option<MistakeKind> {
+    fn review_type(
+        &self,
+        identifier: IdentifierRef<'_>,
+        access: Access,
+        subject: &[IdentifierRef<'_>],
+    ) -> Option<MistakeKind> {
         let (types, given, unwrapped) = (self.types, identifier.r#type, identifier.unwrapped());
         let name = unwrapped.as_ref().map_or(given, |(name, _)| name.as_str());
-        let is_address = |form| matches!(form, FormRef::Value(raw) if is_plain_address(raw.trim()));
+        let is_address = |form| {
+            let parse =
+                |raw| IdentifierType::parse("email").and_then(|email| normalize(&email, raw, None));
+            matches!(form, FormRef::Value(raw) if raw.contains('@') && parse(raw).is_ok())
+        };
         if given == IdentifierType::PLACEHOLDER.as_str() {
             Some(MistakeKind::ValuePlaceholder)
         } else if !types.accepts(name) && !types.accepts(given) {
@@ -88,8 +111,12 @@ impl Tokenizer<'_> {
         } else if identifier.form.is_some_and(is_address) && types.is_written("email") {
             Some(MistakeKind::TypeNotEmail)
         } else {
-            let is_custom_read = access == Access::Read && !BUILT_IN.contains(&name);
-            (is_custom_read || types.has_similar(name)).then_some(MistakeKind::TypeUnknown)
+            let is_custom = !BUILT_IN.contains(&name) && !COMPOSITE.contains(&name);
+            // A request that has both types uses them for different things.
+            let is_absent = |other| subject.iter().all(|one| one.r#type != other);
+            let may_miss =
+                || access == Access::Read || types.written_synonym(name).is_some_and(is_absent);
+            (is_custom && may_miss() || types.has_similar(name)).then_some(MistakeKind::TypeUnknown)
         }
     }
 }

@@ -16,7 +16,7 @@ pub struct PostfixConfig {
     #[serde(default)]
     allow_remote: bool,
     #[serde(default = "default_namespace")]
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     /// The purpose of mail that matches no rule.
     purpose: String,
     #[serde(default)]

@@ -29,7 +29,7 @@ pub struct PostgresConfig {
     password_file: Option<PathBuf>,
     ca_file: Option<PathBuf>,
     #[serde(default = "default_namespace")]
-    namespace: String,
+    pub(crate) namespace: String,
     purpose: String,
     #[serde(default)]
     region: String,

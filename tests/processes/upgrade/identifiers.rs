@@ -58,6 +58,14 @@ async fn earlier_identifiers_keep_denying_without_warnings() {
     })
     .await;
     check_all(node);
+    run(
+        node,
+        &format!(
+            "check --sha256 email:{} --purpose sale",
+            hash("ada@example.com")
+        ),
+        3,
+    );
 
     run(
         node,

@@ -8,12 +8,12 @@ mod confirm;
 use refrain_auth::{Caller, Permission, Requirement, Requirements};
 use refrain_authority::SubmitOutcome;
 use refrain_domain::{
-    Body, Feature, Millis, Namespace, Purpose, PurposeName, Rejection, SetPreference, Signal,
-    State, SubjectToken, TokenRole, TokensByNamespace,
+    Access, Body, Feature, Millis, Namespace, Purpose, PurposeName, Rejection, ServiceName,
+    SetPreference, Signal, State, SubjectToken, TokenRole, TokensByNamespace,
 };
 use refrain_proto::v1::{
     CreateLinkRequest, CreateLinkResponse, CreatePageLinkRequest, CreatePageLinkResponse,
-    GetTokensRequest, Identifier, identifier::Form,
+    GetTokensRequest, Identifier, IdentifierWarning, identifier::Form,
 };
 use tokio::time::Instant;
 
@@ -83,9 +83,11 @@ pub fn page_link_permissions(for_site: bool) -> &'static [Permission] {
     }
 }
 
-/// Shortens a subject token for a link that would be too long.
+/// Shortens a subject token for a link that would be too long. Phone numbers and device IDs keep
+/// their other tokens, because hashed lists use them.
 fn keep_primary_token(identifier: &mut Identifier) {
-    if let Some(Form::Token(text)) = &mut identifier.form
+    if !matches!(&*identifier.r#type, "phone" | "device")
+        && let Some(Form::Token(text)) = &mut identifier.form
         && let Some(role) = text.find(|c: char| c.is_ascii_uppercase())
     {
         text.truncate(role.saturating_sub(1));
@@ -109,7 +111,10 @@ impl Api {
         // Validate the link now, because it cannot be corrected once it has been sent.
         let needs = Requirements::for_each(Permission::OptOut, &namespace, &purposes);
         let read = self.read(&call, needs, |state, _| {
-            let tokens = self.tokens_at(state, &namespace, &identifiers)?;
+            let settings = state.read_settings(&namespace);
+            let tokenizer = settings.tokenizer(&self.parts().token_key);
+            let tokens = tokenizer.lasting_tokens(&identifiers, true, &|one| state.is_stored(one));
+            let tokens = settings.own_parts(tokens?)?;
             Ok((
                 convert::writable_tokens(tokens, state.supports(Feature::AlternateTokens)),
                 state.supports(Feature::ChildLinks),
@@ -157,8 +162,24 @@ impl Api {
             return Err(Rejection::PurposeEssential { purpose }.into());
         }
         Ok(CreateLinkResponse {
+            warnings: self.link_warnings(&link.namespace, &identifiers),
             path: format!("/u/{signed}"),
         })
+    }
+
+    /// Returns the warnings that a link's opt-out would get, because its holder never sees them.
+    fn link_warnings(
+        &self,
+        namespace: &Namespace,
+        identifiers: &[Identifier],
+    ) -> Vec<IdentifierWarning> {
+        let (settings, service) = (
+            self.authority().token_settings(namespace),
+            ServiceName::none(),
+        );
+        self.review(&settings, &service)
+            .add(identifiers, Access::Write)
+            .warnings()
     }
 
     pub async fn create_page_link(
@@ -183,6 +204,7 @@ impl Api {
             let need = Requirement::over(*permission, Some(&namespace));
             self.authority().authorize(&call.caller, &need.into())?;
         }
+        let warnings = self.link_warnings(&namespace, &request.identifiers);
         let mut subject = GetTokensRequest {
             namespace: namespace.to_string(),
             identifiers: request.identifiers,
@@ -203,6 +225,7 @@ impl Api {
             key.sign_page(&link)
         });
         Ok(CreatePageLinkResponse {
+            warnings,
             path: format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?),
             expires_at: Some(convert::responses::timestamp(expires_at)),
         })

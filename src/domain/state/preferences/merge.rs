@@ -1,15 +1,12 @@
 //! Merges an identifier's records from all of its tokens and from imported lists.
 
-use std::collections::BTreeSet;
-
 use super::super::State;
 use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::{Records, SubjectRecords};
 use crate::{
     ids::{Millis, Revision},
-    names::Namespace,
-    token::SubjectToken,
+    token::{SubjectToken, Token},
 };
 
 /// A view of all records that apply to one identifier.
@@ -112,6 +109,21 @@ impl State {
         namespace: NamespaceId,
         tokens: &'a [SubjectToken],
     ) -> MergedSubject<'a> {
+        let mut subject = self.merge_ignoring_repeats(namespace, tokens);
+        if tokens.len() > 1 {
+            let all = subject.first.iter_mut().chain(&mut subject.others);
+            all.filter(|(tokens, _)| tokens.len() > 1)
+                .for_each(|(_, merged)| merged.honor_repeats());
+        }
+        subject
+    }
+
+    /// Like [`Self::merge_subject`], as the decisions in events were made before feature level 16.
+    pub(super) fn merge_ignoring_repeats<'a>(
+        &self,
+        namespace: NamespaceId,
+        tokens: &'a [SubjectToken],
+    ) -> MergedSubject<'a> {
         let identifiers = SubjectToken::identifiers(tokens);
         let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
         MergedSubject {
@@ -121,21 +133,16 @@ impl State {
         }
     }
 
-    /// Returns whether an identifier's other tokens have a preference that its primary one lacks.
-    pub fn needs_all_tokens(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> bool {
-        let Ok(id) = self.namespaces.id(namespace) else {
-            return false;
-        };
-        let summary = |tokens| {
-            let owner = |id| self.namespaces.owner(id);
-            let merged = self
-                .records
-                .merge(id, self.namespaces.parent(id), owner, tokens);
-            let key = |record: &Record| (record.selector(), record.opts_out(), record.stated_at());
-            [merged.own, merged.inherited, merged.listed]
-                .map(|records| records.iter().map(key).collect::<BTreeSet<_>>())
-        };
-        summary(tokens) != summary(&tokens[..1])
+    /// Returns whether a token, or its counterpart in the parent, has any record or link.
+    pub fn is_stored(&self, subject: &SubjectToken) -> bool {
+        let in_parent = subject.above.map(|[_, _, bytes @ ..]| Token {
+            bytes,
+            ..subject.token
+        });
+        in_parent.into_iter().chain([subject.token]).any(|token| {
+            self.records.of_token(token).next().is_some()
+                || self.records.linked_in(token).next().is_some()
+        })
     }
 
     /// Returns a view of one token's records, evaluated at time `at`.
@@ -180,6 +187,19 @@ impl State {
 }
 
 impl MergedRecords {
+    /// Keeps an opt-out in force that was repeated after an opt-in under another token. Such a
+    /// repeat only updated a timestamp, which precedence considers for listed records alone.
+    fn honor_repeats(&mut self) {
+        let repeated = self.own.iter().filter(|opt_out| {
+            let is_between = |opt_in: &Record| {
+                opt_in.revokes(opt_out) && opt_in.stated_at() < opt_out.repeated_at()
+            };
+            opt_out.opts_out() && self.own.iter().any(is_between)
+        });
+        keep_newest(&mut self.listed, repeated);
+        self.listed.sort_unstable_by_key(Record::selector);
+    }
+
     pub fn view(&self, at: Millis) -> RecordView<'_> {
         RecordView {
             own: SubjectRecords::of(&self.own),

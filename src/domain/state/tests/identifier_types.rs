@@ -165,3 +165,25 @@ fn extended_token_is_accepted_after_leaving_the_parent() {
         tokens
     );
 }
+
+#[test]
+fn repeated_opt_out_beats_an_earlier_opt_in_under_another_spelling() {
+    let mut harness = StateHarness::at_level(15);
+    harness.opt_out(&[1], &["marketing"]).unwrap();
+    harness.opt_in(&[2], &["marketing.email"]).unwrap();
+    let tokens = [
+        subject(1),
+        SubjectToken {
+            role: TokenRole::Alternate,
+            ..subject(2)
+        },
+    ];
+    let reason = |state: &State| {
+        decide(state, "default", &tokens, "marketing.email")
+            .unwrap()
+            .reason
+    };
+    assert_eq!(reason(&harness.state), Reason::OptedIn);
+    harness.opt_out(&[1], &["marketing"]).unwrap();
+    assert_eq!(reason(&harness.state), Reason::OptedOut);
+}

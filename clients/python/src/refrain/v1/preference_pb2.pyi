@@ -581,10 +581,12 @@ class CreateLinkRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CreateLinkResponse(_message.Message):
-    __slots__ = ("path",)
+    __slots__ = ("path", "warnings")
     PATH_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     path: str
-    def __init__(self, path: _Optional[str] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, path: _Optional[str] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class CreatePageLinkRequest(_message.Message):
     __slots__ = ("namespace", "identifiers", "minutes", "for_site")
@@ -599,12 +601,14 @@ class CreatePageLinkRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., minutes: _Optional[int] = ..., for_site: bool = ...) -> None: ...
 
 class CreatePageLinkResponse(_message.Message):
-    __slots__ = ("path", "expires_at")
+    __slots__ = ("path", "expires_at", "warnings")
     PATH_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_AT_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     path: str
     expires_at: _timestamp_pb2.Timestamp
-    def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ErasePersonRequest(_message.Message):
     __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope")

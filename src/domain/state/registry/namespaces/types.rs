@@ -20,6 +20,7 @@ use crate::{
     names::IdentifierType,
     outcome::CommandOutcome,
     state::{JournalScan, State, apply::Apply, snapshot::rule_sections},
+    token::TokenRole,
 };
 
 impl Event {
@@ -31,6 +32,8 @@ impl Event {
         };
         let tokens = self.tokens.iter().map(|token| &token.subject);
         let tokens = tokens.chain(linked.iter().flatten());
+        // Other tokens can have the name of an alias that no caller uses.
+        let tokens = tokens.filter(|subject| subject.role == TokenRole::Primary);
         let names = tokens.map(|subject| subject.identifier_type.as_str());
         names.filter(|name| *name != IdentifierType::PLACEHOLDER.as_str())
     }
@@ -155,7 +158,9 @@ impl State {
     /// Returns a digest with which a snapshot's reader detects missing or damaged rows.
     pub(crate) fn type_digest(&self) -> Option<[u8; 32]> {
         let rows = self.type_histories();
-        let bytes: Vec<u8> = rows.flat_map(|row| encode::<persisted::TypeHistory>(&row)).collect();
+        let bytes: Vec<u8> = rows
+            .flat_map(|row| encode::<persisted::TypeHistory>(&row))
+            .collect();
         (!bytes.is_empty()).then(|| refrain_sha256::Sha256::digest(&[&bytes]))
     }
 
