@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use refrain_domain::{MistakeKind, TypeLabel, TypeSettings};
+use refrain_domain::{MistakeKind, TypeLabel, TypeSettings, is_similar};
 use refrain_formats::labels::{pluralize, utc_minute};
 use refrain_proto::v1::{
     IdentifierMistake, IdentifierWarning, ListNamespacesResponse, ListServicesResponse,
@@ -69,7 +69,7 @@ impl TypeReport {
         }
         let written = self.written(namespace);
         let omitted = written.filter(|label| !accepted.iter().any(|name| is_label_of(label, name)));
-        let omitted = Vec::from_iter(omitted).join(", ");
+        let omitted = omitted.collect::<Vec<_>>().join(", ");
         (!omitted.is_empty()).then(|| {
             format!(
                 "the declared types of {namespace} omit types that have been written: {omitted}; \
@@ -158,7 +158,10 @@ impl TypeReport {
             };
             let list = list.join(",");
             let command = format!("refrain namespace configure {namespace} --{flag} {list}");
-            (severity, format!("{text}; if {condition}, run `{command}`"))
+            (
+                severity,
+                format!("{text} or, if {condition}, run `{command}`"),
+            )
         });
         findings.collect()
     }
@@ -178,13 +181,16 @@ impl TypeReport {
             .settings(namespace)
             .map_or("", |settings| &settings.parent);
         let mut written = self.written(namespace).chain(self.written(parent));
-        let is_serious = is_undeclared || written.any(|label| is_label_of(label, nearest));
+        // An alias for a weak guess would join the IDs of different people.
+        let is_same = is_similar(name, nearest);
+        let is_serious =
+            is_undeclared || is_same && written.any(|label| is_label_of(label, nearest));
         // An alias would silence the warning for a hash without making it match.
         let is_hash = ["hash", "md5", "sha1", "sha2"]
             .iter()
             .any(|word| name.contains(word));
         let mut repairs = Vec::new();
-        if is_serious && !is_hash && !nearest.is_empty() {
+        if is_serious && is_same && !is_hash {
             repairs.extend([Repair::Join(name, nearest), Repair::Join(nearest, name)]);
         }
         if is_undeclared && !name.starts_with('#') {
@@ -200,6 +206,15 @@ impl TypeReport {
         let text = format!("{service} in namespace {namespace}: {message} ({calls}, last {last})");
         if is_serious {
             (Severity::Fix, text + "; correct the service", repairs)
+        } else if matches!(
+            kind,
+            Some(MistakeKind::TypeUnknown | MistakeKind::TypeNotEmail)
+        ) {
+            (
+                Severity::Note,
+                text + "; if the type is correct, declare it",
+                repairs,
+            )
         } else {
             (Severity::Note, text, repairs)
         }

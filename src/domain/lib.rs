@@ -73,7 +73,7 @@ pub use evidence_access::{ExportEvidenceKeys, ReadEvidence};
 pub use feature::{FEATURE_LEVEL, Feature, pending_features};
 pub use gate::{ChangeGates, RegisteredGate, Subscription};
 pub use identifier_types::{
-    Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings, hashed_type,
+    Mistake, MistakeKind, TypeAlias, TypeLabel, TypeRules, TypeSettings, hashed_type, is_similar,
 };
 pub use ids::{EventId, Millis, NodeId, OpaqueKey, RequestId, Revision};
 pub use member::{Member, MembershipChange, PeerAddress, RecordMembership, Restored};
@@ -83,8 +83,8 @@ pub use monitor::{
 };
 pub use names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
 pub use normalize::{
-    has_national_pattern, is_plain_address, is_valid_phone, load_numbering_plans, national_suffix,
-    normalize, region_for_calling_code, spellings,
+    has_national_pattern, is_plain_address, is_uuid, is_valid_phone, load_numbering_plans,
+    national_suffix, normalize, region_for_calling_code, spellings,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
 pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally};

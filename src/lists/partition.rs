@@ -1,7 +1,9 @@
 //! Partitions the rows of a list into allowed, denied and rejected rows, based on check results.
 
+use std::collections::BTreeMap;
+
 use prost_types::Timestamp;
-use refrain_domain::MistakeKind;
+use refrain_domain::{MistakeKind, TypeLabel};
 use refrain_formats::labels::{pluralize, short_enum_name};
 use refrain_proto::v1::CheckResponse;
 
@@ -23,8 +25,8 @@ pub struct PartitionedRows {
     /// Rows that could not be checked, which appear in neither output.
     pub rejected: Vec<(RejectedRow, RawRow)>,
     pub counts: Counts,
-    /// The first row with a wrong identifier type. If it is set, the scrub must stop and discard
-    /// the batch, because the mistake affects a whole column.
+    /// The first row in which a mapped column has an undeclared type. If it is set, the scrub must
+    /// stop and discard the batch.
     pub wrong_type: Option<WrongType>,
 }
 
@@ -39,24 +41,21 @@ pub enum WrongType {
     Undeclared { line: u64, message: String },
 }
 
-impl WrongType {
-    fn of(line: u64, decision: &RowDecision<&CheckResponse>) -> Option<Self> {
-        match decision {
-            Ok((_, response)) => {
-                let reason = MistakeKind::TypeNotEmail.reason();
-                let warning = response
-                    .warnings
-                    .iter()
-                    .find(|warning| warning.reason == reason)?;
-                let name = warning.identifier_type.clone();
-                Some(Self::NotEmail { line, name })
-            }
-            Err((reason, message)) => (reason == UNDECLARED).then(|| Self::Undeclared {
-                line,
-                message: message.clone(),
-            }),
-        }
+/// Returns whether the message of an [`UNDECLARED`] error can refer to the type `name`. The cluster
+/// omits a name that could be an identifier.
+fn is_about(message: &str, name: &str) -> bool {
+    match message.split_once("identifier type `") {
+        Some((_, rest)) => rest.split('`').next() == Some(name),
+        None => TypeLabel::of(name).is_checksum(),
     }
+}
+
+/// The rows that have a value of one type, and those among them with a `TYPE_NOT_EMAIL` warning.
+#[derive(Debug, Clone, Default)]
+struct AddressShare {
+    rows: u64,
+    addresses: u64,
+    first_line: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -73,9 +72,34 @@ pub struct Counts {
     pub new_ranges: u64,
     /// The revision and time of the oldest decision, meaning the one with the lowest revision.
     pub oldest: Option<(u64, Timestamp)>,
+    /// One entry for each custom type in the mapping.
+    shares: BTreeMap<String, AddressShare>,
 }
 
 impl Counts {
+    /// Returns an error if at least half of an unwritten type's values so far are email addresses.
+    pub fn address_column(&self) -> Option<WrongType> {
+        self.shares.iter().find_map(|(name, share)| {
+            let (line, name) = (share.first_line?, name.clone());
+            (2 * share.addresses >= share.rows).then_some(WrongType::NotEmail { line, name })
+        })
+    }
+
+    fn count_addresses(&mut self, person: &mut Person, response: &CheckResponse) {
+        for name in person.custom_types.drain(..) {
+            let is_address = response.warnings.iter().any(|warning| {
+                warning.reason == MistakeKind::TypeNotEmail.reason()
+                    && warning.identifier_type == name
+            });
+            let share = self.shares.entry(name).or_default();
+            share.rows += 1;
+            if is_address {
+                share.addresses += 1;
+                share.first_line.get_or_insert(person.line);
+            }
+        }
+    }
+
     /// Returns a message about the phone numbers that were accepted by their pattern alone.
     pub fn new_range_note(&self) -> Option<String> {
         (self.new_ranges > 0).then(|| {
@@ -99,6 +123,12 @@ impl Counts {
         self.suppressed += other.suppressed;
         self.without_country += other.without_country;
         self.new_ranges += other.new_ranges;
+        for (name, added) in &other.shares {
+            let share = self.shares.entry(name.clone()).or_default();
+            share.rows += added.rows;
+            share.addresses += added.addresses;
+            share.first_line = share.first_line.or(added.first_line);
+        }
         let both = self.oldest.into_iter().chain(other.oldest);
         self.oldest = both.min_by_key(|oldest| oldest.0);
     }
@@ -122,15 +152,31 @@ impl PartitionedRows {
         decision: RowDecision<&CheckResponse>,
         row_format: RowFormat,
     ) {
-        let Some(person) = self.next_person(rows) else {
+        let Some(mut person) = self.next_person(rows) else {
             return;
         };
-        if self.wrong_type.is_none() {
-            self.wrong_type = WrongType::of(person.line, &decision);
-        }
         match decision {
-            Ok((allowed, response)) => self.add_decision(person, allowed, response, row_format),
-            Err((reason, message)) => self.reject_person(person, reason, message),
+            Ok((allowed, response)) => {
+                self.counts.count_addresses(&mut person, response);
+                self.add_decision(person, allowed, response, row_format);
+            }
+            Err((reason, message)) if reason != UNDECLARED => {
+                self.reject_person(person, reason, message);
+            }
+            Err((reason, message))
+                if person
+                    .found_types
+                    .iter()
+                    .any(|name| is_about(&message, name)) =>
+            {
+                let message = format!("cannot check an identifier found in this row: {message}");
+                self.reject_person(person, reason, message);
+            }
+            Err((_, message)) => {
+                let line = person.line;
+                self.wrong_type
+                    .get_or_insert(WrongType::Undeclared { line, message });
+            }
         }
     }
 

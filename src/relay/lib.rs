@@ -36,8 +36,10 @@ mod rabbitmq_source;
 mod relay;
 mod stats;
 
+#[doc(hidden)]
+pub use self::broker::{Broker, Message, Outgoing};
 pub use self::{
-    broker::{Broker, Message, Outgoing, Route},
+    broker::Route,
     extract::{IdentifierExtractor, Selector, parse_person, parse_selector},
     relay::{Relay, RelayOptions, built_without},
     stats::RelayTotals,

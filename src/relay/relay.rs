@@ -78,6 +78,7 @@ impl Relay {
     }
 
     /// Like [`Self::new`], but uses the broker `B` regardless of the route's URL.
+    #[doc(hidden)]
     pub fn with_broker<B: Broker + 'static>(
         options: RelayOptions,
         settings: B::Settings,

@@ -101,6 +101,64 @@ async fn scrub_with_wrong_type_stops_without_output() {
 }
 
 #[tokio::test]
+async fn scrub_only_warns_about_few_addresses_among_names() {
+    // The last batch consists of one address.
+    let names = "joe\n".repeat(399);
+    let fixture = Fixture::start(&format!("to\nada@example.com\n{names}bob@example.com\n")).await;
+    let output = fixture.run(&format!("{SCRUB} --column login=to"), 0).await;
+    let page = fixture
+        .upload("scrub", &[("answer_column", "login=to")])
+        .await;
+    for text in [output, page] {
+        assert_contains(&text, &["400 of 401 rows", "email address was given"]);
+    }
+}
+
+#[tokio::test]
+async fn undeclared_type_stops_scrub_only_in_mapped_column() {
+    let fixture = Fixture::start("").await;
+    fixture
+        .run("namespace configure default --identifier-types account", 0)
+        .await;
+    let (csv, json) = ("who,id,notes\n8,,\n", "{\"who\":8}\n");
+    for (allowed, rejected) in [
+        (csv, "9,,call +44 20 7946 0958"),
+        (csv, "bob@example.com,,"),
+        (csv, "9,urn:uuid:12,"),
+        (csv, "9,gid://shopify/Customer/1,"),
+        (json, r#"{"who":9,"notes":"bob@example.com"}"#),
+    ] {
+        fixture.write("list", &format!("{allowed}{rejected}\n"));
+        let output = fixture
+            .run(&format!("{SCRUB} --column account=who"), 65)
+            .await;
+        assert_contains(&output, &["1 of 2 rows", "found in this row"]);
+        assert_eq!(fixture.read("list.allowed"), allowed);
+    }
+    let output = fixture
+        .run(&format!("{SCRUB} --column shop7=who"), 65)
+        .await;
+    let (_, rest) = output.split_once("declare it").unwrap();
+    assert_contains(rest, &["ignore=NAME", "also its opt-outs"]);
+}
+
+#[tokio::test]
+async fn scrub_mentions_plain_id_column_once() {
+    let fixture = Fixture::start("").await;
+    for list in [
+        "id,email\n7,bob@example.com\n",
+        r#"{"id":7,"email":"bob@example.com"}"#,
+    ] {
+        fixture.write("list", list);
+        let output = fixture.run(SCRUB, 0).await;
+        assert_eq!(output.matches("`id`").count(), 1, "{output}");
+        let output = fixture.run(&format!("{SCRUB} -o json"), 0).await;
+        let summary: Value = serde_json::from_str(&output).unwrap();
+        assert_eq!(summary["unchecked_columns"][0]["name"], "id");
+    }
+}
+
+#[tokio::test]
 async fn scrub_with_written_custom_type_does_not_warn() {
     let fixture = Fixture::start("to\nbob@example.com\neve@example.com\n").await;
     fixture

@@ -60,7 +60,11 @@ async fn mistakes_are_reported_until_suggested_commands_repair_them() {
     ] {
         assert_contains(
             &output,
-            &["mailer", "tel=phone,account_id=account,emial=email"],
+            &[
+                "mailer",
+                "correct the service or, if",
+                "tel=phone,account_id=account,emial=email",
+            ],
         );
         assert!(output.contains("records under both"), "{output}");
     }
@@ -99,10 +103,19 @@ async fn doctor_repairs_undeclared_types() {
 #[tokio::test]
 async fn unknown_type_gets_no_alias_that_cannot_help() {
     let node = Node::start().await;
-    opt_out(&node, "email:ada@example.com").await;
-    for (id, code) in [("user_id:1", 0), ("md5_email:abcd", 2)] {
+    opt_out(&node, "account:1 --email ada@example.com").await;
+    for id in [
+        "user_id:1",
+        "client_id:1",
+        "user_id:bob@example.com",
+        "md5_email:abcd",
+    ] {
         check(&node, id, 0).await;
-        let output = cli(&node, "doctor", code).await;
+        let output = cli(&node, "doctor", 0).await;
+        assert_contains(
+            &output,
+            &["`account`", "if the type is correct, declare it"],
+        );
         assert!(
             output.contains("user_id") && !output.contains("--type-aliases"),
             "{output}"

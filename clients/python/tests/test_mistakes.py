@@ -106,7 +106,7 @@ def test_duplicate_spellings_keep_warnings_and_ignore_zero_id(client: Client) ->
 @each_frame
 def test_scrub_reads_hashes(client: Client, frame: Any, caplog: Log) -> None:
     forms: list[Any] = [bytes, bytes.hex, base64.b64encode, lambda digest: digest.hex().upper()]
-    for kind, value in ("sha256_email", ADDRESS), ("sha256_phone", NUMBER):
+    for kind, value in ("sha256_email", ADDRESS), ("sha256_phone", NUMBER), ("email_sha256", ADDRESS):
         for form in forms:
             cells = [form(hashlib.sha256(text.encode()).digest()) for text in (value, "other")]
             rows = client.scrub(frame({"hash": cells}), "sale", {"hash": kind})
@@ -134,6 +134,14 @@ def test_scrub_stops_for_addresses_until_their_type_is_written(client: Client, f
 
 
 @each_frame
+def test_scrub_warns_about_one_address_among_names(client: Client, frame: Any) -> None:
+    rows = client.scrub(frame({"to": ["bob@example.com", "eve", "joe"]}), "sale", {"to": "login"})
+    assert (len(rows.allowed), rows.warnings[0].reason) == (3, "TYPE_NOT_EMAIL")
+    with pytest.raises(Error, match="TYPE_NOT_EMAIL"):
+        client.scrub(frame({"to": ["bob@example.com", "eve", "", None]}), "sale", {"to": "login"})
+
+
+@each_frame
 def test_scrub_fails_for_undeclared_type(client: Client, node: Node, namespace: str, frame: Any) -> None:
     run(binary(), "namespace", "configure", namespace, "--identifier-types", "email,phone", "--endpoint", node.address)
     with pytest.raises(Error, match=r"phone.*IDENTIFIER_TYPE_UNDECLARED"):
@@ -151,8 +159,8 @@ def test_scrub_ignores_zero_id_beside_real_one(client: Client, frame: Any) -> No
 
 @each_frame
 def test_scrub_reports_unchecked_columns(client: Client, frame: Any, caplog: Log) -> None:
-    unchecked = ("account", "account_id", "User ID", "shopifyCustomerId", "ios_idfa", "billingEmail", "sha256_phone")
-    others = ("id", "order_id", "account_balance", "email_verified", "has_phone", "customer_id")
+    unchecked = ("id", "account", "account_id", "User ID", "crmUserId", "ios_idfa", "billingEmail", "sha256_phone")
+    others = ("order_id", "account_balance", "email_verified", "has_phone", "customer_id")
     table = frame({name: ["42"] for name in unchecked + others} | {"email": ["bob@example.com"]})
     for _ in range(2):
         rows = client.scrub(table, "sale", {"email": "email", "customer_id": "ignore"})

@@ -19,7 +19,7 @@ use refrain::proto::v1::CheckRequest;
 use refrain_cli_support::target::is_pipe;
 use refrain_lists::{
     Mapping, ScrubReader, SuppressionList, TableError, UncheckedColumn,
-    partition::{Counts, PartitionedRows, WrongType},
+    partition::{Counts, PartitionedRows, ROWS_PER_BATCH, WrongType},
 };
 
 use self::{batch::Reader, summary::ScrubSummary, targets::ScrubOutputs};
@@ -230,6 +230,7 @@ impl ScrubArgs {
             ..CheckRequest::default()
         };
         let form = reader.people.row_format();
+        let is_stream = reader.is_stream;
         let preamble = reader.people.preamble();
         let empty = session.client.batch_from_template(template);
         let (mut batches, reader) = reader.spawn(preamble.rows, empty);
@@ -253,6 +254,10 @@ impl ScrubArgs {
         let mut next = header;
         loop {
             counts.add(&next.counts);
+            // The first batch of a stream can be a single row, which says little about a column.
+            if !is_stream || counts.rows() >= ROWS_PER_BATCH as u64 {
+                self.check_type(counts.address_column())?;
+            }
             for (rejected, _) in std::mem::take(&mut next.rejected) {
                 report.add(rejected);
             }
@@ -266,10 +271,9 @@ impl ScrubArgs {
                 break;
             };
             next = batch.map_err(io::Error::from)??;
-            if let Some(mistake) = &next.wrong_type {
-                return Err(self.type_failure(mistake));
-            }
+            self.check_type(next.wrong_type.take())?;
         }
+        self.check_type(counts.address_column())?;
         let read_result = reader.await.map_err(io::Error::from)?;
         read_result.map(Some).map_err(|error| {
             Failure::data(format!(
@@ -279,24 +283,30 @@ impl ScrubArgs {
         })
     }
 
-    fn type_failure(&self, mistake: &WrongType) -> Failure {
-        Failure::data(format!("{}: {mistake}", self.input_name()))
-            .advise(match mistake {
-                WrongType::NotEmail { .. } => "read the column with --column email=NAME instead",
-                WrongType::Undeclared { .. } => {
-                    "give the column a declared type with --column TYPE=NAME, or skip it with \
-                     --column ignore=NAME"
-                }
-            })
+    fn check_type(&self, mistake: Option<WrongType>) -> Result<(), Failure> {
+        let Some(mistake) = mistake else {
+            return Ok(());
+        };
+        Err(Failure::data(format!("{}: {mistake}", self.input_name()))
             .advise(
                 "if the type is correct, declare it with `refrain namespace configure \
                  --identifier-types`, along with every other type in use",
             )
+            .advise(match mistake {
+                WrongType::NotEmail { .. } => "otherwise, read the column with --column email=NAME",
+                WrongType::Undeclared { .. } => {
+                    "otherwise, give the column a declared type with --column TYPE=NAME; --column \
+                     ignore=NAME skips the column, but also its opt-outs"
+                }
+            }))
     }
 }
 
 fn unchecked_printer(format: Format, bar: ProgressBar) -> impl Fn(&UncheckedColumn) {
     move |column| {
+        if column.is_in_notes {
+            return;
+        }
         let (check, ignore) = (column.flag(column.kind), column.flag("ignore"));
         let text = format!(
             "warning: {column}\n  pass {check} (or your own type) to check them, or {ignore} to \

@@ -13,6 +13,7 @@ pub use mistake::{Mistake, MistakeKind};
 pub(crate) use rules::NamespaceTypes;
 pub use rules::TypeRules;
 pub use settings::{TypeAlias, TypeSettings};
+pub use similarity::is_similar;
 
 /// The types that need not be written or configured to be known.
 pub(crate) const BUILT_IN: [&str; 5] = ["email", "phone", "account", "device", "ctv"];

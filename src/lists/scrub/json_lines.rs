@@ -117,9 +117,11 @@ impl JsonLinesReader {
         if columns.len() > MAX_MAPPING_ENTRIES {
             return Ok(rejected(TOO_MANY_FIELDS));
         }
+        let mapped = columns.len();
         type_by_content(&mut columns, &fields);
         unchecked.add(&names, &columns);
-        let layout = RowLayout::new(&names, columns, &self.mapping);
+        let layout = RowLayout::new(&names, columns, mapped, &self.mapping);
+        unchecked.add_plain_ids(&layout, &fields);
         let record = &mut Record {
             line: self.lines,
             fields,

@@ -91,7 +91,7 @@ impl ScrubReader {
             row_format: RowFormat::JsonLines,
             preamble: Preamble::new(&bom),
             notes: std::mem::take(&mut source.notes),
-            unchecked: UncheckedColumns::default(),
+            unchecked: UncheckedColumns::for_json(),
             extension: source.was_packed.then_some("jsonl"),
             cancellation: source.cancellation(),
         })
@@ -142,6 +142,7 @@ impl ScrubReader {
             Rows::JsonLines(objects) => objects.next(&mut self.unchecked),
             Rows::Delimited(records, layout) => Ok(records.next()?.map(|mut record| {
                 let row = parse_row(layout, &mut record);
+                self.unchecked.add_plain_ids(layout, &record.fields);
                 records.spare_fields = record.fields;
                 row
             })),
@@ -153,8 +154,8 @@ impl ScrubReader {
         &self.notes
     }
 
-    /// Returns the columns that seem to identify people but are not checked. For JSON Lines, the
-    /// list grows as rows are read.
+    /// Returns the columns that seem to identify people but are not checked. The list grows as
+    /// rows are read.
     pub fn unchecked_columns(&self) -> &[UncheckedColumn] {
         &self.unchecked.found
     }
@@ -193,6 +194,7 @@ fn locate_identifiers(
     let ids: Vec<_> = columns
         .extract_if(.., |column| column.1 == ColumnKind::Id)
         .collect();
+    let mapped = columns.len();
     for kind in ["email", "phone"] {
         let found = candidate_columns(kind, names, &columns, &sample, mapping);
         columns.extend(
@@ -208,7 +210,7 @@ fn locate_identifiers(
     }
     match missing_phone((names, &sample), &columns, mapping, true) {
         Some(question) => Err(question.into()),
-        None => Ok(RowLayout::new(names, columns, mapping)),
+        None => Ok(RowLayout::new(names, columns, mapped, mapping)),
     }
 }
 

@@ -44,6 +44,10 @@ pub struct Person {
     pub is_suppressed: bool,
     /// Whether a phone number is outside the known ranges of its country.
     pub has_new_range: bool,
+    /// The types of the identifiers from mapped columns, other than email and phone.
+    pub custom_types: Vec<String>,
+    /// The types of the identifiers that no mapped column accounts for.
+    pub found_types: Vec<String>,
     pub raw: RawRow,
 }
 
@@ -85,6 +89,10 @@ impl ScrubRow {
 pub struct RowLayout {
     /// The identifier columns and the ignored columns.
     pub columns: Vec<(usize, ColumnKind)>,
+    /// Number of leading `columns` that have their type from a name or the mapping, not by content.
+    mapped: usize,
+    /// The positions and names of the `id` columns.
+    pub id_columns: Vec<(usize, String)>,
     /// Number of columns in the header.
     pub width: usize,
     pub country_column: Option<usize>,
@@ -96,7 +104,13 @@ pub struct RowLayout {
 }
 
 impl RowLayout {
-    pub fn new(names: &[String], columns: Vec<(usize, ColumnKind)>, mapping: &Mapping) -> Self {
+    pub fn new(
+        names: &[String],
+        columns: Vec<(usize, ColumnKind)>,
+        mapped: usize,
+        mapping: &Mapping,
+    ) -> Self {
+        let ids = columns.iter().filter(|column| column.1 == ColumnKind::Id);
         let is_for_phones = mapping.purposes.iter().any(|purpose| needs_phone(purpose));
         let candidates = names.iter().enumerate().take_while(|_| is_for_phones);
         let candidates = candidates.filter(|(index, name)| {
@@ -107,12 +121,36 @@ impl RowLayout {
             .collect();
         Self {
             country_column: country_column(names, &columns, mapping),
+            id_columns: ids
+                .filter_map(|(index, _)| Some((*index, names.get(*index)?.clone())))
+                .collect(),
             columns,
+            mapped,
             width: names.len(),
             countries: Countries::of_list(mapping.region, mapping.is_region_implied),
             phone_columns,
             is_for_phones,
         }
+    }
+
+    /// Returns [`Person::custom_types`] and [`Person::found_types`].
+    fn classify(&self, identifiers: &[Identifier]) -> (Vec<String>, Vec<String>) {
+        let (mut custom, mut found) = (Vec::new(), Vec::new());
+        for name in identifiers
+            .iter()
+            .take(MAX_IDENTIFIERS)
+            .map(|one| &one.r#type)
+        {
+            let mut kinds = self.columns[..self.mapped].iter().map(|column| &column.1);
+            match kinds.find(|kind| kind.identifier_type() == Some(name.as_str())) {
+                Some(kind) if kind.is_custom() && !custom.contains(name) => {
+                    custom.push(name.clone());
+                }
+                Some(_) => {}
+                None => found.push(name.clone()),
+            }
+        }
+        (custom, found)
     }
 }
 
@@ -142,6 +180,7 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
         collector.scan_other_columns(columns, width, record);
         collector.scan_national_numbers(layout, record);
     }
+    let (custom_types, found_types) = layout.classify(&collector.identifiers);
     match (collector.identifiers.len(), collector.identifier_error) {
         (0, Some(error)) => ScrubRow::rejected(record, ("IDENTIFIER_INVALID", error)),
         (0, None) if record.fields.first().is_some_and(|field| is_comment(field)) => {
@@ -157,6 +196,8 @@ pub fn parse_row(layout: &RowLayout, record: &mut Record) -> ScrubRow {
             identifier_error,
             is_suppressed: false,
             has_new_range: collector.has_new_range,
+            custom_types,
+            found_types,
             raw: RawRow::take(record),
         }),
         _ => {

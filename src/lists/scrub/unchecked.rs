@@ -7,9 +7,12 @@ use std::{collections::HashSet, fmt};
 
 use refrain_domain::escaped;
 
+use super::row::RowLayout;
 use crate::{
+    cell::{cell, is_comment},
     column_names::THIRD_PARTY,
     columns::{ColumnKind, name_words, simplified},
+    identifiers::detect_type,
     question::shell_word,
 };
 
@@ -38,6 +41,10 @@ const NAMES: [(&str, &str, &str); 5] = [
     ("sha256_phone", "hashedphone phonehash", ""),
 ];
 
+/// Common keys of nested objects, besides the nouns in [`NAMES`].
+const PARENT_KEYS: &str = "attributes context data event fields meta metadata payload properties \
+    traits";
+
 const ID_WORDS: [&str; 9] = [
     "guid",
     "id",
@@ -55,6 +62,8 @@ pub struct UncheckedColumn {
     pub name: String,
     /// The type that the name suggests.
     pub kind: &'static str,
+    /// Whether the reader's notes already say that the column is not checked.
+    pub is_in_notes: bool,
 }
 
 impl UncheckedColumn {
@@ -78,9 +87,17 @@ impl fmt::Display for UncheckedColumn {
 pub struct UncheckedColumns {
     pub found: Vec<UncheckedColumn>,
     seen: HashSet<String>,
+    is_json: bool,
 }
 
 impl UncheckedColumns {
+    pub fn for_json() -> Self {
+        Self {
+            is_json: true,
+            ..Self::default()
+        }
+    }
+
     /// Examines the names of a header or a JSON object, except those in `typed`.
     pub fn add(&mut self, names: &[String], typed: &[(usize, ColumnKind)]) {
         for (index, name) in names.iter().enumerate() {
@@ -91,16 +108,61 @@ impl UncheckedColumns {
             {
                 continue;
             }
-            let kind = suggested_type(name);
-            if kind.is_some() || self.seen.len() < SEEN_MAX {
+            if self.seen.len() < SEEN_MAX {
                 self.seen.insert(name.clone());
             }
-            self.found.extend(kind.map(|kind| UncheckedColumn {
-                name: name.clone(),
-                kind,
-            }));
+            if let Some(kind) = suggested_type(name) {
+                self.report(name, kind, false);
+            }
         }
     }
+
+    /// Reports each `id` column whose value in this row has no type.
+    pub fn add_plain_ids(&mut self, layout: &RowLayout, fields: &[String]) {
+        let is_plain = |text: &str| {
+            !(text.is_empty() || text.contains(':') || is_comment(text))
+                && detect_type(text).is_none()
+        };
+        for (index, name) in &layout.id_columns {
+            if !self.contains(name) && is_plain(cell(fields, *index)) {
+                self.report(name, "account", !self.is_json);
+            }
+        }
+    }
+
+    fn contains(&self, name: &str) -> bool {
+        self.found.iter().any(|column| column.name == name)
+    }
+
+    fn report(&mut self, name: &str, kind: &'static str, is_in_notes: bool) {
+        let name = if self.is_json {
+            masked(name)
+        } else {
+            name.to_owned()
+        };
+        if self.found.len() < REPORTED_MAX && !self.contains(&name) {
+            self.found.push(UncheckedColumn {
+                name,
+                kind,
+                is_in_notes,
+            });
+        }
+    }
+}
+
+/// Replaces each key of a JSON path that could be a person's identifier with `*`.
+fn masked(path: &str) -> String {
+    let is_field = |key: &str| {
+        let nouns = NAMES.iter().map(|entry| entry.2).chain([PARENT_KEYS]);
+        let mut words = nouns.flat_map(str::split_whitespace).chain(ID_WORDS);
+        words.any(|word| word.eq_ignore_ascii_case(key.trim_matches('_')))
+            || suggested_type(key).is_some()
+                && !key.replace("sha256", "").contains(char::is_numeric)
+    };
+    let keys = path
+        .split('.')
+        .map(|key| if is_field(key) { key } else { "*" });
+    keys.collect::<Vec<_>>().join(".")
 }
 
 fn suggested_type(name: &str) -> Option<&'static str> {

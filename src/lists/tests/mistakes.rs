@@ -18,7 +18,7 @@ fn id_column_without_type_is_reported() {
     for (kind, names) in [
         (
             "account",
-            "account account_id USERID shopifyCustomerId member_no user.id username",
+            "id account account_id USERID shopifyCustomerId member_no user.id username",
         ),
         (
             "device",
@@ -46,7 +46,7 @@ fn id_column_without_type_is_reported() {
 
 #[test]
 fn ordinary_column_is_not_reported() {
-    let names = "id order_id customer_order_id ad_id campaign_id account_status has_account \
+    let names = "order_id customer_order_id ad_id campaign_id account_status has_account \
         customer device_type user_agent owner_user_id paid 2026";
     for name in names.split(' ') {
         assert!(
@@ -64,6 +64,24 @@ fn late_json_field_is_reported_once() {
     assert_eq!(
         suggested_flags(&lines.join("\n"), ""),
         ["--column account=user.id"]
+    );
+}
+
+#[test]
+fn checked_id_column_is_not_reported() {
+    let text = list("id", &["account:7", "b@example.com", ""]);
+    assert!(suggested_flags(&text, "").is_empty());
+}
+
+#[test]
+fn json_key_that_could_be_an_identifier_is_masked() {
+    let text = r#"{"data":{"+14155559317":{"user_id":1},"ada":{"user_id":2}},"idfa":{"42":1}}"#;
+    assert_eq!(
+        suggested_flags(text, ""),
+        [
+            "--column 'account=data.*.user_id'",
+            "--column 'device=idfa.*'"
+        ]
     );
 }
 

@@ -48,7 +48,7 @@ pub struct Settings<'a> {
     pub additions: Option<&'a dyn Fn() -> Batches<Key>>,
     /// Whether the target also receives the decisions that a new check has left unchanged.
     pub reports_all: bool,
-    /// The identifier types for which a warning about the type is an error.
+    /// The identifier types that must be known to the cluster, unless they are built in.
     pub unverified_types: Vec<String>,
     /// The pause between runs, which look for new and removed identifiers.
     pub refresh: Duration,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow, ensure};
-use refrain_domain::parse_sha256;
+use refrain_domain::{is_uuid, parse_sha256};
 use refrain_proto::v1::{CheckAudienceResponse, Decision, IdentifierWarning};
 
 use super::{Mirror, TOKEN_BYTES, index::MemberId};
@@ -47,14 +47,24 @@ impl<T: Target> Mirror<'_, T> {
     pub(super) fn report_warnings(&self) {
         let (mut errors, mut others) = (Vec::new(), Vec::new());
         for ((reason, kind), summary) in &self.warnings {
-            if reason.starts_with("TYPE_") && self.settings.unverified_types.contains(kind) {
+            // A built-in type is no typo, and the audit finds a whole column of addresses.
+            let is_custom = !matches!(&**kind, "email" | "phone" | "account" | "device" | "ctv");
+            if is_custom
+                && reason.starts_with("TYPE_")
+                && self.settings.unverified_types.contains(kind)
+            {
                 errors.push(summary);
             } else {
                 others.push(summary);
             }
         }
         let status = self.settings.status;
-        let message = format!("likely mistakes in identifiers: {}", abridge(&others));
+        let noun = if others.len() == 1 {
+            "mistake"
+        } else {
+            "mistakes"
+        };
+        let message = format!("likely {noun} in identifiers: {}", abridge(&others));
         status.set_skipped("identifier_warning", others.len(), &message);
         let error = anyhow!(
             "{}; correct the type or add its column to `verified_columns`",
@@ -93,16 +103,16 @@ pub fn require_all_spellings<'a>(
 fn has_other_spelling(kind: &str, value: &str) -> bool {
     match kind {
         "email" | "phone" | "device" | "ctv" => false,
-        "sha256_email" | "sha256_phone" => parse_sha256(value).is_some(),
-        _ => is_uuid(value) && value.bytes().any(|byte| byte.is_ascii_alphabetic()),
+        "sha256_email" | "sha256_phone" | "email_sha256" | "phone_sha256" => {
+            parse_sha256(value).is_some()
+        }
+        // Only the hyphenated form has this length.
+        _ => {
+            value.len() == 36
+                && is_uuid(value)
+                && value.bytes().any(|byte| byte.is_ascii_alphabetic())
+        }
     }
-}
-
-fn is_uuid(text: &str) -> bool {
-    text.split('-').map(str::len).eq([8, 4, 4, 4, 12])
-        && text
-            .bytes()
-            .all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
 #[cfg(test)]
@@ -120,6 +130,8 @@ mod tests {
             ("account", uuid, "group", 2, false),
             ("account", uuid, "group", 4, true),
             ("sha256_email", hash, "", 1, false),
+            ("email_sha256", hash, "", 1, false),
+            ("account", &hash[..32], "", 1, true),
             ("device", uuid, "", 1, true),
             ("account", "4711", "", 1, true),
             (

@@ -120,11 +120,11 @@ UNION SELECT 'column', column_name FROM mapped WHERE NOT EXISTS (
   SELECT FROM base_types JOIN pg_type USING (oid)
   WHERE base_types.column_name = mapped.column_name AND (
     typname IN ('text', 'varchar', 'bpchar', 'name', 'citext', 'int2', 'int4', 'int8', 'uuid')
-    OR typname = 'bytea' AND starts_with(identifier_type, 'sha256_')
+    OR typname = 'bytea' AND identifier_type ~ '^sha256_|_sha256$'
     OR typname = 'numeric' AND modifier >= 4 AND (modifier - 4) & 65535 = 0))
 -- The cluster does not warn about addresses under a type that has been written.
 UNION SELECT 'email_type', column_name FROM mapped
-WHERE identifier_type IN ('account', 'device', 'ctv') AND (
+WHERE identifier_type NOT IN ('email', 'sha256_email', 'email_sha256') AND (
   SELECT avg((identifier LIKE '_%@_%._%')::int) > 0.5 FROM (
     SELECT identifier FROM {decisions} AS decisions
     WHERE decisions.identifier_type = mapped.identifier_type LIMIT 1000) AS sample)

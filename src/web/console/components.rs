@@ -15,6 +15,7 @@ use refrain_api::status::{Failure, Input};
 use refrain_auth::Permission;
 use refrain_base::clock;
 use refrain_formats::labels;
+use refrain_proto::v1::IdentifierWarning;
 use sha2::{Digest as _, Sha256};
 
 use super::icons::Icon;
@@ -226,6 +227,17 @@ pub fn capitalize(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(char::to_uppercase);
     first.into_iter().flatten().chain(letters).collect()
+}
+
+pub fn warning_notices(warnings: &[IdentifierWarning]) -> Markup {
+    html! {
+        @for warning in warnings {
+            p.notice.warning role="status" {
+                (with_code_spans(&capitalize(&warning.message)))
+                @if !warning.message.ends_with('?') { "." }
+            }
+        }
+    }
 }
 
 /// Renders a message, turning spans in backticks into `<code>` elements.

@@ -276,3 +276,19 @@ async fn undeclared_type_defers_mail_until_it_is_declared() {
     assert_eq!(action(&socket), "DUNNO");
     connector.until_logged("recovered").await;
 }
+
+#[tokio::test]
+async fn recipient_with_a_warning_passes_and_is_counted() {
+    let cluster = Cluster::start(1, &[]).await;
+    cli(
+        &cluster.nodes[0],
+        &format!("opt-out --all --id emial:{ADA}"),
+    );
+    let (connector, address) = start_service(&cluster.nodes, "").await;
+    let socket = TcpStream::connect(address).unwrap();
+    ask(&socket, GRACE);
+    assert_eq!(action(&socket), "DUNNO");
+    connector
+        .until_logged("1 recipients passed with a warning")
+        .await;
+}

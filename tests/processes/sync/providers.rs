@@ -62,6 +62,7 @@ async fn webhook_with_an_undeclared_type_fails_but_records_its_opt_out() {
     let signature = "125ea89e83ad5acff835b4637c708a485b8dd9b5bc18efbf170d6d2ffed97697";
     let response = http::send(address, "POST", "/crm", &[("signature", signature)], body).await;
     response.assert_status(503);
+    connector.until_logged("1 imports had a warning").await;
     connector.until_logged("IDENTIFIER_TYPE_UNDECLARED").await;
     cli(&node, "namespace configure default --identifier-types any");
     expect(

@@ -27,7 +27,7 @@ _MANGLED = re.compile(
 _IDENTIFIER_COLUMN = re.compile(
     r"[a-z]*(account|acct|advertising|android|anonymous|client|contact|cookie|crm|ctv|cust|customer|device|external"
     r"|loyalty|member|person|profile|subscriber|user|visitor)(guid|ids?|identifier|no|nr|number|uuid)"
-    r"|[a-z]*idf[av]|aaid|adid|gaid|maid|account|ctv|device|username"
+    r"|[a-z]*idf[av]|aaid|adid|gaid|maid|account|ctv|device|id|username"
     r"|(sha256|hashed)?(alternate|billing|contact|customer|home|personal|primary|secondary|shipping|user|work)?"
     r"(e?mail(address)?|((cell|mobile|tele)?phone|mobile)(number)?)(sha256|hash|\d)?"
 )
@@ -68,7 +68,7 @@ def _cells(frame: Any, name: str) -> list[Any]:
 
 
 def _identifier(cell: Any, name: str, kind: str, integers: bool) -> Identifier | None:
-    if isinstance(cell, bytes | bytearray | memoryview) and kind.startswith("sha256_"):
+    if isinstance(cell, bytes | bytearray | memoryview) and (kind.startswith("sha256_") or kind.endswith("_sha256")):
         # Send the hash as text, which also matches the records under a custom type of this name.
         cell = cell.hex() if len(cell) == 32 else bytes(cell).decode("ascii", "replace")
     if cell is None or (isinstance(cell, float) and math.isnan(cell)) or (isinstance(cell, str) and not cell.strip()):
@@ -101,12 +101,18 @@ def divide(frame: Frame, columns: Mapping[str, str], decisions: Decisions, log: 
     warnings = distinct(warning for decision in decisions for warning in decision.warnings)
     for warning in warnings:
         if warning.reason == "TYPE_NOT_EMAIL":
-            names = " or ".join(repr(name) for name, kind in columns.items() if kind == warning.identifier_type)
-            raise Error(warning.reason, f"cannot scrub by column {names}: {warning.message}")
+            for name, kind in columns.items():
+                if kind == warning.identifier_type and _is_address_column(frame, name):
+                    raise Error(warning.reason, f"cannot scrub by column {name!r}: {warning.message}")
     unchecked = _unchecked_columns(frame, columns)
     for name in unchecked:
         log.once("COLUMN_UNCHECKED", name, f"column {name!r} is not checked; map it to its type or 'ignore' in columns")
     return Scrubbed(_rows(frame, allowed), _rows(frame, denied), _rows(frame, unreadable), warnings, unchecked)
+
+
+def _is_address_column(frame: Any, name: str) -> bool:
+    values = [text for cell in _cells(frame, name) if cell is not None and (text := str(cell).strip())]
+    return 0 < len(values) <= 2 * sum("@" in value[1:] for value in values)
 
 
 def _unchecked_columns(frame: Any, columns: Mapping[str, str]) -> tuple[str, ...]:

@@ -24,7 +24,7 @@ use super::{
     upload::{self, BATCH_IDENTIFIERS, Upload, UploadError, invalid_file, unfinished_import},
 };
 use crate::console::{
-    components::{capitalize, names, table, with_code_spans},
+    components::{capitalize, names, table, warning_notices, with_code_spans},
     titles::Titles,
     visitor::Visitor,
 };
@@ -114,7 +114,7 @@ fn preview(summary: &ImportSummary, titles: &Titles) -> Markup {
 
 fn render(outcome: &Markup, summary: &ImportSummary) -> Markup {
     html! {
-        (upload::warning_notices(&summary.warnings))
+        (warning_notices(summary.warnings.as_slice()))
         (outcome)
         (summary.columns)
         @for (remark, (line, count)) in &summary.remarks {

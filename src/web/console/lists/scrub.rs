@@ -23,7 +23,7 @@ use super::{
 use crate::{
     console::{
         chart,
-        components::{capitalize, time, with_code_spans},
+        components::{capitalize, time, warning_notices, with_code_spans},
         titles::Titles,
         visitor::{SERVICE, Visitor},
     },
@@ -119,7 +119,7 @@ impl Scrub {
             sorted.add_next(&mut rows, decision.map_err(Clone::clone), format);
         }
         sorted.add_rest(rows);
-        if let Some(mistake) = &sorted.wrong_type {
+        if let Some(mistake) = sorted.wrong_type.take().or(sorted.counts.address_column()) {
             return Err(invalid_file(format!(
                 "{mistake}. Change the column's type under Options, or declare the type in the \
                  namespace's settings"
@@ -176,14 +176,16 @@ fn render(form: &Form, scrub: Scrub, titles: &Titles) -> Markup {
     if counts.without_country > 0 && counts.allowed == 0 {
         return question::render(&[Question::Country], &mapping);
     }
+    let mut unchecked = people.unchecked_columns().to_vec();
+    unchecked.retain(|column| !column.is_in_notes);
     let parts = [
         ("Allowed", counts.allowed),
         ("Denied", counts.denied),
         ("Invalid", counts.rejected),
     ];
     html! {
-        (upload::warning_notices(&warnings))
-        (question::unchecked_columns(people.unchecked_columns()))
+        (warning_notices(warnings.as_slice()))
+        (question::unchecked_columns(&unchecked))
         div.notice.good {
             p {
                 (group_digits(counts.allowed)) " of " (pluralize(counts.rows(), "row"))

@@ -26,7 +26,7 @@ use refrain_authority::Unavailable;
 use refrain_base::limits;
 use refrain_domain::{Namespace, Region, TypeRules};
 use refrain_formats::labels::pluralize;
-use refrain_lists::{Cancellation, Input, Mapping, TableError, Warnings};
+use refrain_lists::{Cancellation, Input, Mapping, TableError};
 use tokio::{
     select,
     sync::mpsc,
@@ -37,7 +37,7 @@ use tokio::{
 use super::{NAV_ITEM, question, slots::Slot};
 use crate::{
     console::{
-        components::{Notice, capitalize, error_notice, with_code_spans},
+        components::{Notice, error_notice, with_code_spans},
         visitor::Visitor,
     },
     fields::{Fields, UploadedFile},
@@ -102,17 +102,6 @@ pub fn invalid_file(reason: impl Display) -> UploadError {
             }
         }
     })
-}
-
-pub fn warning_notices(warnings: &Warnings) -> Markup {
-    html! {
-        @for warning in warnings.as_slice() {
-            p.notice.warning role="status" {
-                (with_code_spans(&capitalize(&warning.message)))
-                @if !warning.message.ends_with('?') { "." }
-            }
-        }
-    }
 }
 
 pub fn unfinished_import() -> Markup {

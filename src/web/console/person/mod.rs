@@ -41,7 +41,7 @@ use self::{
 use super::{
     components::{
         NavItem, Notice, capitalize, empty_state, error_notice, if_permitted, names, time,
-        with_code_spans,
+        warning_notices,
     },
     icons::Icon,
     titles::Titles,
@@ -193,12 +193,7 @@ async fn lookup_result(
     let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
     Ok(html! {
         (warnings(person, has_record))
-        @for warning in &preferences.warnings {
-            p.notice.warning role="status" {
-                (with_code_spans(&capitalize(&warning.message)))
-                @if !warning.message.ends_with('?') { "." }
-            }
-        }
+        (warning_notices(&preferences.warnings))
         (elsewhere)
         section aria-labelledby="summary" {
             (summary(&preferences, &choices, violations, &linked, &titles))

@@ -83,7 +83,6 @@ const CASES: &[Case] = &[
         opt_out: "account_id:4711",
         person: &[("account", "4711")],
         outcome: "ALLOW TYPE_UNKNOWN",
-        except: &[("postgres", "ERROR TYPE_UNKNOWN")],
         ..DENIED
     },
     Case {
@@ -112,6 +111,8 @@ const CASES: &[Case] = &[
         name: "alias-of-email",
         settings: "--type-aliases email_address=email",
         person: &[("email_address", "Ada@Example.com")],
+        // The audit cannot read aliases.
+        except: &[("postgres", "ERROR")],
         ..DENIED
     },
     Case {

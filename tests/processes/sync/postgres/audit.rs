@@ -105,10 +105,12 @@ async fn audit_rejects_doubtful_columns_until_verified() {
         return;
     };
     shop.sql("ALTER TABLE customers ADD score float8");
+    shop.cli("opt-out --all --id contact:7");
     for (column, kind, error) in [
         ("score", "account", "the data type of score is unsupported"),
         ("id", "acount", "TYPE_UNKNOWN for `acount`"),
         ("email", "account", "email contains email addresses"),
+        ("email", "contact", "email contains email addresses"),
     ] {
         let config = super::config(&shop.database, "").replace(
             "id = 'account', email = 'email'",

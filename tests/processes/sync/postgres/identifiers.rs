@@ -109,12 +109,24 @@ async fn placeholder_links_no_rows() {
 async fn bytea_hash_finds_the_opt_out_of_its_address() {
     let change = "ALTER TABLE customers ADD hash bytea;
         UPDATE customers SET hash = sha256(email::bytea)";
-    let Some(shop) = shop_with(change, "hash = 'sha256_email'", "").await else {
+    for columns in ["hash = 'sha256_email'", "hash = 'email_sha256'"] {
+        let Some(shop) = shop_with(change, columns, "").await else {
+            return;
+        };
+        shop.opt_out("alan");
+        assert!(!shop.once(0).contains("warning"));
+        assert_eq!(visible(&shop.database), "2");
+    }
+}
+
+#[tokio::test]
+async fn one_address_among_account_names_is_only_a_warning() {
+    let change = "UPDATE customers SET email = 'user' || id WHERE id <> 2";
+    let Some(shop) = shop_with(change, "email = 'account'", "").await else {
         return;
     };
     shop.opt_out("alan");
-    assert!(!shop.once(0).contains("warning"));
-    assert_eq!(visible(&shop.database), "2");
+    assert_contains(&shop.once(0), &["1 likely mistake in", "TYPE_NOT_EMAIL"]);
 }
 
 #[tokio::test]
