@@ -32,9 +32,11 @@ impl SeenWarnings {
             1 => !seen.contains(&general),
             _ => false,
         };
-        if !is_new(&*ignore_poison(self.0.read())) {
+        let seen = ignore_poison(self.0.read());
+        if !is_new(&seen) {
             return false;
         }
+        drop(seen);
         let mut seen = ignore_poison(self.0.write());
         seen.insert(general);
         seen.insert(specific)

@@ -126,7 +126,8 @@ features! {
     Erasure = 15,
 
     /// The state tracks the written identifier types and the mistakes of callers. A namespace can
-    /// declare its types and give them aliases.
+    /// declare its types and give them aliases. A repeated opt-out outranks an earlier opt-in under
+    /// another spelling.
     IdentifierTypes = 16,
 }
 

@@ -49,11 +49,7 @@ impl State {
             .any(|subject| subject.identifier_type.as_str() == "phone");
         let is_complete =
             self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
-        let subject = if self.supports(Feature::IdentifierTypes) {
-            self.merge_subject(id, tokens)
-        } else {
-            self.merge_ignoring_repeats(id, tokens)
-        };
+        let subject = self.merge_subject(id, tokens);
         let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
             let purpose = self
                 .registry

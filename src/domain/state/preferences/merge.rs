@@ -5,6 +5,7 @@ use super::super::registry::NamespaceId;
 use super::record::{Key, Record, RecordKind};
 use super::records::{Records, SubjectRecords};
 use crate::{
+    feature::Feature,
     ids::{Millis, Revision},
     token::{SubjectToken, Token},
 };
@@ -109,21 +110,6 @@ impl State {
         namespace: NamespaceId,
         tokens: &'a [SubjectToken],
     ) -> MergedSubject<'a> {
-        let mut subject = self.merge_ignoring_repeats(namespace, tokens);
-        if tokens.len() > 1 {
-            let all = subject.first.iter_mut().chain(&mut subject.others);
-            all.filter(|(tokens, _)| tokens.len() > 1)
-                .for_each(|(_, merged)| merged.honor_repeats());
-        }
-        subject
-    }
-
-    /// Like [`Self::merge_subject`], as the decisions in events were made before feature level 16.
-    pub(super) fn merge_ignoring_repeats<'a>(
-        &self,
-        namespace: NamespaceId,
-        tokens: &'a [SubjectToken],
-    ) -> MergedSubject<'a> {
         let identifiers = SubjectToken::identifiers(tokens);
         let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
         MergedSubject {
@@ -166,8 +152,12 @@ impl State {
             return MergedRecords::default();
         }
         let parent = self.namespaces.parent(namespace);
-        self.records
-            .merge(namespace, parent, |id| self.namespaces.owner(id), tokens)
+        let owner = |id| self.namespaces.owner(id);
+        let mut merged = self.records.merge(namespace, parent, owner, tokens);
+        if tokens.len() > 1 && self.supports(Feature::IdentifierTypes) {
+            merged.honor_repeats();
+        }
+        merged
     }
 
     /// Returns a view of an identifier's records across all of its tokens, evaluated at time `at`.

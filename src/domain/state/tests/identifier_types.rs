@@ -184,6 +184,11 @@ fn repeated_opt_out_beats_an_earlier_opt_in_under_another_spelling() {
             .reason
     };
     assert_eq!(reason(&harness.state), Reason::OptedIn);
+    harness.now += 1_000;
     harness.opt_out(&[1], &["marketing"]).unwrap();
+    assert_eq!(reason(&harness.state), Reason::OptedIn);
+    harness
+        .send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level: 16 }))
+        .unwrap();
     assert_eq!(reason(&harness.state), Reason::OptedOut);
 }
