@@ -92,7 +92,9 @@ impl Client {
     ) -> Result<v1::ListEventsResponse, Error> {
         self.set_namespace(&mut request.namespace);
         self.set_service(&mut request.service, &mut request.schema_version);
-        self.call(Effect::Read, request).await
+        let response = self.call(Effect::Read, request).await?;
+        self.warn_once(&response.warnings);
+        Ok(response)
     }
 
     /// Returns the index of the row at which an import resumes, or 0 if the import ID is unknown.

@@ -327,7 +327,6 @@ async fn other_spellings_match_by_value_hash_and_token() {
         ("email:ada@example.com", &format!("sha256_email:{hash}")),
         ("email:ada@example.com", &format!("email_sha256:{hash}")),
         ("email:cyd@example.com", "sha256_email:Cyd@example.com"),
-        ("email:bob@example.com", "id:email:Bob@example.com"),
     ] {
         let tokens = (calls.tokens(one).await, calls.tokens(other).await);
         assert!(
@@ -524,5 +523,35 @@ async fn token_has_the_same_effect_as_its_value() {
             Decision::Allow,
             "TYPE_NOT_EMAIL id email",
         )
+        .await;
+}
+
+#[tokio::test]
+async fn other_words_for_a_type_match_or_warn() {
+    let node = Node::start().await;
+    let calls = Calls(&node, "default");
+    let hash = hex::encode(value_sha256("ada@example.com"));
+    assert_eq!(
+        calls
+            .opt_out(&format!("hashed_email:{hash} customer_id:42"))
+            .await,
+        ""
+    );
+    for who in [
+        "email:ada@example.com",
+        "id:email:Ada@example.com",
+        &format!("email_hash:{hash}"),
+    ] {
+        calls.expect(who, Decision::Deny, "").await;
+    }
+    calls
+        .expect(
+            "account:42",
+            Decision::Allow,
+            "TYPE_UNKNOWN account customer_id",
+        )
+        .await;
+    calls
+        .expect("account:1 customer_id:2", Decision::Allow, "")
         .await;
 }

@@ -98,3 +98,33 @@ async fn findings_reject_unknown_namespace_unless_it_has_events() {
     let removed = get(&node, "/admin/v1/violations?namespace=brand").await;
     assert_eq!(removed.ok()["events"].as_array().unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn report_accepts_another_spelling_and_counts_an_unknown_type() {
+    let node = Node::start().await;
+    let check = json!({ "identifiers": [email("o'hara@example.com")], "purpose": "sale", "service": "shop" });
+    let allowed = post(&node, "check", check).await;
+    let unknown = json!({ "type": "acount", "value": "1" });
+    let other = email("o\u{2019}hara@example.com");
+    let reports = [json!([other]), json!([other, unknown])].map(|identifiers| {
+        json!({
+            "identifiers": identifiers,
+            "purpose": "sale",
+            "processed_at": allowed["evaluated_at"],
+            "decision_id": allowed["decision_id"]
+        })
+    });
+    let judged = post(
+        &node,
+        "processing",
+        json!({ "service": "shop", "reports": reports }),
+    )
+    .await;
+    assert_eq!(
+        judged["violations"],
+        json!([{ "index": 1, "kind": "false_proof" }])
+    );
+    get(&node, "/admin/v1/services")
+        .await
+        .assert_contains("acount");
+}

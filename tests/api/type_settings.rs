@@ -71,6 +71,14 @@ async fn mistakes_are_reported_until_suggested_commands_repair_them() {
     let series = r#"{namespace="default",service="mailer",type="emial",nearest_type="email","#;
     get(&node, "/metrics").await.assert_contains(series);
 
+    get(&node, "/console")
+        .await
+        .assert_contains("identifier types do not match");
+    assert_contains(
+        &cli(&node, "history --id acount:1", 0).await,
+        &["TYPE_UNKNOWN"],
+    );
+
     follow_doctor(&node).await;
     for id in ["emial:ada@example.com", "account:2", "account_id:1"] {
         check(&node, id, 3).await;

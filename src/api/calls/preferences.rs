@@ -115,7 +115,9 @@ impl Api {
         let feed = &self.parts().feed;
         let page = feed.history(heads, request.before_revision, limit, deadline);
         let page = page.await?;
+        let settings = self.authority().token_settings(&namespace);
         Ok(ListEventsResponse {
+            warnings: self.review(&settings, &service).of_lookup(&identifiers),
             events: page.events.into_iter().map(responses::event).collect(),
             next_before_revision: page.next_before,
             revision,

@@ -182,6 +182,8 @@ mod tests {
                 "namespace": "acme",
                 "gpc_purposes": ["sale"],
                 "linked_types": [],
+                "identifier_types": [],
+                "type_aliases": [],
                 "ask_again_after_days": null,
                 "parent": "company",
                 "phone_country": "",

@@ -1,22 +1,27 @@
 //! The mistakes in the checks that a gate answers, which it reports with each lease renewal.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Mutex};
 
+use refrain_base::ignore_poison;
 use refrain_base::limits::{MAX_IDENTIFIER_WARNINGS, MAX_MISTAKES_PER_CALL};
 use refrain_domain::{Access, Mistake, MistakeKind, Namespace, ServiceName, Tokenizer};
 use refrain_proto::v1::{Identifier, IdentifierMistake, IdentifierWarning};
 
-use super::state::{Shared, lock};
+use crate::Client;
 
 /// The warning for the caller and the report for the cluster, by mistake.
-pub type Unreported =
+type Unreported =
     BTreeMap<(Namespace, ServiceName, Mistake), (IdentifierWarning, IdentifierMistake)>;
 
-impl Shared {
+#[derive(Default)]
+pub struct Mistakes(Mutex<Unreported>);
+
+impl Mistakes {
     /// Counts and returns the warnings for a check. Returns `None` if a node would reject it.
     #[inline]
     pub(super) fn review(
         &self,
+        client: &Client,
         naming: &Tokenizer<'_>,
         service: &ServiceName,
         identifiers: &[Identifier],
@@ -29,7 +34,7 @@ impl Shared {
         let warnings: Vec<_> = mistakes
             .map(|one| self.count(naming, service, one))
             .collect();
-        self.client.warn_once(&warnings);
+        client.warn_once(&warnings);
         (worst != MistakeKind::TypeUndeclared).then_some(warnings)
     }
 
@@ -41,7 +46,7 @@ impl Shared {
         mistake: Mistake,
     ) -> IdentifierWarning {
         let key = (naming.namespace.clone(), service.clone(), mistake);
-        let mut unreported = lock(&self.mistakes);
+        let mut unreported = ignore_poison(self.0.lock());
         if let Some((warning, report)) = unreported.get_mut(&key) {
             report.calls += 1;
             return warning.clone();
@@ -65,8 +70,8 @@ impl Shared {
         warning
     }
 
-    pub(super) fn take_mistakes(&self) -> Vec<IdentifierMistake> {
-        let unreported = std::mem::take(&mut *lock(&self.mistakes));
+    pub(super) fn take(&self) -> Vec<IdentifierMistake> {
+        let unreported = std::mem::take(&mut *ignore_poison(self.0.lock()));
         unreported.into_values().map(|(_, report)| report).collect()
     }
 }

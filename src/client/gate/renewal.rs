@@ -257,7 +257,7 @@ impl LeaseRenewer {
             v1::RenewLeaseRequest {
                 leaving,
                 services: self.shared.take_callers(),
-                mistakes: self.shared.take_mistakes(),
+                mistakes: self.shared.mistakes.take(),
                 ..self.renewal.clone()
             },
         );

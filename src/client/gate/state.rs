@@ -19,6 +19,7 @@ use refrain_domain::{
 use refrain_proto::v1::{CheckRequest, CheckResponse, Identifier, IdentifierWarning};
 use tokio_util::sync::CancellationToken;
 
+use super::mistakes::Mistakes;
 use crate::{Client, Error, limits::MAX_GATE_SERVICES};
 
 /// A callback that runs after each update, before the update is acknowledged to the cluster.
@@ -41,7 +42,7 @@ pub struct Shared {
     /// higher minimum schema version would reject.
     own_service_seen: AtomicBool,
     callers: Mutex<BTreeMap<ServiceName, u32>>,
-    pub(super) mistakes: Mutex<super::mistakes::Unreported>,
+    pub(super) mistakes: Mistakes,
     /// The most recent error that prevented the gate from obtaining a lease.
     pub last_error: Mutex<Option<Error>>,
     pub stop: CancellationToken,
@@ -104,7 +105,7 @@ impl Shared {
             observers: Mutex::default(),
             own_service_seen: AtomicBool::default(),
             callers: Mutex::default(),
-            mistakes: Mutex::default(),
+            mistakes: Mistakes::default(),
             last_error: Mutex::default(),
             stop: CancellationToken::new(),
             stopped: CancellationToken::new(),
@@ -222,7 +223,8 @@ impl Shared {
         identifiers: &[Identifier],
     ) -> Option<Vec<SubjectToken>> {
         let tokens = naming.tokens(identifiers).ok()?;
-        self.review(naming, &self.service, identifiers)
+        self.mistakes
+            .review(&self.client, naming, &self.service, identifiers)
             .map(|_| tokens)
     }
 
@@ -277,7 +279,9 @@ impl Shared {
                 settings: Derivation::of(&naming),
                 tokens: naming.tokens(identifiers).ok()?,
                 purpose: replica.purpose(purpose)?.into_owned(),
-                warnings: self.review(&naming, &service, identifiers)?,
+                warnings: self
+                    .mistakes
+                    .review(&self.client, &naming, &service, identifiers)?,
                 service,
                 schema_version: if *schema_version == 0 {
                     own_version

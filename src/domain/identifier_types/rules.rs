@@ -211,11 +211,11 @@ impl TypeRules {
         self.similar(name).is_some()
     }
 
-    /// Returns the written built-in type for which `name` may be another word, as `user_id` is.
-    pub(crate) fn written_synonym(&self, name: &str) -> Option<&'static str> {
-        BUILT_IN
-            .into_iter()
-            .find(|known| is_synonym(name, known) && self.is_written(known))
+    /// Returns a written type that may be another word for `name`, if one of them is built in.
+    pub(crate) fn written_synonym(&self, name: &str) -> Option<&str> {
+        let is_built_in = BUILT_IN.contains(&name);
+        self.written_names()
+            .find(|known| BUILT_IN.contains(known) != is_built_in && is_synonym(name, known))
     }
 
     fn similar<'a>(&'a self, name: &'a str) -> Option<&'a str> {

@@ -31,6 +31,12 @@ pub fn parse_sha256(text: &str) -> Option<[u8; 32]> {
         .ok()
 }
 
+/// Like [`hashed_type`], but also for names that leave the algorithm open.
+fn possibly_hashed_type(name: &str) -> Option<&str> {
+    let plain = || name.strip_prefix("hashed_").or(name.strip_suffix("_hash"));
+    hashed_type(name).or_else(|| plain().filter(|plain| BUILT_IN.contains(plain)))
+}
+
 impl<'a> IdentifierRef<'a> {
     pub(super) fn input(&self) -> Option<Input<'a>> {
         match self.form? {
@@ -43,7 +49,7 @@ impl<'a> IdentifierRef<'a> {
     /// Returns the identifier that a column type stands for: a hash for `sha256_TYPE`, and
     /// `TYPE:VALUE` for `id`.
     pub(super) fn unwrapped(&self) -> Option<(IdentifierType, Input<'a>)> {
-        let (name, input) = match (hashed_type(self.r#type), self.input()?) {
+        let (name, input) = match (possibly_hashed_type(self.r#type), self.input()?) {
             // The caller forgot to hash the address.
             (Some("email"), Input::Value(raw)) if raw.contains('@') => ("email", Input::Value(raw)),
             (Some(name), Input::Value(raw)) => (name, Input::Hash(parse_sha256(raw)?)),
@@ -131,7 +137,7 @@ impl Tokenizer<'_> {
         let canonical = canonical.as_ref().map(|text| text.as_str());
         let mut is_valid = true;
         for other in others {
-            if hashed_type(other.as_str()).is_some() {
+            if possibly_hashed_type(other.as_str()).is_some() {
                 let digits = hex::encode(match input {
                     Input::Hash(hash) => hash,
                     Input::Value(raw) => value_sha256(canonical.unwrap_or(raw.trim())),

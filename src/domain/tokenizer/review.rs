@@ -114,9 +114,9 @@ impl Tokenizer<'_> {
             let is_custom = !BUILT_IN.contains(&name) && !COMPOSITE.contains(&name);
             // A request that has both types uses them for different things.
             let is_absent = |other| subject.iter().all(|one| one.r#type != other);
-            let may_miss =
-                || access == Access::Read || types.written_synonym(name).is_some_and(is_absent);
-            (is_custom && may_miss() || types.has_similar(name)).then_some(MistakeKind::TypeUnknown)
+            let has_synonym = || types.written_synonym(name).is_some_and(is_absent);
+            (is_custom && access == Access::Read || types.has_similar(name) || has_synonym())
+                .then_some(MistakeKind::TypeUnknown)
         }
     }
 }

@@ -17,7 +17,7 @@ use refrain_proto::v1::{
 
 use super::{
     components::{Notice, capitalize, names, time},
-    services,
+    identifier_types::omitted_types,
     titles::Titles,
     visitor::Visitor,
 };
@@ -258,7 +258,7 @@ async fn settings_effect(
         state.namespace_settings(namespace).ok()
     });
     let old = old.await?.as_ref().map(responses::settings);
-    let omitted = services::omitted_types(visitor, &change.namespace, Some(&new)).await;
+    let omitted = omitted_types(visitor, &change.namespace, Some(&new)).await;
     Ok(html! {
         @if let Some(old) = old.as_ref().filter(
             |current| has_parent(current) && ![&*current.parent, ""].contains(&&*new.parent)

@@ -5,6 +5,7 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::status::Failure;
 use refrain_auth::Permission::Audit;
+use refrain_doctor::Severity;
 use refrain_formats::labels::{self, group_digits, pluralize};
 use refrain_proto::v1::{
     Connector, Event, GetStatisticsRequest, GetStatisticsResponse, Override, OverrideState,
@@ -21,6 +22,7 @@ use super::{
     },
     connectors, events,
     icons::Icon,
+    identifier_types::type_report,
     overrides, person, reports, services, site_audits,
     titles::Titles,
     visitor::Visitor,
@@ -57,6 +59,7 @@ struct Overview {
     overrides: Vec<Override>,
     scores: Option<Vec<ServiceScore>>,
     anomalies: Vec<Event>,
+    has_type_mistakes: bool,
     statistics: Option<GetStatisticsResponse>,
     /// The last error in a part that feeds the list of items that need attention.
     failure: Option<Failure>,
@@ -85,12 +88,13 @@ impl Overview {
             totals: true,
             ..Default::default()
         };
-        let (status, connectors, pending, overrides, scores, anomalies, statistics) = tokio::join!(
+        let (status, connectors, pending, overrides, scores, types, anomalies, statistics) = tokio::join!(
             cluster::status(visitor),
             connectors::list(visitor),
             approvals::list_pending(visitor),
             overrides::list_decided(visitor),
             services::scores(visitor),
+            type_report(visitor),
             anomalies::newest(visitor, MAX_ANOMALIES),
             reports::statistics(visitor, request),
         );
@@ -107,6 +111,10 @@ impl Overview {
         page.overrides
             .retain(|entry| entry.state() == OverrideState::Active);
         page.scores = loaded(scores, failure);
+        let mut findings = loaded(types, failure)
+            .into_iter()
+            .flat_map(|report| report.findings());
+        page.has_type_mistakes = findings.any(|(severity, _)| severity == Severity::Fix);
         page.anomalies = loaded(anomalies, failure).unwrap_or_default();
         let week_ago = visitor.now() - 7 * DAY;
         page.anomalies
@@ -203,6 +211,10 @@ impl Overview {
         }
         if violators.len() > MAX_NAMED {
             let text = html! { (violators.len()) " services have violations in total." };
+            items.push(item(true, text, services::NAV_ITEM.path, "View services"));
+        }
+        if self.has_type_mistakes {
+            let text = html! { "Opt-outs may be missed because identifier types do not match." };
             items.push(item(true, text, services::NAV_ITEM.path, "View services"));
         }
         for entry in &self.overrides {

@@ -17,6 +17,7 @@ mod events;
 mod filters;
 mod home;
 mod icons;
+mod identifier_types;
 mod layout;
 mod lists;
 mod namespaces;

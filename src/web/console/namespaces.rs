@@ -21,7 +21,7 @@ use refrain_proto::v1::{
 use super::{
     changes::{self, FormOutcome, NO_PARENT, has_parent},
     components::{NavItem, Notice, capitalize, names, table},
-    services,
+    identifier_types::omitted_types,
     titles::Titles,
     visitor::Visitor,
 };
@@ -48,7 +48,7 @@ pub const PREVIEW_PATH: &str = "/console/namespaces/{namespace}/preview";
 /// The form fields that can be emptied once their setting has a value.
 const CLEARABLE: [&str; 3] = ["parent", "identifier_types", "type_aliases"];
 
-pub const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
+const LIST: CallPolicy = CallPolicy::of("RegistryService/ListNamespaces");
 const ADD: CallPolicy = CallPolicy::of("RegistryService/AddNamespace");
 const CONFIGURE: CallPolicy = CallPolicy::of("RegistryService/ConfigureNamespace");
 
@@ -336,7 +336,7 @@ async fn handle_form(visitor: &Visitor, fields: &Fields) -> Result<FormOutcome, 
                 because requests that use the old tokens are rejected." } } },
             );
         }
-        let omitted = services::omitted_types(visitor, &namespace, settings.as_ref()).await;
+        let omitted = omitted_types(visitor, &namespace, settings.as_ref()).await;
         let request = ConfigureNamespaceRequest {
             request_id: String::new(),
             namespace,

@@ -7,11 +7,9 @@ use axum::response::Response;
 use maud::{Markup, html};
 use refrain_api::{middleware::access::CallPolicy, status::Failure};
 use refrain_auth::Permission::Audit;
-use refrain_doctor::{Severity, TypeReport};
 use refrain_formats::labels;
 use refrain_proto::v1::{
-    Event, GetScoresRequest, ListNamespacesRequest, ListServicesRequest, ListViolationsRequest,
-    NamespaceSettings, ServiceScore, ServiceSeen, ViolationKind,
+    Event, GetScoresRequest, ListViolationsRequest, ServiceScore, ServiceSeen, ViolationKind,
 };
 
 use super::{
@@ -19,7 +17,7 @@ use super::{
     components::{NavItem, Notice, capitalize, empty_state, number, table, time, with_code_spans},
     events,
     icons::Icon,
-    namespaces,
+    identifier_types::{mistakes, type_report},
     titles::Titles,
     visitor::Visitor,
 };
@@ -39,7 +37,6 @@ pub const NAV_ITEM: NavItem = NavItem {
     ],
 };
 
-const SERVICES: CallPolicy = CallPolicy::of("RegistryService/ListServices");
 const SCORES: CallPolicy = CallPolicy::of("MonitorService/GetScores");
 const VIOLATIONS: CallPolicy = CallPolicy::of("MonitorService/ListViolations");
 
@@ -133,54 +130,6 @@ async fn content(visitor: &Visitor, service: &str) -> Result<Markup, Failure> {
             }
         }
     })
-}
-
-async fn type_report(visitor: &Visitor) -> Result<TypeReport, Failure> {
-    let web = &visitor.web;
-    let services = web.list_services(visitor.call(SERVICES)?, ListServicesRequest {});
-    let namespaces = async {
-        web.list_namespaces(visitor.call(namespaces::LIST)?, ListNamespacesRequest {})
-            .await
-    };
-    Ok(TypeReport {
-        services: services.await?,
-        namespaces: namespaces.await.unwrap_or_default(),
-    })
-}
-
-/// Renders a warning if the types that `update` declares omit one that has been written.
-pub async fn omitted_types(
-    visitor: &Visitor,
-    namespace: &str,
-    update: Option<&NamespaceSettings>,
-) -> Markup {
-    let Some(update) = update.filter(|update| TypeReport::declares_types(update)) else {
-        return html! {};
-    };
-    let warning = match type_report(visitor).await {
-        Ok(report) => report.omitted_types(namespace, update),
-        Err(failure) => Some(format!(
-            "cannot compare the declared types with the written ones: {failure}"
-        )),
-    };
-    html! { @if let Some(warning) = warning { strong { (capitalize(&warning)) "." } " " } }
-}
-
-fn mistakes(report: &TypeReport) -> Markup {
-    let findings = report.findings();
-    html! {
-        @if !findings.is_empty() {
-            section aria-labelledby="mistakes" {
-                h2 #mistakes { "Identifier mistakes" }
-                @for (severity, finding) in &findings {
-                    p {
-                        @if *severity == Severity::Fix { span.no { "Action required" } " " }
-                        (with_code_spans(&capitalize(finding))) "."
-                    }
-                }
-            }
-        }
-    }
 }
 
 fn service_row(seen: &ServiceSeen, assessed: Option<&ServiceScore>) -> Vec<Markup> {

@@ -446,6 +446,7 @@ impl PreferenceService for Api {
             let events: Vec<Event> = older.take(size).cloned().collect();
             let last = events.last().map_or(0, |event| event.revision);
             Ok(ListEventsResponse {
+                warnings: Vec::new(),
                 events,
                 next_before_revision: if last > 1 { last } else { 0 },
                 revision: model.revision(),

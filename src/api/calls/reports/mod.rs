@@ -13,7 +13,8 @@ use refrain_auth::{Permission, Requirements};
 use refrain_authority::Unavailable;
 use refrain_base::Pacer;
 use refrain_domain::{
-    Feature, ProcessingReport, PurposeName, Rejection, ServiceName, decision_id::DecisionScope,
+    Access, Feature, ProcessingReport, PurposeName, Rejection, ServiceName,
+    decision_id::DecisionScope,
 };
 use refrain_proto::v1::{Processing, ReportProcessingRequest, ReportProcessingResponse};
 use tokio::time::Instant as Deadline;
@@ -112,8 +113,10 @@ impl Api {
         let registry = self.authority().registry();
         let verifier = ProofVerifier::new(&self.parts().decision_key, &cluster_id, &keys, registry);
         let (mut reports, mut rejected) = (Vec::new(), Vec::new());
+        let mut review = self.review(&converter.settings, &service);
         for (index, report) in batch.reports.into_iter().enumerate() {
             pacer.pace().await;
+            review.add(&report.identifiers, Access::Read);
             let (schema_version, started_at) = (batch.schema_version, Instant::now());
             match Self::parse_report(
                 call,

@@ -3,8 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use refrain_domain::{
-    Decision, DecisionPoint, Millis, Proof, PurposeName, Registry, StampKey,
-    decision_id::{DecisionKey, DecisionScope},
+    Decision, DecisionPoint, Millis, Proof, PurposeName, Registry, StampKey, SubjectToken,
+    TokenRole,
+    decision_id::{DecisionKey, DecisionResult, DecisionScope},
 };
 use refrain_stamp::{Claims, KeySet, PublicKey, StampError, Stamped};
 
@@ -78,7 +79,8 @@ impl<'a> ProofVerifier<'a> {
         }
         let decided = names.iter().find_map(|purpose| {
             let scope = DecisionScope { purpose, ..*scope };
-            self.decisions.verify(decision_id, &scope)
+            let decided = self.decisions.verify(decision_id, &scope);
+            decided.or_else(|| self.verify_other_spellings(decision_id, &scope))
         });
         match decided {
             Some(decided) if decided.decision == Decision::Allow => Proof::Decided(DecisionPoint {
@@ -87,6 +89,29 @@ impl<'a> ProofVerifier<'a> {
             }),
             _ => Proof::Invalid,
         }
+    }
+
+    /// Verifies a decision ID whose check had another spelling or type name of an identifier.
+    fn verify_other_spellings(
+        &self,
+        id: &str,
+        scope: &DecisionScope<'_>,
+    ) -> Option<DecisionResult> {
+        let verify = |subject: &SubjectToken| {
+            let tokens = &[SubjectToken {
+                role: TokenRole::Primary,
+                ..subject.clone()
+            }];
+            self.decisions
+                .verify(id, &DecisionScope { tokens, ..*scope })
+        };
+        let each = SubjectToken::identifiers(scope.tokens).map(|group| {
+            group
+                .iter()
+                .filter(|subject| subject.role != TokenRole::PhoneSuffix)
+                .find_map(verify)
+        });
+        each.collect::<Option<Vec<_>>>()?.pop()
     }
 
     /// Verifies a stamp and returns its claims. Rejects a stamp that was issued after its key was
@@ -114,7 +139,7 @@ fn allows_scope(claims: &Claims, scope: &DecisionScope<'_>, names: &[PurposeName
 
 #[cfg(test)]
 mod tests {
-    use refrain_domain::{IdentifierType, Namespace, SubjectToken, Token};
+    use refrain_domain::{IdentifierType, Namespace, Token};
     use refrain_stamp::SigningKey;
 
     use super::*;

@@ -545,16 +545,18 @@ class ListEventsRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., page_size: _Optional[int] = ..., before_revision: _Optional[int] = ..., min_revision: _Optional[int] = ..., schema_version: _Optional[int] = ..., service: _Optional[str] = ..., linked: bool = ...) -> None: ...
 
 class ListEventsResponse(_message.Message):
-    __slots__ = ("events", "next_before_revision", "revision", "linked")
+    __slots__ = ("events", "next_before_revision", "revision", "linked", "warnings")
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     NEXT_BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     LINKED_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
     events: _containers.RepeatedCompositeFieldContainer[_types_pb2.Event]
     next_before_revision: int
     revision: int
     linked: _containers.RepeatedCompositeFieldContainer[_types_pb2.LinkedIdentifiers]
-    def __init__(self, events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ...) -> None: ...
+    warnings: _containers.RepeatedCompositeFieldContainer[_types_pb2.IdentifierWarning]
+    def __init__(self, events: _Optional[_Iterable[_Union[_types_pb2.Event, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., revision: _Optional[int] = ..., linked: _Optional[_Iterable[_Union[_types_pb2.LinkedIdentifiers, _Mapping]]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class GetTokensRequest(_message.Message):
     __slots__ = ("namespace", "identifiers")
