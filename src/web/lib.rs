@@ -5,6 +5,7 @@
 mod console;
 mod download;
 mod fields;
+mod linked;
 mod preference_center;
 mod sanitize;
 mod state;

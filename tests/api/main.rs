@@ -48,6 +48,7 @@ mod registry;
 mod reload;
 mod renamed;
 mod rest;
+mod resubscription;
 mod shared_limits;
 mod slow_reader;
 mod spellings;

@@ -18,6 +18,7 @@ use refrain_proto::v1::{Evidence, SetOptInRequest};
 use super::{
     context::PageContext, holder::LinkHolder, mailer, one_click, receipts, site, switches::Switches,
 };
+use crate::linked::denials;
 
 pub async fn visit(
     ctx: &mut PageContext,
@@ -78,7 +79,9 @@ impl LinkHolder {
             per_identifier.push(self.preferences(web, tokens).await?);
         }
         let per_identifier: Option<Vec<_>> = per_identifier.into_iter().collect();
-        Ok(per_identifier.map(|responses| Switches::new(ctx, &responses, request_id)))
+        let (call, subject) = (&self.call, &self.link.subject);
+        let linked = denials(web, call, &subject.namespace, &subject.identifiers).await?;
+        Ok(per_identifier.map(|responses| Switches::new(ctx, &responses, &linked, request_id)))
     }
 
     async fn show(

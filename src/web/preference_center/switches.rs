@@ -10,6 +10,7 @@ use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason};
 use sha2::{Digest as _, Sha256};
 
 use super::{context::PageContext, outline};
+use crate::linked::Denials;
 
 pub struct Switches {
     /// In display order, in which child purposes follow their parent.
@@ -36,6 +37,8 @@ struct Switch {
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
     by_region: bool,
+    /// The name of the text that qualifies "On" if another identifier denies the purpose.
+    hint: Option<&'static str>,
 }
 
 /// The opt-in that is recorded when a switch is turned on.
@@ -52,6 +55,7 @@ impl Switches {
     pub fn new(
         ctx: &PageContext,
         preferences: &[GetPreferencesResponse],
+        linked: &Denials,
         request_id: RequestId,
     ) -> Self {
         let mut decisions = BTreeMap::<&str, Vec<_>>::new();
@@ -61,7 +65,7 @@ impl Switches {
                 .or_default()
                 .push(decision);
         }
-        let switches = Self::build(ctx, |purpose| {
+        let mut switches = Self::build(ctx, |purpose| {
             let decisions = decisions.get(purpose.name.as_str())?;
             Some((
                 decisions
@@ -72,6 +76,12 @@ impl Switches {
                     .any(|decision| decision.reason() == Reason::DefaultDeny),
             ))
         });
+        for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
+            let mut own = decisions.get(switch.name.as_str()).into_iter().flatten();
+            let is_denied = own.any(|own| own.decision() != Decision::Allow)
+                || linked.iter().any(|(_, names)| names.contains(&switch.name));
+            switch.hint = is_denied.then_some("partly_on");
+        }
         let revisions = preferences.iter().map(|response| response.last_revision);
         Self {
             last_revision: revisions.max().unwrap_or_default(),
@@ -112,6 +122,7 @@ impl Switches {
                     covers_hidden: entry.covers_hidden,
                     allowed,
                     by_region: denied_by_default && !purpose.regions.is_empty(),
+                    hint: None,
                 });
             }
         }
@@ -273,6 +284,7 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
             }
             small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
         }
+        @if let Some(hint) = switch.hint { p.said { (ctx.text(hint)) } }
         @if switch.by_region && !on {
             p.said {
                 (ctx.text("by_region"))

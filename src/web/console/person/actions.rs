@@ -14,7 +14,7 @@ use refrain_proto::v1::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::{PersonQuery, lookup::kind_noun, render};
+use super::{PersonQuery, linked, lookup::kind_noun, render};
 use crate::{
     console::{
         components::{DAY, Notice, parse_day, unix_timestamp},
@@ -119,9 +119,11 @@ pub fn opt_in_form(
     person: &PersonQuery,
     preferences: &GetPreferencesResponse,
     purposes: &[Purpose],
+    linked: &linked::Linked,
 ) -> Markup {
     let denied = preferences.decisions.iter();
-    let denied = denied.filter(|decision| decision.decision() != Decision::Allow);
+    let denied = denied
+        .filter(|own| own.decision() != Decision::Allow || linked.denied.contains(&own.purpose));
     let denied: Vec<&str> = denied.map(|decision| decision.purpose.as_str()).collect();
     if denied.is_empty() {
         return html! {};
@@ -150,6 +152,7 @@ pub fn opt_in_form(
                         }
                     }
                 }
+                (linked.inputs)
                 label { "Evidence of consent"
                     small { "Describe the consent text that was shown to the person and how \
                         they gave consent (up to about 600 words). The description is stored \
@@ -273,7 +276,7 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
             at => Some(clock::moment(&format!("{at}Z"))),
         };
         let expressed_at = expressed_at.map(|parsed| parsed.ok_or(Input::TimeInvalid));
-        let request = SetOptInRequest {
+        let mut request = SetOptInRequest {
             namespace: person.namespace.clone(),
             identifiers: person.identifiers(),
             purposes: purposes.clone(),
@@ -290,6 +293,7 @@ pub async fn submit_opt_in(visitor: Visitor, fields: Fields) -> Response {
             consent_text: fields.get("consent_text").to_owned(),
             ..Default::default()
         };
+        linked::include(&visitor, &fields, &mut request).await?;
         visitor.web.set_opt_in(visitor.call(OPT_IN)?, request).await
     };
     let notice = Notice::from_result(response.await, |response| {

@@ -72,7 +72,11 @@ impl Identifiers {
         linked.filter(|linked| linked.role == TokenRole::Primary)
     }
 
-    fn linked_label(&self, subject: &SubjectToken) -> String {
+    pub fn has_parent(&self) -> bool {
+        self.own.iter().any(|own| own.above.is_some())
+    }
+
+    pub fn linked_label(&self, subject: &SubjectToken) -> String {
         let kind = &subject.identifier_type;
         let peers = || {
             self.primaries()

@@ -7,6 +7,7 @@ mod decisions;
 mod documents;
 mod erasure;
 mod identifiers;
+mod linked;
 mod lookup;
 mod other_namespaces;
 mod reports;
@@ -186,6 +187,11 @@ async fn lookup_result(
     let timeline = timeline.map(|timeline| timeline.render(visitor, person, &preferences, &titles));
     let override_notices = or_error_notice(override_notices(visitor, person).await);
     let elsewhere = or_error_notice(other_namespaces::notice(visitor, person).await);
+    let others = linked::load(visitor, person, &preferences).await;
+    let others = others.unwrap_or_else(|failure| linked::Linked {
+        notice: error_notice(&failure),
+        ..Default::default()
+    });
     let has_record = has_record(&preferences) || !linked.is_empty();
     let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
     let can_link = visitor.has_all_purposes(OptOut, &person.namespace);
@@ -196,7 +202,8 @@ async fn lookup_result(
         (warning_notices(&preferences.warnings))
         (elsewhere)
         section aria-labelledby="summary" {
-            (summary(&preferences, &choices, violations, &linked, &titles))
+            (summary(&preferences, &choices, violations, &linked, &others.denied, &titles))
+            (others.notice)
             (override_notices)
             @if has_record || has_reports { (documents::buttons(visitor, person, &choices)) }
         }
@@ -209,7 +216,7 @@ async fn lookup_result(
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
                 @if can_link { (address::form(person, keep_input.then_some(fields))) }
-                @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes)) }
+                @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes, &others)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person)) }
             }
@@ -290,6 +297,7 @@ fn summary(
     choices: &[Choice],
     violations: usize,
     linked: &[String],
+    still_denied: &[String],
     titles: &Titles,
 ) -> Markup {
     let opted_out = topmost(choices, Reason::OptedOut);
@@ -314,6 +322,7 @@ fn summary(
     html! {
         h2 #summary {
             @if is_everything { "Opted out of all non-essential purposes" }
+            @else if opted_out.is_empty() && !still_denied.is_empty() { "Still denied in part" }
             @else if opted_out.is_empty() { "No opt-outs" }
             @else { "Opted out of " (labels::pluralize(opted_out.len() as u64, "purpose")) }
         }

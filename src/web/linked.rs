@@ -1,0 +1,68 @@
+//! The decisions of linked identifiers, which an opt-in does not reach unless it names them.
+
+use refrain_api::{Api, Call, convert, status::Failure};
+use refrain_auth::{Permission, Requirement};
+use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LINKED_TOKENS};
+use refrain_domain::{
+    Decision, DecisionQuery, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,
+};
+use refrain_proto::v1::Identifier;
+
+/// Linked identifiers, each with the purposes that it denies. Only auditors may see the tokens.
+pub type Denials = Vec<(SubjectToken, Vec<String>)>;
+
+pub async fn denials(
+    api: &Api,
+    call: &Call,
+    namespace: &str,
+    subject: &[Identifier],
+) -> Result<Denials, Failure> {
+    let (namespace, deadline) = (&convert::namespace(namespace)?, call.deadline().step());
+    let need = Requirement::over(Permission::Check, Some(namespace));
+    let read = api.read_all_purposes(call, deadline, need, MAX_LINKED_TOKENS, |state, at| {
+        let query = DecisionQuery {
+            namespace,
+            tokens: &api.tokens_at(state, namespace, subject)?,
+            purpose: &PurposeName::root(),
+            service: &ServiceName::none(),
+            schema_version: state.registry().schema_version(),
+            min_revision: 0,
+            at,
+            region: None,
+        };
+        find(state, &query)
+    });
+    read.await
+}
+
+fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> {
+    let others = |namespace, own: &[SubjectToken]| {
+        let mut all = state.identifiers(namespace, own)?.concat();
+        all.retain(|one| one.role == TokenRole::Primary);
+        all.retain(|one| own.iter().all(|own| own.token != one.token));
+        all.truncate(MAX_IDENTIFIERS);
+        Ok::<_, Rejection>(all)
+    };
+    let (parent, mut candidates) = (state.read_settings(query.namespace).parent, Vec::new());
+    if let Some((index, parent)) = &parent {
+        let own = query.tokens.iter().filter_map(|one| one.in_parent(*index));
+        for one in others(parent, &own.collect::<Vec<_>>())? {
+            let above = [&index.to_be_bytes()[..], &one.token.bytes].concat();
+            candidates.push((one.identifier_type, above.try_into().ok()));
+        }
+    }
+    let evaluate = |linked: SubjectToken| {
+        // Links do not store an identifier's token in the parent, so try each one of its type.
+        let mut tokens = vec![linked.clone()];
+        for (kind, above) in &candidates {
+            let mut extended = linked.clone();
+            extended.above = *above;
+            tokens.extend((*kind == linked.identifier_type).then_some(extended));
+        }
+        let mut denied = state.preferences_of(&tokens, query)?.decisions;
+        denied.retain(|(_, one)| one.decision != Decision::Allow && one.refused_part.is_none());
+        Ok((linked, denied.iter().map(|one| one.0.to_string()).collect()))
+    };
+    let linked = others(query.namespace, query.tokens)?;
+    linked.into_iter().map(evaluate).collect()
+}

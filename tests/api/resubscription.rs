@@ -1,0 +1,191 @@
+//! Linked identifiers that still deny after an opt-in, in the console and the preference center.
+
+use refrain::node::auth::Permission::{self, Check, OptIn, OptOut};
+use serde_json::Value;
+use test_support::http::{Response, send};
+
+use super::{
+    cli::{command_for, run},
+    console::Browser,
+    principals::{grant, with_principals},
+    support::Node,
+};
+
+pub const EMAIL: &str = "--email ada@example.com";
+pub const BOTH: &str = "--email ada@example.com --id account:4711";
+const HINT: &str = "may still be off";
+
+/// A node with the namespaces `company` and `brand`, and a `clerk` without `audit`.
+pub struct Shop {
+    pub node: Node,
+    namespace: &'static str,
+}
+
+impl Shop {
+    pub async fn start(namespace: &'static str) -> Self {
+        let root = vec![grant(&Permission::ALL, None, None)];
+        let clerk = vec![grant(&[Check, OptIn, OptOut], None, None)];
+        let principals = [("root", root.clone()), ("second", root), ("clerk", clerk)];
+        let node = with_principals(principals.map(|(name, all)| (name.to_owned(), all))).await;
+        let shop = Self { node, namespace };
+        shop.cli("namespace add company").await;
+        shop.cli("namespace add brand").await;
+        shop.cli("namespace configure brand --parent company").await;
+        shop
+    }
+
+    async fn run_as(&self, user: &str, arguments: &str) -> (i32, String, String) {
+        let mut command = command_for(&self.node, arguments);
+        run(command.envs([
+            ("REFRAIN_TOKEN", user),
+            ("REFRAIN_NAMESPACE", self.namespace),
+        ]))
+        .await
+    }
+
+    pub async fn cli(&self, arguments: &str) -> String {
+        let (status, stdout, stderr) = self.run_as("root", arguments).await;
+        assert_eq!(status, 0, "{arguments}: {stderr}");
+        stdout
+    }
+
+    async fn field(&self, arguments: &str, name: &str) -> String {
+        let output = self.cli(&format!("{arguments} -o json")).await;
+        let json: Value = serde_json::from_str(&output).unwrap();
+        json[name].as_str().expect(&output).to_owned()
+    }
+
+    pub async fn unlink_account(&self) {
+        let id = self
+            .field("identifiers unlink --id account:4711", "change_id")
+            .await;
+        let (status, _, stderr) = self
+            .run_as("second", &format!("changes approve {id}"))
+            .await;
+        assert_eq!(status, 0, "{stderr}");
+    }
+
+    /// Opts out by subject token, which records no event in the brand.
+    pub async fn unsubscribe_in_company(&self) {
+        let path = self
+            .field(&format!("page-link {EMAIL} --namespace company"), "path")
+            .await;
+        (Browser::new(&self.node).post(&path, "off=sale").await).assert_status(200);
+    }
+
+    pub async fn post(&self, user: &str, action: &str, form: &str) -> Response {
+        let form = format!("who=ada%40example.com&namespace={}&{form}", self.namespace);
+        let browser = Browser::signed_in(&self.node, user).await;
+        browser
+            .post(&format!("/console/person{action}"), &form)
+            .await
+    }
+
+    async fn consent_form(&self, purpose: &str) -> String {
+        let page = self.post("root", "", "").await;
+        let fields = ["last_revision", "seen", "shown_at"].map(|name| input(&page, name));
+        format!("purpose={purpose}&statement=asked&{}", fields.join("&"))
+    }
+
+    pub async fn opt_in(&self, purpose: &str, extra: &str) -> Response {
+        let form = format!("{}&{extra}", self.consent_form(purpose).await);
+        let page = self.post("root", "/opt-in", &form).await;
+        page.assert_status(200);
+        page
+    }
+
+    async fn resubscribe(&self) -> Response {
+        self.cli(&format!("opt-out {BOTH} --purpose sale")).await;
+        self.opt_in("sale", "").await
+    }
+
+    async fn allows(&self, subject: &str) -> bool {
+        let check = format!("check {subject} --purpose sale");
+        self.run_as("root", &check).await.0 == 0
+    }
+
+    async fn center(&self, subject: &str, language: &str) -> String {
+        let path = self.field(&format!("page-link {subject}"), "path").await;
+        let path = format!("{path}?lang={language}");
+        let page = send(&self.node, "GET", &path, &[("accept", "text/html")], "").await;
+        page.assert_status(200);
+        page.body
+    }
+}
+
+/// Returns an input of the page as `name=value`.
+fn input(page: &Response, name: &str) -> String {
+    let (_, rest) = page
+        .body
+        .split_once(&format!("name=\"{name}\" value=\""))
+        .expect(name);
+    format!("{name}={}", rest.split('"').next().unwrap())
+}
+
+#[tokio::test]
+async fn opt_in_includes_only_selected_identifiers() {
+    let (shop, phone) = (Shop::start("default").await, "--phone +12025550123");
+    shop.cli(&format!("identifiers link {EMAIL} {phone}")).await;
+    let page = shop.resubscribe().await;
+    page.assert_contains("Denied for a linked account ID");
+    assert!(!page.body.contains("No opt-outs") && !shop.allows(BOTH).await);
+    let page = shop.opt_in("sale", &input(&page, "linked:account")).await;
+    page.assert_contains("Denied for a linked phone number");
+    assert!(shop.allows(BOTH).await && !shop.allows(phone).await);
+    let page = shop.opt_in("sale", &input(&page, "linked:phone")).await;
+    page.assert_contains("No opt-outs");
+    assert!(shop.allows(phone).await && !shop.center(EMAIL, "en").await.contains(HINT));
+}
+
+#[tokio::test]
+async fn preference_center_hints_in_every_language() {
+    let shop = Shop::start("default").await;
+    shop.resubscribe().await;
+    for (language, hint) in [
+        ("en", HINT),
+        ("de", "noch ausgeschaltet"),
+        ("es", "seguir desactivado"),
+        ("fr", "rester désactivé"),
+    ] {
+        assert_eq!(shop.center(EMAIL, language).await.matches(hint).count(), 1);
+    }
+    assert!(shop.center(BOTH, "en").await.contains(HINT));
+}
+
+#[tokio::test]
+async fn child_shows_and_revokes_opt_out_stored_only_in_parent() {
+    let shop = Shop::start("brand").await;
+    shop.cli(&format!("identifiers link {BOTH}")).await;
+    shop.unsubscribe_in_company().await;
+    let page = shop.opt_in("sale", "linked:account=").await;
+    page.assert_contains("Denied for a linked account ID");
+    assert!(!shop.allows(BOTH).await && shop.center(EMAIL, "en").await.contains(HINT));
+    let typo = shop.consent_form("sale").await + "&linked:account=4712";
+    (shop.post("root", "/opt-in", &typo).await).assert_contains("not linked to this person");
+    (shop.opt_in("sale", "linked:account=4711").await).assert_contains("No opt-outs");
+    assert!(shop.allows(BOTH).await);
+}
+
+#[tokio::test]
+async fn linked_identifiers_require_audit() {
+    let shop = Shop::start("default").await;
+    shop.resubscribe().await;
+    let page = shop.post("clerk", "", "").await;
+    page.assert_contains("can still be denied");
+    assert!(!page.body.contains("linked account") && !page.body.contains("linked:"));
+    let form = shop.consent_form("sale").await + "&linked:account=4711";
+    (shop.post("clerk", "/opt-in", &form).await).assert_status(403);
+}
+
+#[tokio::test]
+async fn stale_form_neither_revokes_nor_links_again() {
+    let shop = Shop::start("default").await;
+    let account = input(&shop.resubscribe().await, "linked:account");
+    let form = format!("{}&{account}", shop.consent_form("sale").await);
+    shop.cli("opt-out --id account:4711 --purpose analytics")
+        .await;
+    assert_ne!(shop.post("root", "/opt-in", &form).await.status, 200);
+    shop.unlink_account().await;
+    (shop.post("root", "/opt-in", &form).await).assert_contains("not linked to this person");
+    assert!(!shop.allows(BOTH).await);
+}
