@@ -47,6 +47,7 @@ mod rate_limit;
 mod registry;
 mod reload;
 mod renamed;
+mod request_dates;
 mod rest;
 mod resubscription;
 mod shared_limits;

@@ -3,11 +3,12 @@
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::check_not_ahead;
 use refrain_domain::{
-    DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,
+    DecisionQuery, Event, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken,
+    Token, TokenRole,
 };
 use refrain_feed::Head;
 use refrain_proto::v1::{
-    GetPreferencesRequest, GetPreferencesResponse, GetTokensRequest, GetTokensResponse,
+    GetPreferencesRequest, GetPreferencesResponse, GetTokensRequest, GetTokensResponse, Identifier,
     ListEventsRequest, ListEventsResponse,
 };
 
@@ -126,6 +127,29 @@ impl Api {
                 .map(|person| responses::linked(person))
                 .collect(),
         })
+    }
+
+    /// Returns a subject's tokens, here and in the parent, the latest events of those and of
+    /// linked identifiers, and whether that history is complete. Requires only `check`, so
+    /// the events must not be passed on to the user.
+    pub async fn request_history(
+        &self,
+        call: &Call,
+        namespace: &Namespace,
+        subject: &[Identifier],
+    ) -> Result<(Vec<Token>, Vec<Event>, bool), Failure> {
+        let need = Requirement::over(Permission::Check, Some(namespace));
+        let read = self.read(call, need, |state, _| {
+            let own = self.tokens_at(state, namespace, subject)?;
+            let (all, _) = resolve_tokens(state, namespace, &own, true)?;
+            Ok([own, all].map(|tokens| state.last_revisions(namespace, &tokens).into_iter()))
+        });
+        let ([own, all], feed) = (read.await?, &self.parts().feed);
+        let heads = all.map(|(token, revision)| Head { token, revision });
+        let (limit, deadline) = (limits::MAX_DOSSIER_ENTRIES, call.deadline.step());
+        let page = feed.history(heads.collect(), 0, limit, deadline).await?;
+        let own = own.map(|(token, _)| token).collect();
+        Ok((own, page.events, page.next_before == 0))
     }
 
     /// Returns the subject tokens that are stored in place of the given identifiers.

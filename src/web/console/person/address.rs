@@ -122,7 +122,7 @@ impl AddressChange<'_> {
             return self.link().await.map(Notice::Success);
         }
         let (old_preferences, old_choices) = old.preferences(visitor).await?;
-        let events = RequestDates::load(visitor, old, &old_choices).await?;
+        let events = RequestDates::load(visitor, old, &old_preferences).await?;
         let (erased, old_choices): (Vec<_>, Vec<_>) = old_choices
             .into_iter()
             .partition(|choice| events.is_erasure(choice));

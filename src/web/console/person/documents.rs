@@ -141,7 +141,7 @@ impl<'a> Document<'a> {
         Ok(Self {
             visitor,
             pages,
-            dates: RequestDates::load(visitor, &person, &choices).await?,
+            dates: RequestDates::load(visitor, &person, &preferences).await?,
             preferences,
             choices,
             overrides: override_notices(visitor, &person).await?,
@@ -177,9 +177,10 @@ impl<'a> Document<'a> {
                     }
                 },
                 html! {
-                    (self.dates.describe(choice).as_deref().unwrap_or("Not available"))
-                    @if let Some(record) = record {
-                        small.more { "Recorded " (time(record.received_at.as_ref())) }
+                    @let (date, recorded) = self.dates.describe(&registry, choice).unzip();
+                    (date.as_deref().unwrap_or("Not available"))
+                    @if let Some(at) = recorded.or_else(|| record?.received_at) {
+                        small.more { "Recorded " (time(Some(&at))) }
                     }
                 },
             ]

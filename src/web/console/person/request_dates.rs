@@ -5,58 +5,132 @@ use std::{
     iter::successors,
 };
 
-use refrain_api::{convert::responses, status::Failure};
-use refrain_base::limits::MAX_DOSSIER_ENTRIES;
+use prost_types::Timestamp;
+use refrain_api::{convert, status::Failure};
+use refrain_auth::Permission;
+use refrain_domain::{Change, Event, EventId, Namespace, PurposeName, Registry, Signal};
 use refrain_formats::labels;
-use refrain_proto::v1::{Event, Signal};
+use refrain_proto::v1::{GetPreferencesResponse, Reason};
 
-use super::{PersonQuery, decisions::Choice, timeline::list_events};
+use super::{LOOK_UP, PersonQuery, decisions::Choice};
 use crate::console::visitor::Visitor;
 
-/// The events behind a person's choices, by ID.
-pub struct RequestDates(HashMap<String, Event>);
+/// The events behind a person's choices.
+pub struct RequestDates {
+    namespace: Option<Namespace>,
+    events: HashMap<EventId, Event>,
+    /// The entered identifier's history, without opt-outs that may have been undone or unlinked.
+    own: Vec<Event>,
+    is_complete: bool,
+    may_see_links: bool,
+}
 
 impl RequestDates {
     pub async fn load(
         visitor: &Visitor,
         person: &PersonQuery,
-        choices: &[Choice],
+        preferences: &GetPreferencesResponse,
     ) -> Result<Self, Failure> {
-        let records = choices.iter().filter_map(|choice| choice.record.as_ref());
+        let records = preferences.preferences.iter();
         let revisions: BTreeSet<_> = records.map(|record| record.revision).collect();
         let feed = &visitor.web.parts().feed;
         let retained = revisions.range(feed.earliest()..).copied().collect();
-        let events = feed.events(retained).await?;
-        let mut events: Vec<_> = events.into_iter().map(responses::event).collect();
-        // A copy of a linked identifier's opt-out lacks the date of the original request. If the
-        // history is compacted or not permitted, the copy still gives an upper bound.
-        if events.iter().any(|event| !event.follows.is_empty()) {
-            let history = list_events(visitor, person, 0, MAX_DOSSIER_ENTRIES).await;
-            events.extend(history.unwrap_or_default().events);
-        }
-        let by_id = events.into_iter().map(|event| (event.id.clone(), event));
-        Ok(Self(by_id.collect()))
+        let mut events = feed.events(retained).await?;
+        let (call, subject) = (visitor.call(LOOK_UP)?, person.identifiers());
+        let namespace = convert::namespace(&person.namespace)?;
+        // If the history is compacted, the records still give an upper bound.
+        let history = visitor.web.request_history(&call, &namespace, &subject);
+        let (tokens, mut own, is_complete) = history.await.unwrap_or_default();
+        events.extend(own.iter().cloned());
+        let dates = Self {
+            namespace: Some(namespace),
+            events: events.into_iter().map(|event| (event.id, event)).collect(),
+            own: Vec::new(),
+            is_complete,
+            may_see_links: visitor.has_all_purposes(Permission::Audit, &person.namespace),
+        };
+        own.retain(|event| {
+            let origin = dates.origin(event);
+            let is_stated =
+                event.list.is_none() && (origin.follows.is_none() || origin.from_parent);
+            (is_stated || revisions.contains(&event.revision))
+                && event.signal != Signal::Unconfirmed
+                && event.subjects().any(|one| tokens.contains(&one.token))
+        });
+        Ok(Self { own, ..dates })
     }
 
     /// Returns whether the choice is the opt-out that an erasure left.
     pub fn is_erasure(&self, choice: &Choice) -> bool {
-        let event = choice
-            .record
-            .as_ref()
-            .and_then(|record| self.0.get(&record.event_id));
-        event.is_some_and(|event| event.erasure.is_some())
+        self.deciding(choice).is_some_and(Event::is_erasure)
     }
 
-    /// Returns the date of the request, or an upper bound if the request itself is not available.
-    pub fn describe(&self, choice: &Choice) -> Option<String> {
-        let event = self.0.get(&choice.record.as_ref()?.event_id);
-        let causes = successors(event, |event| self.0.get(&event.follows));
-        let origin = causes.take(self.0.len()).last()?;
-        let day = labels::day(&origin.expressed_at.or(origin.received_at)?);
-        if origin.follows.is_empty() && origin.signal() != Signal::Import {
-            Some(day)
-        } else {
-            Some(format!("{day} or earlier"))
+    fn deciding(&self, choice: &Choice) -> Option<&Event> {
+        let revision = choice.record.as_ref()?.revision;
+        self.events.values().find(|one| one.revision == revision)
+    }
+
+    /// Follows a copied opt-out back to its earliest available source in the same namespace.
+    fn origin<'a>(&'a self, event: &'a Event) -> &'a Event {
+        let cause = |copy: &&Event| {
+            self.events
+                .get(&copy.follows?)
+                .filter(|_| !copy.from_parent)
+        };
+        let causes = successors(Some(event), cause);
+        causes.take(self.events.len()).last().unwrap_or(event)
+    }
+
+    /// Returns the opt-outs that cover `purpose` and that no opt-in has revoked for it.
+    fn in_force(&self, registry: &Registry, purpose: &PurposeName) -> Vec<&Event> {
+        let mut changes = Vec::new();
+        for event in &self.own {
+            let all = event.iter_changes();
+            let relevant = all.filter(|(name, _)| registry.decides(name, purpose));
+            changes.extend(relevant.map(|(name, change)| (event, name, change)));
         }
+        changes.sort_by_key(|(event, _, change)| (event.stated_at(*change), event.revision));
+        let (mut opt_ins, mut opt_outs) = (BTreeSet::new(), Vec::new());
+        for (event, name, change) in changes.into_iter().rev() {
+            let is_local = event.namespace == self.namespace;
+            let revokes = |&(opt_in, is_local_opt_in): &(&PurposeName, bool)| {
+                (is_local_opt_in || !is_local)
+                    && (registry.is_within(opt_in, name) || !registry.is_within(purpose, name))
+            };
+            if change == Change::OptIn {
+                opt_ins.insert((name, is_local));
+            } else if !opt_ins.iter().any(revokes) {
+                opt_outs.push(event);
+            }
+        }
+        opt_outs
+    }
+
+    /// Returns the date of the first request that is still in force, or an upper bound if the
+    /// request itself is not available, and the time of its recording.
+    pub fn describe(&self, registry: &Registry, choice: &Choice) -> Option<(String, Timestamp)> {
+        let mut requests = Vec::from_iter(self.deciding(choice));
+        let is_opt_out = choice.reason == Reason::OptedOut;
+        if is_opt_out {
+            requests.extend(self.in_force(registry, &PurposeName::parse(&choice.purpose).ok()?));
+        }
+        let dates = requests.into_iter().map(|event| {
+            let origin = self.may_see_links.then(|| self.origin(event));
+            let origin = origin.unwrap_or(event);
+            let is_local = origin.namespace == self.namespace;
+            let is_bound = !is_local || origin.follows.is_some() || origin.signal == Signal::Import;
+            let at = origin.expressed_at.filter(|_| is_local);
+            (
+                at.unwrap_or(origin.received_at),
+                is_bound,
+                event.received_at,
+            )
+        });
+        let (at, is_bound, recorded) = dates.min()?;
+        let mut day = labels::day(&convert::responses::timestamp(at));
+        if is_bound || is_opt_out && !self.is_complete {
+            day += " or earlier";
+        }
+        Some((day, convert::responses::timestamp(recorded)))
     }
 }
