@@ -3,55 +3,28 @@
 //!
 //! Records are keyed by *partition* and subject token. Every namespace has a partition, and so does
 //! each of its imported lists. A partition is identified by its *slot* in the namespace table.
-//!
-//! A check runs through `check`, `merge`, `precedence` and `decide`. A write runs through
-//! `request`, `redundancy`, `change`, `fold` and `propagate`.
 
-mod accept_opt_outs;
-mod census;
-mod change;
-mod check;
-mod decide;
-mod erased;
 mod erasure;
-mod event_decisions;
-mod fan_out;
-mod fold;
-mod link_imports;
-mod link_row;
-mod links;
 mod lists;
-mod merge;
-mod partitions;
-mod person;
-mod precedence;
-mod propagate;
-mod query;
-pub(super) mod record;
-mod records;
-mod redundancy;
-pub(super) mod region_row;
-mod regions;
-mod repeats;
-mod request;
-mod row_plan;
-mod side_effects;
-mod stale_opt_ins;
-mod table;
+mod people;
+mod read;
+mod store;
+mod write;
 
-pub use census::PeopleCounts;
-pub use change::SubjectChange;
-pub use check::{CheckPlan, OptOutOrigin};
-pub use decide::{DecisionQuery, Reason, Verdict};
-pub use erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
-pub use erasure::ErasureScope;
-pub use links::linkable_identifiers;
-pub use lists::ListRow;
-pub use merge::MergedRecords;
-pub use query::{Preferences, StoredPreference};
-pub use record::{Key, Record, Selector};
-pub use records::{RecordPosition, Records};
-pub use repeats::PendingRepeats;
+pub use erasure::erase::ErasureScope;
+pub use erasure::erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
 #[cfg(test)]
-pub use row_plan::IGNORE_ROW_PLANS;
-pub use row_plan::RowPlan;
+pub use lists::row_plan::IGNORE_ROW_PLANS;
+pub use lists::row_plan::RowPlan;
+pub use lists::rows::ListRow;
+pub use people::links::linkable_identifiers;
+pub use read::census::PeopleCounts;
+pub use read::check::{CheckPlan, OptOutOrigin};
+pub use read::decide::{DecisionQuery, Reason, Verdict};
+pub use read::merge::MergedRecords;
+pub use read::query::{Preferences, StoredPreference};
+pub use store::record::{Key, Record, Selector};
+pub use store::records::{RecordPosition, Records};
+pub(super) use store::{record, region_row};
+pub use write::change::SubjectChange;
+pub use write::repeats::PendingRepeats;

@@ -1,0 +1,4 @@
+//! The erasure of people. See `docs/design/erasure.md`.
+
+pub mod erase;
+pub mod erased;

@@ -1,0 +1,5 @@
+//! Imported lists.
+
+pub mod link_imports;
+pub mod row_plan;
+pub mod rows;

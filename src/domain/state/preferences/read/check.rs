@@ -1,0 +1,192 @@
+//! Validates a check and resolves its names. [`super::decide`] then evaluates it.
+
+use super::decide::{DecisionQuery, Verdict};
+use crate::state::State;
+use crate::state::registry::NamespaceId;
+use crate::{
+    ids::Revision,
+    names::{ListName, Namespace},
+    purpose::Purpose,
+    registry::PurposeId,
+    rejection::Rejection,
+    token::{SubjectToken, Token},
+    validate::check_tokens,
+};
+
+/// The origin of the opt-outs that deny a purpose for one identifier.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OptOutOrigin<'a> {
+    /// The oldest of the revisions at which the stated preferences and each list denied it.
+    pub since: Revision,
+    /// Whether the purpose is denied even without any list.
+    pub is_direct: bool,
+    /// The lists that each deny the purpose, unless `is_direct` is set.
+    pub lists: Vec<&'a ListName>,
+}
+
+/// A validated query that can be repeated for other subjects.
+pub struct CheckPlan<'a> {
+    state: &'a State,
+    query: DecisionQuery<'a>,
+    namespace: NamespaceId,
+    id: PurposeId,
+    purpose: &'a Purpose,
+}
+
+impl CheckPlan<'_> {
+    /// Returns the result of [`State::decide`] for the same query with different tokens.
+    pub fn decide(&self, tokens: &[SubjectToken]) -> Result<Verdict, Rejection> {
+        check_tokens(tokens)?;
+        self.state.check_parent_tokens(self.namespace, tokens)?;
+        Ok(self.verdict(tokens))
+    }
+
+    /// Returns the origin of an identifier's opt-outs, or `None` if it has not opted out.
+    pub fn origin(&self, tokens: &[SubjectToken]) -> Option<OptOutOrigin<'_>> {
+        let (state, namespaces) = (self.state, &self.state.namespaces);
+        let parent = namespaces.parent(self.namespace);
+        // Returns the revision of the oldest opt-out, ignoring all lists but one.
+        let denied_since = |list: Option<NamespaceId>| {
+            let owner = |id| {
+                if Some(id) == list {
+                    namespaces.owner(id)
+                } else {
+                    id
+                }
+            };
+            let merged = state.records.merge(self.namespace, parent, owner, tokens);
+            let view = merged.view(state.evaluation_time(self.query.at));
+            let mut since = None;
+            state.for_each_denial(view, self.id, &|_, record| record.opts_out(), |denial| {
+                since = since.into_iter().chain([denial.record.revision()]).min();
+            });
+            since
+        };
+        let direct = denied_since(None);
+        let in_parent = tokens.iter().filter_map(|own| own.in_parent(parent?.0));
+        let all_tokens = tokens.iter().cloned().chain(in_parent);
+        let partitions = all_tokens.flat_map(|subject| state.records.of_token(subject.token));
+        let lists = partitions
+            .filter_map(|(id, _)| Some((&namespaces.list_info(id)?.name, denied_since(Some(id))?)));
+        let (mut lists, revisions): (Vec<_>, Vec<_>) = lists.unzip();
+        lists.retain(|_| direct.is_none());
+        lists.sort_unstable();
+        lists.dedup();
+        Some(OptOutOrigin {
+            since: revisions.into_iter().chain(direct).min()?,
+            is_direct: direct.is_some(),
+            lists,
+        })
+    }
+
+    /// Returns the smallest token among the identifiers that are linked to `subject`.
+    pub fn person(&self, subject: &SubjectToken) -> Token {
+        let identifier = self.state.identifier(self.namespace, subject);
+        let linked = identifier.map(|one| self.state.person(one));
+        let tokens = linked.iter().flatten().map(|other| other.key.token());
+        tokens
+            .min_by_key(|token| token.bytes)
+            .unwrap_or(subject.token)
+    }
+
+    fn verdict(&self, tokens: &[SubjectToken]) -> Verdict {
+        let query = DecisionQuery {
+            tokens,
+            ..self.query
+        };
+        self.state
+            .verdict(&query, self.namespace, self.id, self.purpose, true)
+    }
+}
+
+impl State {
+    /// Decides whether the subject's data may be used for a purpose. If the tokens disagree, the
+    /// least permissive result wins.
+    ///
+    /// # Errors
+    /// Callers must treat every error as a denial: `IDENTIFIERS_REQUIRED`, `TOO_MANY_IDENTIFIERS`,
+    /// `DUPLICATE_IDENTIFIER`, `CLUSTER_NOT_INITIALISED`, `NAMESPACE_UNKNOWN`, `SCHEMA_UNKNOWN`,
+    /// `SCHEMA_TOO_OLD`, `REVISION_AHEAD`, `PURPOSE_UNKNOWN`, and `PURPOSE_INVALID` for `*`.
+    pub fn decide(&self, query: &DecisionQuery<'_>) -> Result<Verdict, Rejection> {
+        Ok(self.plan_check(query)?.verdict(query.tokens))
+    }
+
+    /// Validates a query and resolves its names. Fails like [`Self::decide`].
+    pub fn plan_check<'a>(&'a self, query: &DecisionQuery<'a>) -> Result<CheckPlan<'a>, Rejection> {
+        let namespace = self.validate_query(
+            query.namespace,
+            query.tokens,
+            query.schema_version,
+            query.min_revision,
+        )?;
+        if query.purpose.is_root() {
+            return Err(Rejection::PurposeInvalid {
+                why: "the wildcard `*` is not allowed in a check; specify the purpose that the \
+                      data will be used for",
+            });
+        }
+        self.check_parent_tokens(namespace, query.tokens)?;
+        let (id, purpose) = self.purpose(query.purpose)?;
+        self.floors
+            .check(&self.registry, id, query.schema_version)?;
+        Ok(CheckPlan {
+            state: self,
+            query: *query,
+            namespace,
+            id,
+            purpose,
+        })
+    }
+
+    /// Validates the tokens against the namespace hierarchy. Opt-outs in a parent namespace also
+    /// apply to its children. Each token for a child namespace must therefore include a parent
+    /// token, which identifies the same person in the parent namespace. If the namespace has no
+    /// parent, the tokens must not include a parent token.
+    pub fn check_parent_tokens(
+        &self,
+        namespace: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let Some(parent) = self.namespaces.parent(namespace) else {
+            return if tokens.iter().all(|token| token.above.is_none()) {
+                Ok(())
+            } else {
+                Err(Rejection::IdentifierInvalid {
+                    why: "the subject token was issued for a child namespace, but the request \
+                        specifies a top-level namespace; specify the child namespace instead, or \
+                        request a new token",
+                })
+            };
+        };
+        if tokens
+            .iter()
+            .all(|token| token.in_parent(parent.0).is_some())
+        {
+            return Ok(());
+        }
+        let parent = self.namespaces.name(parent);
+        Err(Rejection::TokenIncomplete {
+            parent: parent.map_or_else(String::new, ToString::to_string),
+        })
+    }
+
+    /// Runs the validation shared by all subject queries and returns the namespace ID.
+    pub fn validate_query(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        schema_version: u32,
+        min_revision: Revision,
+    ) -> Result<NamespaceId, Rejection> {
+        check_tokens(tokens)?;
+        if self.cluster.is_none() {
+            return Err(Rejection::ClusterNotInitialised);
+        }
+        let namespace = self.namespaces.id(namespace)?;
+        self.registry.check_schema(schema_version)?;
+        self.floors
+            .check(&self.registry, PurposeId::ROOT, schema_version)?;
+        self.check_reached(min_revision)?;
+        Ok(namespace)
+    }
+}

@@ -1,0 +1,369 @@
+//! Evaluates a check, in the order of "How a check is evaluated" in `docs/design/decisions.md`.
+
+use super::super::store::record::{Key, Record, RecordKind};
+use super::merge::{MergedSubject, RecordView};
+use super::precedence::{Denial, newer};
+use crate::state::State;
+use crate::state::registry::NamespaceId;
+use crate::{
+    change::Override,
+    command::Decision,
+    feature::Feature,
+    ids::{EventId, Millis, Revision},
+    limits,
+    names::{Namespace, PurposeName, ServiceName},
+    purpose::Purpose,
+    region::Region,
+    registry::PurposeId,
+    token::SubjectToken,
+};
+
+/// The reason for a decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Reason {
+    /// DENY: an opt-out covers the purpose.
+    OptedOut,
+    /// DENY: no record applies, and the purpose is denied by default.
+    DefaultDeny,
+    /// ALLOW: an opt-in covers the purpose, and no opt-out does.
+    OptedIn,
+    /// ALLOW: no record applies, and the purpose is allowed by default.
+    DefaultAllow,
+    /// ALLOW: the purpose is essential.
+    Essential,
+    /// ALLOW: an opt-out covers the purpose, but an override suspends it.
+    Overridden,
+    /// DENY: the person has not confirmed their opt-in yet.
+    Unconfirmed,
+    /// DENY: the consent has expired, or the consent text has changed.
+    ConsentEnded,
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    pub decision: Decision,
+    pub reason: Reason,
+    /// The event that determined the decision. `None` if no single event did, as for a default or
+    /// an essential purpose.
+    pub event_id: Option<EventId>,
+    /// The revision at which the decision was made.
+    pub revision: Revision,
+    /// The time at which the decision was made. The same query at the same time and revision always
+    /// yields the same verdict.
+    pub evaluated_at: Millis,
+    /// The override that turned the decision into an ALLOW.
+    pub override_id: Option<EventId>,
+    /// If the check was denied because the person opted out of a descendant of the queried purpose,
+    /// the name of that descendant.
+    pub refused_part: Option<PurposeName>,
+    /// The time at which an ALLOW stops being valid because a consent expires.
+    pub holds_until: Option<Millis>,
+}
+
+/// The parameters of a check.
+#[derive(Debug, Clone, Copy)]
+pub struct DecisionQuery<'a> {
+    pub namespace: &'a Namespace,
+    /// The subject, identified by 1 to 16 distinct tokens.
+    pub tokens: &'a [SubjectToken],
+    /// The purpose to check.
+    pub purpose: &'a PurposeName,
+    /// The calling service.
+    pub service: &'a ServiceName,
+    /// The schema version that the caller was built for, or 0.
+    pub schema_version: u32,
+    /// The minimum revision that the state must have reached, or 0.
+    pub min_revision: Revision,
+    /// An upper bound on the current time, taken from the local clock. If this value is far behind
+    /// the latest timestamp in the Raft log, the clock is assumed to be faulty and overrides are
+    /// ignored.
+    pub at: Millis,
+    /// The person's region, if the caller knows it.
+    pub region: Option<Region>,
+}
+
+/// The result for one identifier.
+#[derive(Clone, Copy)]
+enum Finding<'a> {
+    Denied(Denial<'a>),
+    Unconfirmed(&'a Record),
+    DefaultDeny,
+    Overridden(EventId),
+    OptedIn(&'a Record),
+    DefaultAllow,
+}
+
+impl Finding<'_> {
+    /// Returns the more restrictive of the findings for two identifiers.
+    fn combine(self, next: Self) -> Self {
+        match (self, next) {
+            (Self::Denied(one), Self::Denied(next)) => Self::Denied(next.or_newer(Some(one))),
+            (Self::OptedIn(one), Self::OptedIn(next)) => Self::OptedIn(newer(Some(one), next)),
+            (Self::Unconfirmed(_), Self::Unconfirmed(_)) => next,
+            _ if next.strictness() > self.strictness() => next,
+            _ => self,
+        }
+    }
+
+    fn strictness(self) -> u8 {
+        match self {
+            Self::Denied(_) => 5,
+            Self::Unconfirmed(_) => 4,
+            Self::DefaultDeny => 3,
+            Self::Overridden(_) => 2,
+            Self::OptedIn(_) => 1,
+            Self::DefaultAllow => 0,
+        }
+    }
+}
+
+/// One check of one purpose.
+struct Evaluation<'a> {
+    state: &'a State,
+    query: &'a DecisionQuery<'a>,
+    namespace: NamespaceId,
+    id: PurposeId,
+    purpose: &'a Purpose,
+    at: Millis,
+    /// Whether any override may apply.
+    has_overrides: bool,
+}
+
+impl State {
+    /// Computes the verdict across all of the query's tokens. Overrides are ignored unless
+    /// `overrides` is set.
+    pub(crate) fn verdict(
+        &self,
+        query: &DecisionQuery<'_>,
+        namespace: NamespaceId,
+        id: PurposeId,
+        purpose: &Purpose,
+        overrides: bool,
+    ) -> Verdict {
+        let subject = self.merge_subject(namespace, query.tokens);
+        self.merged_verdict(query, &subject, (id, purpose), overrides)
+    }
+
+    /// Like [`Self::verdict`], for a subject that is evaluated for several purposes.
+    pub(crate) fn merged_verdict(
+        &self,
+        query: &DecisionQuery<'_>,
+        subject: &MergedSubject<'_>,
+        (id, purpose): (PurposeId, &Purpose),
+        overrides: bool,
+    ) -> Verdict {
+        // A local clock that is far behind the log time cannot tell whether an override has
+        // expired.
+        let clock_is_current =
+            self.log_time.0.saturating_sub(query.at.0) <= limits::MAX_CLOCK_AHEAD_MS;
+        let evaluation = Evaluation {
+            state: self,
+            query,
+            namespace: subject.namespace,
+            id,
+            purpose,
+            at: self.evaluation_time(query.at),
+            has_overrides: overrides && clock_is_current && !self.overrides.is_empty(),
+        };
+        evaluation.evaluate(subject)
+    }
+
+    /// Returns whether an override may suspend an opt-out that is within the override's scope.
+    ///
+    /// An override for a single person applies only to opt-outs that predate its proposal. If the
+    /// person opts out again afterward, the opt-out is enforced.
+    pub fn suspends(&self, active_override: &Override, opt_out: &Record) -> bool {
+        let stated_at = opt_out.stated_at().max(opt_out.repeated_at());
+        active_override.terms.subject.is_none()
+            || !self.supports(Feature::NewerOptOutsBeatOverrides)
+            || stated_at < active_override.proposed_at
+    }
+}
+
+impl Evaluation<'_> {
+    /// Evaluates each identifier and returns the most restrictive result.
+    fn evaluate(&self, subject: &MergedSubject<'_>) -> Verdict {
+        if self.purpose.essential {
+            return self.verdict(Decision::Allow, Reason::Essential, None);
+        }
+        let mut strictest: Option<Finding<'_>> = None;
+        let mut holds_until = None;
+        for (tokens, merged) in subject.identifiers() {
+            let view = self
+                .state
+                .identifier_view(self.namespace, tokens, merged, self.at);
+            let finding = self.evaluate_identifier(tokens, view);
+            strictest = Some(strictest.map_or(finding, |found| found.combine(finding)));
+            holds_until = view.expiries().chain(holds_until).min();
+        }
+        // A query has at least one identifier. Fail closed anyway.
+        self.conclude(strictest.unwrap_or(Finding::DefaultDeny), holds_until)
+    }
+
+    /// Applies the decision rules to one identifier. The first rule that matches wins.
+    fn evaluate_identifier<'r>(
+        &self,
+        tokens: &[SubjectToken],
+        view: RecordView<'r>,
+    ) -> Finding<'r> {
+        if let Some(denial) = self.enforced_denial(tokens, view) {
+            return Finding::Denied(denial);
+        }
+        let default_denies = self.denies_by_default(tokens);
+        // An override removes the opt-out but gives no consent, so an unconfirmed opt-in or a
+        // default of DENY still applies.
+        let suspended_by = self.override_in_use(&tokens[0], view);
+        let record = match suspended_by {
+            Some(_) => view.unconfirmed(&self.state.registry, self.id),
+            None => view.deciding_record(&self.state.registry, self.id),
+        };
+        match (suspended_by, record) {
+            (_, Some(record)) if record.kind() == RecordKind::Unconfirmed => {
+                Finding::Unconfirmed(record)
+            }
+            (None, Some(record)) if self.is_consent(record, default_denies) => {
+                Finding::OptedIn(record)
+            }
+            _ if default_denies => Finding::DefaultDeny,
+            (Some(id), _) => Finding::Overridden(id),
+            (None, _) => Finding::DefaultAllow,
+        }
+    }
+
+    /// Returns the newest denial that no override suspends. Overrides do not apply to erased
+    /// people.
+    fn enforced_denial<'r>(
+        &self,
+        tokens: &[SubjectToken],
+        view: RecordView<'r>,
+    ) -> Option<Denial<'r>> {
+        let was_erased = self.has_overrides && self.state.was_erased(self.namespace, tokens);
+        let is_enforced =
+            |at, record: &Record| was_erased || self.override_for(&tokens[0], at, record).is_none();
+        let mut newest = None;
+        self.state
+            .for_each_denial(view, self.id, &is_enforced, |found| {
+                newest = Some(found.or_newer(newest));
+            });
+        newest
+    }
+
+    /// Returns the ID of an override that suspends one of the identifier's opt-outs.
+    fn override_in_use(&self, token: &SubjectToken, view: RecordView<'_>) -> Option<EventId> {
+        let mut first = None;
+        if self.has_overrides {
+            self.state
+                .for_each_denial(view, self.id, &|_, _| true, |found| {
+                    first = first.or(self.override_for(token, found.purpose, found.record));
+                });
+        }
+        first
+    }
+
+    /// Returns the ID of an override that suspends `record` for the purpose `denied`. Overrides
+    /// suspend only opt-outs, not expired or outdated consent.
+    fn override_for(
+        &self,
+        token: &SubjectToken,
+        denied: PurposeId,
+        record: &Record,
+    ) -> Option<EventId> {
+        if !self.has_overrides || !record.opts_out() {
+            return None;
+        }
+        let (state, query) = (self.state, self.query);
+        let name = &state.registry.purpose(denied).unwrap_or(self.purpose).name;
+        let found = state.overrides.values().find(|active| {
+            active.suspends(query.namespace, token, name, query.service, self.at)
+                && state.suspends(active, record)
+        });
+        found.map(|active| active.id)
+    }
+
+    /// Returns whether an opt-in is valid consent for a purpose.
+    ///
+    /// An opt-in normally covers all descendant purposes. A descendant that is denied by default
+    /// needs a separate opt-in in these cases:
+    ///
+    /// - The descendant has its own consent text.
+    /// - The descendant was registered or redefined after the opt-in.
+    fn is_consent(&self, opt_in: &Record, denied_by_default: bool) -> bool {
+        let (registry, id) = (&*self.state.registry, self.id);
+        let is_covered = || {
+            let (since, at) = registry.since(id);
+            let mut between = registry
+                .path(id)
+                .take_while(|step| *step != opt_in.purpose());
+            opt_in.revision() > since
+                && opt_in.stated_at() >= at
+                && between.all(|step| registry.consent_text(step).is_empty())
+        };
+        opt_in.opts_in() && (!denied_by_default || opt_in.purpose() == id || is_covered())
+    }
+
+    /// Returns whether the purpose is denied by default for this person. The default can vary by
+    /// region. If the region in the check differs from the person's recorded region, the stricter
+    /// default applies.
+    fn denies_by_default(&self, tokens: &[SubjectToken]) -> bool {
+        let (records, purpose) = (&self.state.records, self.purpose);
+        if purpose.regions.is_empty() {
+            return purpose.default_deny;
+        }
+        let mut full_tokens = tokens.iter().filter(|subject| !subject.role.only_denies());
+        let recorded = full_tokens
+            .find_map(|subject| records.region(&Key::new(self.namespace, subject.token)));
+        match (self.query.region, recorded) {
+            (Some(one), Some(other)) => purpose.denies(Some(one)) || purpose.denies(Some(other)),
+            (one, other) => purpose.denies(one.or(other)),
+        }
+    }
+
+    /// Converts the most restrictive finding to a verdict.
+    fn conclude(&self, finding: Finding<'_>, holds_until: Option<Millis>) -> Verdict {
+        let deny = |reason, record| self.verdict(Decision::Deny, reason, record);
+        let allow = |reason, record| self.verdict(Decision::Allow, reason, record);
+        match finding {
+            Finding::Denied(Denial { record, purpose }) => {
+                let reason = if record.opts_in() {
+                    Reason::ConsentEnded
+                } else {
+                    Reason::OptedOut
+                };
+                let descendant = self.state.registry.purpose(purpose);
+                let descendant = descendant.filter(|_| purpose != self.id);
+                Verdict {
+                    refused_part: descendant.map(|descendant| descendant.name.clone()),
+                    ..deny(reason, Some(record))
+                }
+            }
+            Finding::Unconfirmed(record) => deny(Reason::Unconfirmed, Some(record)),
+            Finding::DefaultDeny => deny(Reason::DefaultDeny, None),
+            Finding::Overridden(id) => Verdict {
+                override_id: Some(id),
+                ..allow(Reason::Overridden, None)
+            },
+            Finding::OptedIn(record) => Verdict {
+                holds_until,
+                ..allow(Reason::OptedIn, Some(record))
+            },
+            Finding::DefaultAllow => Verdict {
+                holds_until,
+                ..allow(Reason::DefaultAllow, None)
+            },
+        }
+    }
+
+    fn verdict(&self, decision: Decision, reason: Reason, record: Option<&Record>) -> Verdict {
+        Verdict {
+            decision,
+            reason,
+            event_id: record.map(Record::event_id),
+            revision: self.state.revision,
+            evaluated_at: self.at,
+            override_id: None,
+            refused_part: None,
+            holds_until: None,
+        }
+    }
+}

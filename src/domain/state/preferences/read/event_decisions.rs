@@ -1,0 +1,108 @@
+//! Annotates events with the resulting decisions, so that consumers do not have to reimplement the
+//! decision rules.
+
+use smallvec::SmallVec;
+
+use super::decide::DecisionQuery;
+use crate::state::State;
+use crate::{
+    command::{Change, Decision},
+    event::{Event, EventKind},
+    feature::Feature,
+    limits,
+    names::{PurposeName, ServiceName},
+    registry::PurposeId,
+    token::SubjectToken,
+};
+
+impl State {
+    /// Adds the resulting decision for each affected purpose to an event that was just applied.
+    ///
+    /// `tokens` contains the event's subject tokens as given in the request. Looking up opt-outs in
+    /// the parent namespace requires the person's token in that namespace. If that token is
+    /// missing, an ALLOW could be wrong, so only DENY decisions are added.
+    pub fn with_decisions(&self, mut event: Event, tokens: &[SubjectToken]) -> Event {
+        let Some(namespace) = event
+            .namespace
+            .as_ref()
+            .filter(|_| self.supports(Feature::EventDecisions))
+        else {
+            return event;
+        };
+        let Ok(id) = self.namespaces.id(namespace) else {
+            return event;
+        };
+        let query = DecisionQuery {
+            namespace,
+            tokens,
+            purpose: &PurposeName::root(),
+            service: &ServiceName::none(),
+            schema_version: 0,
+            min_revision: 0,
+            at: self.log_time,
+            region: None,
+        };
+        // An imported list may store an opt-out under just the last digits of a phone number. The
+        // event has no token for those digits, so an ALLOW for a phone number could be wrong.
+        let phone = tokens
+            .iter()
+            .any(|subject| subject.identifier_type.as_str() == "phone");
+        let is_complete =
+            self.check_parent_tokens(id, tokens).is_ok() && !(phone && self.has_lists(id));
+        let subject = self.merge_subject(id, tokens);
+        let decided = self.affected_purposes(&event).into_iter().filter_map(|at| {
+            let purpose = self
+                .registry
+                .purpose(at)
+                .filter(|purpose| !purpose.essential)?;
+            let verdict = self.merged_verdict(&query, &subject, (at, purpose), false);
+            let certain = is_complete || verdict.decision == Decision::Deny;
+            certain.then(|| (purpose.name.clone(), verdict.decision))
+        });
+        event.decisions = decided.collect();
+        event
+    }
+
+    /// Returns the purposes whose decisions an event may affect, up to the per-event limit:
+    ///
+    /// - The event's own purposes.
+    /// - Purposes that list one of the event's purposes in `also_denied_by`.
+    /// - The ancestors of all of the above.
+    /// - The descendants of the event's purposes, if the event is an opt-in or removes an opt-out.
+    fn affected_purposes(&self, event: &Event) -> SmallVec<[PurposeId; 8]> {
+        let registry = &*self.registry;
+        let ids = |names: &mut dyn Iterator<Item = &PurposeName>| -> SmallVec<[PurposeId; 8]> {
+            names.filter_map(|name| registry.id(name)).collect()
+        };
+        let changes = event.iter_changes();
+        let permitted = changes
+            .clone()
+            .filter(|(_, change)| *change == Change::OptIn);
+        let mut permitted = ids(&mut permitted.map(|(name, _)| name));
+        let mut named = ids(&mut changes.map(|(name, _)| name));
+        if event.kind == EventKind::Released {
+            permitted = ids(&mut event.purposes.iter());
+            named.clone_from(&permitted);
+        }
+        let related = registry
+            .relations()
+            .filter(|(_, others)| others.iter().any(|other| named.contains(other)));
+        let descendants = registry.ids().filter(|id| {
+            permitted
+                .iter()
+                .any(|ancestor| registry.is_descendant(*id, *ancestor))
+        });
+        let all = named.iter().copied().chain(related.map(|(id, _)| id));
+        let all = all.flat_map(|id| registry.path(id)).chain(descendants);
+        let mut affected_purposes = SmallVec::new();
+        for id in all {
+            if affected_purposes.len() == limits::MAX_DECISIONS_PER_EVENT {
+                break;
+            }
+            if !affected_purposes.contains(&id) {
+                affected_purposes.push(id);
+            }
+        }
+        affected_purposes
+    }
+}

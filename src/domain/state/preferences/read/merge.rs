@@ -1,0 +1,225 @@
+//! Merges an identifier's records from all of its tokens and from imported lists.
+
+use super::super::store::record::{Key, Record, RecordKind};
+use super::super::store::records::{Records, SubjectRecords};
+use crate::state::State;
+use crate::state::registry::NamespaceId;
+use crate::{
+    feature::Feature,
+    ids::{Millis, Revision},
+    token::{SubjectToken, Token},
+};
+
+/// A view of all records that apply to one identifier.
+#[derive(Clone, Copy)]
+pub struct RecordView<'a> {
+    pub own: SubjectRecords<'a>,
+    /// The person's records in the parent namespace. Only opt-outs are inherited from there.
+    pub inherited: SubjectRecords<'a>,
+    /// Opt-outs from imported lists, and opt-outs that apply because they match the last digits of
+    /// the person's phone number.
+    pub listed: SubjectRecords<'a>,
+    /// The time against which consent expiry is evaluated.
+    pub at: Millis,
+}
+
+/// The merged records of all tokens of one identifier. For each purpose, only the newest stated
+/// preference and the newest browser signal are kept.
+///
+/// If the identifier has a single token and there are no imported lists, there is nothing to merge.
+/// This struct is then left empty, and the records are read directly from the table.
+#[derive(Default)]
+pub struct MergedRecords {
+    pub is_populated: bool,
+    own: Vec<Record>,
+    inherited: Vec<Record>,
+    /// Opt-outs from imported lists, and opt-outs that were matched by the last digits of the
+    /// person's phone number instead of the full number.
+    listed: Vec<Record>,
+}
+
+/// The merged records of each identifier of a subject.
+pub struct MergedSubject<'a> {
+    pub namespace: NamespaceId,
+    /// Most subjects have a single identifier, which is stored without an allocation.
+    pub first: Option<(&'a [SubjectToken], MergedRecords)>,
+    pub others: Vec<(&'a [SubjectToken], MergedRecords)>,
+}
+
+impl<'a> MergedSubject<'a> {
+    pub fn identifiers(&self) -> impl Iterator<Item = &(&'a [SubjectToken], MergedRecords)> {
+        self.first.iter().chain(&self.others)
+    }
+}
+
+impl Records {
+    /// Merges the records that are stored under the subject tokens of one identifier.
+    ///
+    /// `owner` returns the namespace that a partition belongs to. Records in the parent namespace
+    /// are read only if the identifier's token in that namespace is known.
+    pub fn merge(
+        &self,
+        namespace: NamespaceId,
+        parent: Option<NamespaceId>,
+        owner: impl Fn(NamespaceId) -> NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> MergedRecords {
+        let mut merged = MergedRecords {
+            is_populated: true,
+            ..MergedRecords::default()
+        };
+        for subject in tokens {
+            let mut add = |namespace, token, stated: &mut Vec<Record>| {
+                let partitions = self.of_token(token);
+                for (id, records) in partitions.filter(|(id, _)| owner(*id) == namespace) {
+                    if id == namespace && !subject.role.only_denies() {
+                        keep_newest(stated, records.iter());
+                    } else {
+                        let opt_outs = records.iter().filter(|record| record.opts_out());
+                        keep_newest(&mut merged.listed, opt_outs);
+                    }
+                }
+            };
+            add(namespace, subject.token, &mut merged.own);
+            if let Some(parent) = parent
+                && let Some(in_parent) = subject.in_parent(parent.0)
+            {
+                add(parent, in_parent.token, &mut merged.inherited);
+            }
+        }
+        // The order of partitions differs between nodes.
+        merged.listed.sort_unstable_by_key(Record::selector);
+        merged
+    }
+
+    /// Returns a token's records in the parent namespace.
+    pub fn inherited(
+        &self,
+        parent: Option<NamespaceId>,
+        subject: &SubjectToken,
+    ) -> SubjectRecords<'_> {
+        let inherited = parent.and_then(|id| Some(Key::new(id, subject.in_parent(id.0)?.token)));
+        inherited.map_or_else(SubjectRecords::default, |key| self.get(&key))
+    }
+}
+
+impl State {
+    /// Merges the records of each of a subject's identifiers.
+    pub(crate) fn merge_subject<'a>(
+        &self,
+        namespace: NamespaceId,
+        tokens: &'a [SubjectToken],
+    ) -> MergedSubject<'a> {
+        let identifiers = SubjectToken::identifiers(tokens);
+        let mut merged = identifiers.map(|tokens| (tokens, self.merge_records(namespace, tokens)));
+        MergedSubject {
+            namespace,
+            first: merged.next(),
+            others: merged.collect(),
+        }
+    }
+
+    /// Returns whether a token, or its counterpart in the parent, has any record or link.
+    pub fn is_stored(&self, subject: &SubjectToken) -> bool {
+        let in_parent = subject.above.map(|[_, _, bytes @ ..]| Token {
+            bytes,
+            ..subject.token
+        });
+        in_parent.into_iter().chain([subject.token]).any(|token| {
+            self.records.of_token(token).next().is_some()
+                || self.records.linked_in(token).next().is_some()
+        })
+    }
+
+    /// Returns a view of one token's records, evaluated at time `at`.
+    pub fn token_view(
+        &self,
+        namespace: NamespaceId,
+        subject: &SubjectToken,
+        at: Millis,
+    ) -> RecordView<'_> {
+        let parent = self.namespaces.parent(namespace);
+        RecordView {
+            own: self.records.get(&Key::new(namespace, subject.token)),
+            inherited: self.records.inherited(parent, subject),
+            listed: SubjectRecords::default(),
+            at,
+        }
+    }
+
+    pub fn merge_records(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> MergedRecords {
+        if tokens.len() < 2 && !self.has_lists(namespace) {
+            return MergedRecords::default();
+        }
+        let parent = self.namespaces.parent(namespace);
+        let owner = |id| self.namespaces.owner(id);
+        let mut merged = self.records.merge(namespace, parent, owner, tokens);
+        if tokens.len() > 1 && self.supports(Feature::IdentifierTypes) {
+            merged.honor_repeats();
+        }
+        merged
+    }
+
+    /// Returns a view of an identifier's records across all of its tokens, evaluated at time `at`.
+    pub fn identifier_view<'a>(
+        &'a self,
+        namespace: NamespaceId,
+        tokens: &[SubjectToken],
+        merged: &'a MergedRecords,
+        at: Millis,
+    ) -> RecordView<'a> {
+        if merged.is_populated {
+            merged.view(at)
+        } else {
+            self.token_view(namespace, &tokens[0], at)
+        }
+    }
+}
+
+impl MergedRecords {
+    /// Keeps an opt-out in force that was repeated after an opt-in under another token. Such a
+    /// repeat only updated a timestamp, which precedence considers for listed records alone.
+    fn honor_repeats(&mut self) {
+        let repeated = self.own.iter().filter(|opt_out| {
+            let is_between = |opt_in: &Record| {
+                opt_in.revokes(opt_out) && opt_in.stated_at() < opt_out.repeated_at()
+            };
+            opt_out.opts_out() && self.own.iter().any(is_between)
+        });
+        keep_newest(&mut self.listed, repeated);
+        self.listed.sort_unstable_by_key(Record::selector);
+    }
+
+    pub fn view(&self, at: Millis) -> RecordView<'_> {
+        RecordView {
+            own: SubjectRecords::of(&self.own),
+            inherited: SubjectRecords::of(&self.inherited),
+            listed: SubjectRecords::of(&self.listed),
+            at,
+        }
+    }
+}
+
+fn keep_newest<'a>(newest: &mut Vec<Record>, records: impl Iterator<Item = &'a Record>) {
+    for record in records {
+        match newest
+            .iter_mut()
+            .find(|kept| kept.selector() == record.selector())
+        {
+            Some(found) if rank(found) < rank(record) => *found = *record,
+            Some(_) => {}
+            None => newest.push(*record),
+        }
+    }
+}
+
+/// Returns a sort key for choosing between records for the same purpose. The most recently stated
+/// or repeated record ranks highest, and an unconfirmed opt-in always ranks lowest.
+fn rank(record: &Record) -> (bool, Millis, Revision) {
+    let stated_at = record.stated_at().max(record.repeated_at());
+    (
+        record.kind() != RecordKind::Unconfirmed,
+        stated_at,
+        record.revision(),
+    )
+}

@@ -1,0 +1,9 @@
+//! Decisions and queries. A check runs through `check`, `merge`, `precedence` and `decide`.
+
+pub mod census;
+pub mod check;
+pub mod decide;
+pub mod event_decisions;
+pub mod merge;
+pub mod precedence;
+pub mod query;

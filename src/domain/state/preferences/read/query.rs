@@ -1,0 +1,296 @@
+//! Read-only queries other than checks: a subject's preferences, their latest revision, and all
+//! active records.
+
+use std::collections::BTreeMap;
+use std::iter;
+
+use hashbrown::HashSet;
+
+use super::super::store::record::{Key, Record, RecordKind};
+use super::decide::{DecisionQuery, Verdict};
+use crate::state::State;
+use crate::state::registry::NamespaceId;
+use crate::{
+    command::Change,
+    feature::Feature,
+    ids::{EventId, Millis, Revision},
+    names::{IdentifierType, ListName, Namespace, PurposeName},
+    rejection::Rejection,
+    token::{SubjectToken, Token, TokenRole},
+};
+
+/// An active preference record, with IDs resolved to names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredPreference {
+    pub namespace: Namespace,
+    pub token: Token,
+    /// The purpose of the record, which may be `*`.
+    pub purpose: PurposeName,
+    /// Opt-out or opt-in.
+    pub change: Change,
+    /// The event that wrote the record.
+    pub event_id: EventId,
+    /// The revision of that event.
+    pub revision: Revision,
+    /// The time at which the leader received the change.
+    pub received_at: Millis,
+    /// The time at which the person stated the preference, which can be earlier.
+    pub stated_at: Millis,
+    /// Whether the record comes from a browser signal rather than from the person's stated
+    /// preference.
+    pub from_signal: bool,
+    /// The expiry time of an opt-in, if it has one.
+    pub valid_until: Option<Millis>,
+    /// Whether the record is an opt-in awaiting confirmation.
+    pub unconfirmed: bool,
+    /// The imported list that contains the record, if any.
+    pub list: Option<ListName>,
+}
+
+/// A subject's preferences.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Preferences {
+    /// The active records with their identifier types, ordered by requested token and then by
+    /// purpose.
+    pub records: Vec<(IdentifierType, StoredPreference)>,
+    /// The combined verdict of all tokens for each registered purpose, sorted by purpose name.
+    /// Overrides are ignored. A purpose is omitted if it requires a newer schema version than the
+    /// caller's.
+    pub decisions: Vec<(PurposeName, Verdict)>,
+    /// The earliest time at which the person may be asked to opt in again, by purpose. Omits
+    /// purposes for which they may be asked now.
+    pub ask_again_at: BTreeMap<PurposeName, Millis>,
+    /// The revision at which the preferences were read.
+    pub revision: Revision,
+    /// The revision of the latest event for any of the tokens, or 0 if there is none.
+    pub last_revision: Revision,
+}
+
+impl State {
+    /// Returns the preferences for the query's own tokens. See `preferences_of`.
+    #[cfg(test)]
+    pub fn preferences(&self, query: &DecisionQuery<'_>) -> Result<Preferences, Rejection> {
+        self.preferences_of(query.tokens, query)
+    }
+
+    /// Returns the active records stored under `tokens` and the verdict for every purpose, ignoring
+    /// overrides.
+    ///
+    /// `tokens` is normally the same as `requested.tokens`. If the caller asked for linked
+    /// identifiers, `tokens` also includes their tokens and may exceed the per-query limit. The
+    /// purpose and service in `requested` are ignored.
+    ///
+    /// # Errors
+    /// Same as [`State::decide`], except for errors related to the purpose.
+    pub fn preferences_of(
+        &self,
+        tokens: &[SubjectToken],
+        requested: &DecisionQuery<'_>,
+    ) -> Result<Preferences, Rejection> {
+        let DecisionQuery {
+            namespace,
+            schema_version,
+            min_revision,
+            ..
+        } = *requested;
+        let namespace_id =
+            self.validate_query(namespace, requested.tokens, schema_version, min_revision)?;
+        self.check_parent_tokens(namespace_id, requested.tokens)?;
+        let query = &DecisionQuery {
+            tokens,
+            ..*requested
+        };
+        let mut records = Vec::new();
+        let all = self.merge_subject(namespace_id, tokens);
+        for (tokens, merged) in all.identifiers() {
+            let subject = &tokens[0];
+            let key = Key::new(namespace_id, subject.token);
+            let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
+            let active = view.own.iter();
+            let active = active.filter_map(|record| self.resolve_record(&key, record));
+            let mut active: Vec<StoredPreference> = active.collect();
+            // A list stores the same records under every token of an identifier, so it is enough to
+            // read the first token that has records.
+            let mut read = HashSet::new();
+            for SubjectToken { token, .. } in *tokens {
+                for (list, listed) in self.records_by_partition(namespace_id, *token) {
+                    if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
+                        let (key, listed) = (Key::new(list, *token), listed.iter());
+                        active
+                            .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
+                    }
+                }
+            }
+            active.sort_unstable_by(|a, b| {
+                (&a.purpose, a.from_signal, &a.list).cmp(&(&b.purpose, b.from_signal, &b.list))
+            });
+            let typed = |preference| (subject.identifier_type.clone(), preference);
+            records.extend(active.into_iter().map(typed));
+        }
+        let decisions = self.registry.purposes().filter_map(|purpose| {
+            let id = self.registry.id(&purpose.name)?;
+            self.floors.check(&self.registry, id, schema_version).ok()?;
+            // Ignore overrides, so that the result reflects the person's own choice. Overrides
+            // apply only to checks, where each use can be attributed and counted.
+            let verdict = self.merged_verdict(query, &all, (id, purpose), false);
+            Some((purpose.name.clone(), verdict))
+        });
+        let days = u64::from(self.namespaces.ask_again_after(namespace_id));
+        let named = self.merge_subject(namespace_id, requested.tokens);
+        let ask_again_at = self.registry.purposes().filter_map(|purpose| {
+            let id = self.registry.id(&purpose.name)?;
+            let opt_out_times = named.identifiers().filter_map(|(tokens, merged)| {
+                let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
+                let record = self.newest_denial(view, id)?.record;
+                record
+                    .opts_out()
+                    .then(|| record.received_at().max(record.repeated_at()))
+            });
+            let last = opt_out_times.max().filter(|_| !purpose.essential)?;
+            let at = Millis(last.0.saturating_add(days * 86_400_000)).min(Millis::MAX);
+            (at > self.evaluation_time(requested.at)).then(|| (purpose.name.clone(), at))
+        });
+        Ok(Preferences {
+            ask_again_at: ask_again_at.collect(),
+            decisions: decisions.collect(),
+            records,
+            revision: self.revision,
+            last_revision: self.last_revision_of(namespace, requested.tokens),
+        })
+    }
+
+    /// Returns the linked identifiers of the given tokens, grouped by person. An identifier without
+    /// links is returned as a group of one.
+    pub fn identifiers(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+    ) -> Result<Vec<Vec<SubjectToken>>, Rejection> {
+        let id = self.namespaces.id(namespace)?;
+        let with_role = |role| {
+            tokens
+                .iter()
+                .filter(move |subject| subject.role == role)
+                .cloned()
+        };
+        let known: Vec<SubjectToken> = with_role(TokenRole::Primary)
+            .chain(with_role(TokenRole::Alternate))
+            .chain(with_role(TokenRole::Alias))
+            .collect();
+        let subject = |identifier| self.namespaces.subject(identifier);
+        let persons = self.persons(id, &known).into_iter();
+        let persons = persons.map(|all| all.into_iter().filter_map(subject).collect());
+        let persons = persons.filter(|all: &Vec<SubjectToken>| {
+            // Omit an alternate token that has no links. It is just another hash of an identifier
+            // that the primary token already represents.
+            all.len() > 1
+                || with_role(TokenRole::Primary).any(|subject| subject.token == all[0].token)
+        });
+        let unlinked =
+            with_role(TokenRole::Primary).filter(|subject| self.identifier(id, subject).is_none());
+        Ok(persons
+            .chain(unlinked.map(|subject| vec![subject]))
+            .collect())
+    }
+
+    /// Returns all active records, in the same order on every node. This is a full scan, so call it
+    /// on a clone of the state.
+    pub fn active_records(&self) -> impl Iterator<Item = StoredPreference> + '_ {
+        let records = self.records.iter();
+        records.filter_map(|(key, record)| self.resolve_record(&key, &record))
+    }
+
+    fn resolve_record(&self, key: &Key, record: &Record) -> Option<StoredPreference> {
+        if !record.is_active() {
+            return None;
+        }
+        Some(StoredPreference {
+            namespace: self.namespaces.name(key.namespace())?.clone(),
+            token: key.token(),
+            purpose: self.registry.name(record.purpose())?,
+            change: record.change(),
+            event_id: record.event_id(),
+            revision: record.revision(),
+            received_at: record.received_at(),
+            stated_at: record.stated_at(),
+            from_signal: record.is_signal(),
+            valid_until: record.valid_until(),
+            unconfirmed: record.kind() == RecordKind::Unconfirmed,
+            list: self
+                .namespaces
+                .list_info(key.namespace())
+                .map(|list| list.name.clone()),
+        })
+    }
+
+    /// Returns the revision of the latest event for any of the subject's tokens, or 0 if there is
+    /// none.
+    pub fn last_revision_of(&self, namespace: &Namespace, tokens: &[SubjectToken]) -> Revision {
+        let last = self.last_revisions(namespace, tokens).into_iter();
+        last.map(|(_, revision)| revision).max().unwrap_or(0)
+    }
+
+    /// Returns each of the subject's tokens with the revision of its latest event, including the
+    /// tokens in the parent namespace.
+    pub fn last_revisions(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+    ) -> Vec<(Token, Revision)> {
+        let Ok(id) = self.namespaces.id(namespace) else {
+            return Vec::new();
+        };
+        let inherited = |subject: &SubjectToken| {
+            let parent = self.namespaces.parent(id)?;
+            let token = subject.in_parent(parent.0)?.token;
+            Some((token, self.last_revision_at(parent, &token)))
+        };
+        let own = |subject: &SubjectToken| {
+            let token = subject.token;
+            (token, self.last_revision_at(id, &token))
+        };
+        // Below feature level 4, skip tokens derived from the last digits of a phone number,
+        // because older nodes do not include those tokens in writes.
+        let known = self.supports(Feature::AlternateTokens);
+        let known = tokens
+            .iter()
+            .filter(|subject| known || subject.role != TokenRole::PhoneSuffix);
+        known
+            .flat_map(|subject| iter::once(own(subject)).chain(inherited(subject)))
+            .collect()
+    }
+
+    /// Returns the revision of a token's latest event, or 0 if there is none. Events are chained
+    /// per token, so this revision is the starting point for reading the token's history.
+    pub fn last_revision(&self, namespace: &Namespace, token: &Token) -> Revision {
+        let id = self.namespaces.id(namespace);
+        id.map_or(0, |id| self.last_revision_at(id, token))
+    }
+
+    /// Like `last_revision`, but takes the partition of a namespace or of one of its lists.
+    pub fn last_revision_at(&self, id: NamespaceId, token: &Token) -> Revision {
+        let owner = self.namespaces.owner(id);
+        let revisions = self.records.of_token(*token).flat_map(|(slot, records)| {
+            let revisions = records.all().map(Record::revision);
+            revisions.filter(move |revision| self.namespaces.owner_at(slot, *revision) == owner)
+        });
+        revisions.max().unwrap_or(0)
+    }
+
+    /// Returns the number of changes that were redundant and therefore created no new event.
+    #[cfg(test)]
+    pub fn repeat_count(&self) -> u64 {
+        self.repeat_count
+    }
+
+    /// Returns the number of tokens that have a preference record.
+    pub fn subjects(&self) -> usize {
+        self.records.subjects()
+    }
+
+    /// Returns the total number of preference records.
+    #[cfg(test)]
+    pub fn records(&self) -> u64 {
+        self.records.len()
+    }
+}

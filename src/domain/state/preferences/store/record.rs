@@ -1,0 +1,525 @@
+//! The packed in-memory preference record and its row encoding, which is used for hashing and
+//! snapshots.
+
+use std::{cmp::Ordering, collections::BTreeSet};
+
+use uuid::Uuid;
+
+use crate::state::registry::NamespaceId;
+use crate::{
+    command::{Change, Signal},
+    event::{Event, EventKind},
+    ids::{EventId, Millis, Revision},
+    limits,
+    registry::PurposeId,
+    token::Token,
+};
+
+/// The size of an encoded record in bytes. A record fits exactly in one SHA-256 block, together
+/// with the hash's padding.
+pub const ROW_BYTES: usize = 55;
+
+/// The size in bytes of an encoded record's prefix, which is everything before the event ID. The
+/// prefix identifies the subject, the purpose and whether the record came from a signal.
+const PREFIX_BYTES: usize = 23;
+
+/// The size in bytes of a snapshot row that stores the time at which a person last repeated an
+/// opt-out. The row consists of the same prefix as the opt-out's own row, followed by a timestamp.
+pub const REPEAT_BYTES: usize = PREFIX_BYTES + 8;
+
+/// The sequence numbers of the first and last imports that wrote a preference record or an
+/// identifier link. An import without a sequence number cannot be undone. If any such import wrote
+/// the record or link, both numbers are 0.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ImportRange(pub u64);
+
+impl ImportRange {
+    /// Returns the range `before` extended to include import `number`.
+    pub fn including(before: Option<Self>, number: u32) -> Self {
+        let (first, last) = before.map_or((number, number), Self::numbers);
+        if first == 0 || number == 0 {
+            return Self(0);
+        }
+        Self(u64::from(first.min(number)) << 20 | u64::from(last.max(number)))
+    }
+
+    fn numbers(self) -> (u32, u32) {
+        let number = |bits: u64| u32::try_from(bits & u64::from(limits::MAX_IMPORTS_PER_LIST));
+        (
+            number(self.0 >> 20).unwrap_or_default(),
+            number(self.0).unwrap_or_default(),
+        )
+    }
+
+    pub fn are_all_undone(self, undone: &BTreeSet<u32>) -> bool {
+        let (first, last) = self.numbers();
+        first > 0 && (first..=last).all(|number| undone.contains(&number))
+    }
+}
+
+/// The meaning and source of a record, encoded as the first byte of its row.
+///
+/// Browser signals are stored separately from stated preferences, so a subject can have one of each
+/// for the same purpose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RecordKind {
+    /// The person opted out.
+    OptOut = 1,
+    /// The person opted in.
+    OptIn = 2,
+    /// A browser signal opted the person out.
+    SignalOptOut = 3,
+    /// The person opted out under another, linked identifier.
+    LinkedOptOut = 20,
+    /// A browser signal opted the person out under another, linked identifier.
+    LinkedSignal = 21,
+    /// A tombstone for an opt-out that was removed, for example by unlinking. It preserves the
+    /// revision of the subject's latest event, which is needed to read the subject's history.
+    Released = 22,
+    /// A tombstone for a browser signal opt-out that was removed.
+    ReleasedSignal = 23,
+    /// The person opted in until an expiry time, which is stored in the record's `extra` field.
+    OptInUntil = 24,
+    /// The person requested a double opt-in but has not confirmed it yet.
+    Unconfirmed = 25,
+}
+
+impl RecordKind {
+    /// Returns the kind of record written by a change from the given source.
+    pub fn for_change(change: Change, signal: Signal) -> Self {
+        match (change, signal) {
+            (Change::OptIn, _) => Self::OptIn,
+            (Change::OptOut, Signal::Gpc) => Self::SignalOptOut,
+            (Change::OptOut, Signal::Unconfirmed) => Self::Unconfirmed,
+            (Change::OptOut, _) => Self::OptOut,
+        }
+    }
+
+    /// Returns the kind of record that `event` writes for one of its changes.
+    pub fn for_event(event: &Event, change: Change) -> Self {
+        let direct = Self::for_change(change, event.signal);
+        match (event.kind, direct) {
+            (EventKind::Released, Self::SignalOptOut) => Self::ReleasedSignal,
+            (EventKind::Released, _) => Self::Released,
+            // An opt-out that comes from the parent namespace is stored as a direct opt-out, not as
+            // an opt-out propagated from a linked identifier.
+            (_, direct) if event.from_parent => direct,
+            (_, Self::OptOut) if event.follows.is_some() => Self::LinkedOptOut,
+            (_, Self::SignalOptOut) if event.follows.is_some() => Self::LinkedSignal,
+            (_, Self::OptIn) if event.valid_until.is_some() => Self::OptInUntil,
+            _ => direct,
+        }
+    }
+
+    pub fn opts_in(self) -> bool {
+        matches!(self, Self::OptIn | Self::OptInUntil)
+    }
+
+    /// Returns whether the record was propagated from a linked identifier. Such a record is removed
+    /// when the identifiers are unlinked.
+    pub fn is_linked(self) -> bool {
+        matches!(self, Self::LinkedOptOut | Self::LinkedSignal)
+    }
+}
+
+/// The lookup key of a subject: a token within a namespace or list partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Key {
+    token: [u8; 16],
+    generation: u16,
+    namespace: u16,
+}
+
+/// Selects one of a subject's records. For each purpose, a subject has at most one stated
+/// preference and one browser signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Selector {
+    pub(crate) purpose: PurposeId,
+    pub is_signal: bool,
+}
+
+impl Selector {
+    pub(crate) fn stated(purpose: PurposeId) -> Self {
+        let is_signal = false;
+        Self { purpose, is_signal }
+    }
+}
+
+/// A subject's preference for one purpose. Packed into 37 unaligned bytes, because there can be
+/// many millions of records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Record {
+    event_id: [u8; 16],
+    revision: U48,
+    stated_at: U48,
+    /// The meaning depends on the kind of record:
+    ///
+    /// - For an opt-out, the time at which the opt-out was last repeated.
+    /// - For an opt-in, the expiry time.
+    /// - For a record from an imported list, the range of imports that contributed the record.
+    ///
+    /// This field is excluded when the record is hashed, because repeating an opt-out can change
+    /// the field without creating an event.
+    extra: U48,
+    purpose: [u8; 2],
+    kind: RecordKind,
+}
+
+/// A 48-bit integer, which is enough for a revision (8,900 years at 1,000 events per second) and
+/// for a `UUIDv7` timestamp.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct U48([u8; 6]);
+
+impl U48 {
+    fn new(value: u64) -> Self {
+        let [_, _, bytes @ ..] = value.to_be_bytes();
+        Self(bytes)
+    }
+
+    fn get(self) -> u64 {
+        let mut bytes = [0; 8];
+        bytes[2..].copy_from_slice(&self.0);
+        u64::from_be_bytes(bytes)
+    }
+}
+
+impl Key {
+    pub fn new(namespace: NamespaceId, token: Token) -> Self {
+        Self {
+            token: token.bytes,
+            generation: token.generation,
+            namespace: namespace.0,
+        }
+    }
+
+    pub fn namespace(&self) -> NamespaceId {
+        NamespaceId(self.namespace)
+    }
+
+    pub fn token(&self) -> Token {
+        Token {
+            generation: self.generation,
+            bytes: self.token,
+        }
+    }
+
+    /// Encodes the big-endian namespace ID, followed by the token.
+    pub fn to_bytes(self) -> [u8; 20] {
+        let mut bytes = [0; 20];
+        bytes[..2].copy_from_slice(&self.namespace.to_be_bytes());
+        bytes[2..].copy_from_slice(&self.token().to_bytes());
+        bytes
+    }
+
+    pub fn from_bytes([high, low, token @ ..]: [u8; 20]) -> Self {
+        Self::new(
+            NamespaceId(u16::from_be_bytes([high, low])),
+            Token::from_bytes(token),
+        )
+    }
+
+    /// Returns the first 16 bits of the token. Prefixes sort in the same order as keys. They are
+    /// uniformly distributed, because tokens are the output of a keyed hash.
+    pub fn prefix(&self) -> usize {
+        usize::from(u16::from_be_bytes([self.token[0], self.token[1]]))
+    }
+
+    /// Returns the first 64 bits of the token, which sort in the same order as keys.
+    pub fn leading_bits(&self) -> u64 {
+        u64::from_be_bytes(self.token.first_chunk().copied().unwrap_or_default())
+    }
+}
+
+impl Ord for Key {
+    /// Compares the fields in order. The token is compared as an integer, which avoids `memcmp`.
+    fn cmp(&self, other: &Self) -> Ordering {
+        let fields = |key: &Self| {
+            (
+                u128::from_be_bytes(key.token),
+                key.generation,
+                key.namespace,
+            )
+        };
+        fields(self).cmp(&fields(other))
+    }
+}
+
+impl PartialOrd for Key {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Record {
+    /// Packs a record. The timestamp and the revision both fit in 48 bits: `apply` caps timestamps,
+    /// and revisions cannot grow that large in practice.
+    pub(crate) fn new(
+        purpose: PurposeId,
+        kind: RecordKind,
+        event_id: EventId,
+        revision: Revision,
+        stated_at: Millis,
+    ) -> Self {
+        Self {
+            event_id: event_id.0.into_bytes(),
+            revision: U48::new(revision),
+            stated_at: U48::new(stated_at.0),
+            extra: U48::new(0),
+            purpose: purpose.0.to_be_bytes(),
+            kind,
+        }
+    }
+
+    pub(crate) fn purpose(&self) -> PurposeId {
+        PurposeId(u16::from_be_bytes(self.purpose))
+    }
+
+    /// Turns a copy from a linked identifier into an opt-out of this identifier.
+    #[must_use]
+    pub fn into_direct(self) -> Self {
+        let kind = if self.is_signal() {
+            RecordKind::SignalOptOut
+        } else {
+            RecordKind::OptOut
+        };
+        Self { kind, ..self }
+    }
+
+    pub fn kind(&self) -> RecordKind {
+        self.kind
+    }
+
+    pub fn change(&self) -> Change {
+        // Tombstones are filtered out before a decision is made. If one does reach this point,
+        // treat it as an opt-out, so that the check fails closed.
+        if self.kind.opts_in() {
+            Change::OptIn
+        } else {
+            Change::OptOut
+        }
+    }
+
+    pub fn opts_in(&self) -> bool {
+        self.kind.opts_in()
+    }
+
+    /// Returns whether the record is an opt-out, either stated by the person or from a browser
+    /// signal.
+    pub fn opts_out(&self) -> bool {
+        !self.opts_in() && self.kind != RecordKind::Unconfirmed
+    }
+
+    /// Returns whether this record is an opt-in that is newer than `opt_out`.
+    pub fn revokes(&self, opt_out: &Self) -> bool {
+        self.opts_in() && self.recency() > opt_out.recency()
+    }
+
+    /// Returns whether this record is an opt-in that is newer than both `opt_out` and the person's
+    /// most recent repetition of that opt-out.
+    pub fn revokes_including_repeats(&self, opt_out: &Self) -> bool {
+        self.revokes(opt_out) && self.stated_at() > opt_out.repeated_at()
+    }
+
+    /// Returns a sort key that orders records by the time at which the person expressed the
+    /// preference. Ties are broken by revision.
+    ///
+    /// Revision order alone is not enough. For imported rows, propagated opt-outs and delayed
+    /// requests, a preference can be recorded long after it was expressed.
+    pub fn recency(&self) -> (Millis, Revision) {
+        (self.stated_at(), self.revision())
+    }
+
+    /// Returns `false` for a tombstone.
+    pub fn is_active(&self) -> bool {
+        !matches!(self.kind, RecordKind::Released | RecordKind::ReleasedSignal)
+    }
+
+    /// Returns whether the record comes from a browser signal rather than from the person's stated
+    /// preference.
+    pub fn is_signal(&self) -> bool {
+        use RecordKind::{LinkedSignal, ReleasedSignal, SignalOptOut};
+        matches!(self.kind, SignalOptOut | LinkedSignal | ReleasedSignal)
+    }
+
+    pub(crate) fn selector(&self) -> Selector {
+        Selector {
+            purpose: self.purpose(),
+            is_signal: self.is_signal(),
+        }
+    }
+
+    pub fn event_id(&self) -> EventId {
+        EventId(Uuid::from_bytes(self.event_id))
+    }
+
+    pub fn revision(&self) -> Revision {
+        self.revision.get()
+    }
+
+    /// Returns the time at which the person stated the preference. This is usually the time at
+    /// which the leader received the change, but it can be earlier, for example for an imported row
+    /// or a backdated opt-in.
+    pub fn stated_at(&self) -> Millis {
+        Millis(self.stated_at.get())
+    }
+
+    /// Returns the time at which the leader received the change, derived from the event ID.
+    pub fn received_at(&self) -> Millis {
+        self.stated_at().max(self.event_id().timestamp())
+    }
+
+    /// Returns the time at which the opt-out was last repeated, or 0 if it was never repeated.
+    pub fn repeated_at(&self) -> Millis {
+        if self.opts_in() {
+            Millis(0)
+        } else {
+            self.extra_time()
+        }
+    }
+
+    /// Returns the expiry time of an opt-in, if it has one.
+    pub fn valid_until(&self) -> Option<Millis> {
+        (self.kind == RecordKind::OptInUntil).then(|| self.extra_time())
+    }
+
+    /// Returns the `extra` field as a timestamp, or 0 if it is unset.
+    pub fn extra_time(&self) -> Millis {
+        Millis(self.extra.get())
+    }
+
+    pub fn set_extra_time(&mut self, at: Millis) {
+        self.extra = U48::new(at.0);
+    }
+
+    /// Returns the range of imports that contributed to this record. Only meaningful for a record
+    /// in an imported list.
+    ///
+    /// The range is stored in `extra`, the field that other records use for the time at which the
+    /// opt-out was last repeated. Misreading a range as a timestamp is harmless, because an encoded
+    /// range is smaller than any real timestamp.
+    pub fn import_range(&self) -> ImportRange {
+        ImportRange(self.extra.get())
+    }
+
+    /// Extends the range of imports that contributed to this record to include import `number`.
+    /// `before` is the opt-out that this record replaces, or `None` if no opt-out was in effect.
+    pub fn add_import(&mut self, before: Option<&Self>, number: u32) {
+        self.extra = U48::new(ImportRange::including(before.map(Self::import_range), number).0);
+    }
+}
+
+/// Encodes a record and its key in big-endian order. The fields and their sizes in bytes are: kind
+/// (1), namespace (2), purpose (2), generation (2), token (16), event ID (16), revision (8), time
+/// (8).
+pub fn row(key: &Key, record: &Record) -> [u8; ROW_BYTES] {
+    let mut row = [0; ROW_BYTES];
+    row[0] = record.kind as u8;
+    row[1..3].copy_from_slice(&key.namespace.to_be_bytes());
+    row[3..5].copy_from_slice(&record.purpose);
+    row[5..7].copy_from_slice(&key.generation.to_be_bytes());
+    row[7..23].copy_from_slice(&key.token);
+    row[23..39].copy_from_slice(&record.event_id);
+    row[39..47].copy_from_slice(&record.revision().to_be_bytes());
+    row[47..55].copy_from_slice(&record.stated_at().0.to_be_bytes());
+    row
+}
+
+/// Decodes a row, or returns `None` if [`row`] could not have produced it.
+pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Record)> {
+    let two = |at: usize| u16::from_be_bytes([row[at], row[at + 1]]);
+    let mut token = [0; 16];
+    token.copy_from_slice(&row[7..23]);
+    let mut event_id = [0; 16];
+    event_id.copy_from_slice(&row[23..39]);
+    let (_, revision) = row[..47].split_last_chunk::<8>()?;
+    let (_, stated_at) = row.split_last_chunk::<8>()?;
+    let kind = match row[0] {
+        1 => RecordKind::OptOut,
+        2 => RecordKind::OptIn,
+        3 => RecordKind::SignalOptOut,
+        20 => RecordKind::LinkedOptOut,
+        21 => RecordKind::LinkedSignal,
+        22 => RecordKind::Released,
+        23 => RecordKind::ReleasedSignal,
+        24 => RecordKind::OptInUntil,
+        25 => RecordKind::Unconfirmed,
+        _ => return None,
+    };
+    let revision = u64::from_be_bytes(*revision);
+    let stated_at = Millis(u64::from_be_bytes(*stated_at));
+    if revision >> 48 != 0 || stated_at > Millis::MAX {
+        return None;
+    }
+    let key = Key {
+        token,
+        generation: two(5),
+        namespace: two(1),
+    };
+    let record = Record::new(
+        PurposeId(two(3)),
+        kind,
+        EventId(Uuid::from_bytes(event_id)),
+        revision,
+        stated_at,
+    );
+    Some((key, record))
+}
+
+/// Encodes a record's `extra` field for a snapshot.
+pub fn repeat_row(key: &Key, record: &Record) -> [u8; REPEAT_BYTES] {
+    let mut repeat = [0; REPEAT_BYTES];
+    repeat[..PREFIX_BYTES].copy_from_slice(&row(key, record)[..PREFIX_BYTES]);
+    repeat[PREFIX_BYTES..].copy_from_slice(&record.extra_time().0.to_be_bytes());
+    repeat
+}
+
+/// Decodes the output of [`repeat_row`] into the subject key, the purpose and the timestamp.
+pub fn from_repeat_row(repeat: &[u8; REPEAT_BYTES]) -> Option<(Key, PurposeId, Millis)> {
+    let mut row = [0; ROW_BYTES];
+    row[..PREFIX_BYTES].copy_from_slice(&repeat[..PREFIX_BYTES]);
+    row[ROW_BYTES - 8..].copy_from_slice(&repeat[PREFIX_BYTES..]);
+    let (key, record) = from_row(&row)?;
+    Some((key, record.purpose(), record.stated_at()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_and_key_are_packed() {
+        assert_eq!(size_of::<Record>(), 37);
+        assert_eq!(size_of::<Key>(), 20);
+    }
+
+    #[test]
+    fn row_round_trips_and_invalid_rows_are_rejected() {
+        let key = Key::new(
+            NamespaceId(0x0102),
+            Token {
+                generation: 0x0304,
+                bytes: [5; 16],
+            },
+        );
+        let id = EventId::new(Millis(6), [7; 10]);
+        let record = Record::new(PurposeId(0x0809), RecordKind::OptIn, id, 10, Millis(11));
+        let mut bytes = row(&key, &record);
+        assert_eq!(from_row(&bytes), Some((key, record)));
+        assert_eq!(record.event_id(), id);
+        assert_eq!(record.revision(), 10);
+        assert_eq!(
+            (record.stated_at(), record.received_at()),
+            (Millis(11), Millis(11))
+        );
+        assert_eq!(record.purpose(), PurposeId(0x0809));
+        bytes[0] = 3;
+        let (_, signal_record) = from_row(&bytes).unwrap();
+        assert_eq!(signal_record.change(), Change::OptOut);
+        assert!(signal_record.is_signal() && !record.is_signal());
+        bytes[0] = 4;
+        assert_eq!(from_row(&bytes), None);
+        bytes[0] = 1;
+        bytes[39] = 1;
+        assert_eq!(from_row(&bytes), None);
+    }
+}

@@ -1,0 +1,626 @@
+//! The preference record table, split into 1,024 copy-on-write shards.
+
+mod snapshot;
+
+use std::collections::BTreeMap;
+use std::iter;
+use std::sync::Arc;
+
+use refrain_sha256::Sha256;
+
+use super::link_row::Link;
+use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
+use super::region_row::region_hash;
+use super::table::CompactMap;
+use crate::state::hash::Sum;
+use crate::state::registry::NamespaceId;
+use crate::{
+    ids::{Millis, Revision},
+    region::Region,
+    registry::PurposeId,
+    token::Token,
+};
+
+pub use snapshot::RecordPosition;
+
+/// The number of shards. Must be a power of two.
+const SHARDS: usize = 1_024;
+
+/// The preference records, identifier links and regions of all subjects.
+#[derive(Debug, Clone)]
+pub struct Records {
+    /// The array is shared too, because every large batch of checks clones the state.
+    shards: Arc<[Arc<Shard>]>,
+    /// The running sum of all row hashes. `None` for a table created with `Records::small`, which
+    /// is not hashed.
+    sum: Option<Sum>,
+    counts: Arc<BTreeMap<(NamespaceId, PurposeId), Counts>>,
+    /// The number of linked identifiers in each namespace.
+    linked: Arc<BTreeMap<NamespaceId, u64>>,
+    /// The number of identifiers with a recorded region in each namespace.
+    region_counts: Arc<BTreeMap<NamespaceId, u64>>,
+    /// The number of active records and links in each partition, indexed by slot.
+    occupancy: Arc<Vec<u64>>,
+    /// If `Some`, collects the key of every subject that is modified.
+    pub touched: Option<Vec<Key>>,
+    /// While `touched` is `Some`, collects the key of every subject that is removed.
+    pub removed: Vec<Key>,
+}
+
+/// Record counts for one namespace and purpose, in this order: opt-outs, opt-ins, signal opt-outs,
+/// and others (tombstones and unconfirmed opt-ins).
+pub type Counts = [u64; 4];
+
+/// One shard of the table. Most subjects have a single record, which is stored inline in `first`.
+#[derive(Debug, Clone, Default)]
+struct Shard {
+    first: CompactMap<FirstRecord>,
+    /// The second and later records of each subject.
+    more: CompactMap<Vec<Record>>,
+    /// Maps each linked identifier to the next identifier in the person's ring.
+    links: CompactMap<Link>,
+    /// The imports that created each link in an imported list. Excluded from the state hash.
+    link_imports: CompactMap<ImportRange>,
+    /// The region of each subject, if one was recorded.
+    regions: CompactMap<Region>,
+    records: u64,
+    /// The number of records whose `extra` field is set.
+    extra_count: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct FirstRecord {
+    record: Record,
+    /// Whether the subject has further records in `Shard::more`.
+    more: bool,
+}
+
+/// The records of one subject, with at most one per [`Selector`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SubjectRecords<'a> {
+    first: Option<&'a Record>,
+    more: &'a [Record],
+}
+
+impl Default for Records {
+    fn default() -> Self {
+        Self {
+            sum: Some(Sum::default()),
+            ..Self::with_shards(SHARDS)
+        }
+    }
+}
+
+impl Records {
+    /// Creates a single-shard table without a hash, for a small number of subjects.
+    pub fn small() -> Self {
+        Self::with_shards(1)
+    }
+
+    fn with_shards(count: usize) -> Self {
+        Self {
+            shards: (0..count).map(|_| Arc::default()).collect(),
+            sum: None,
+            counts: Arc::default(),
+            linked: Arc::default(),
+            region_counts: Arc::default(),
+            occupancy: Arc::default(),
+            touched: None,
+            removed: Vec::new(),
+        }
+    }
+
+    /// Returns the shard index of a subject. It must be the same on every node, because snapshots
+    /// are written shard by shard.
+    fn shard_of(&self, key: &Key) -> usize {
+        key.prefix() % self.shards.len()
+    }
+
+    fn shard_mut(&mut self, key: &Key) -> &mut Shard {
+        if let Some(touched) = &mut self.touched {
+            touched.push(*key);
+        }
+        let shard = self.shard_of(key);
+        Arc::make_mut(&mut Arc::make_mut(&mut self.shards)[shard])
+    }
+
+    /// Returns the records of a subject, which may be empty.
+    pub fn get(&self, key: &Key) -> SubjectRecords<'_> {
+        let shard = &self.shards[self.shard_of(key)];
+        let first = shard.first.get(key);
+        first.map_or_else(SubjectRecords::default, |first| shard.records(key, first))
+    }
+
+    /// Returns a token's records in each partition that has any, in arbitrary order.
+    pub fn of_token(
+        &self,
+        token: Token,
+    ) -> impl Iterator<Item = (NamespaceId, SubjectRecords<'_>)> {
+        let shard = self.token_shard(token);
+        let entries = shard.first.of_token(token);
+        entries.map(|(key, first)| (key.namespace(), shard.records(key, first)))
+    }
+
+    /// Returns the partitions in which a token is linked, in arbitrary order.
+    pub fn linked_in(&self, token: Token) -> impl Iterator<Item = NamespaceId> {
+        let links = self.token_shard(token).links.of_token(token);
+        links.map(|(key, _)| key.namespace())
+    }
+
+    fn token_shard(&self, token: Token) -> &Shard {
+        &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
+    }
+
+    /// Inserts a record, replacing any existing record with the same selector.
+    pub fn put(&mut self, key: Key, record: Record) {
+        let shard = self.shard_mut(&key);
+        let before = shard.put(key, record);
+        shard.extra_count += u64::from(has_extra(&record));
+        shard.extra_count -= u64::from(before.as_ref().is_some_and(has_extra));
+        self.update_totals(key, record, before);
+    }
+
+    /// Deletes all records of a subject, including tombstones, and its region.
+    pub fn remove(&mut self, key: Key) {
+        let records: Vec<Record> = self.get(&key).all().copied().collect();
+        let shard = self.shard_mut(&key);
+        shard.first.remove(&key);
+        shard.more.remove(&key);
+        shard.records -= records.len() as u64;
+        shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
+        let region = shard.regions.remove(&key);
+        for record in &records {
+            let (counts, count_key) = (
+                Arc::make_mut(&mut self.counts),
+                (key.namespace(), record.purpose()),
+            );
+            let count = counts.entry(count_key).or_default();
+            count[count_index(record)] -= 1;
+            // A snapshot restores no empty counts.
+            if *count == Counts::default() {
+                counts.remove(&count_key);
+            }
+            self.update_occupancy(key.namespace(), record.is_active(), false);
+            self.sum
+                .iter_mut()
+                .for_each(|sum| sum.sub(hash(&key, record)));
+        }
+        if let Some(region) = region {
+            *Arc::make_mut(&mut self.region_counts)
+                .entry(key.namespace())
+                .or_default() -= 1;
+            self.sum
+                .iter_mut()
+                .for_each(|sum| sum.sub(region_hash(&key, region)));
+        }
+        if self.touched.is_some() {
+            self.removed.push(key);
+        }
+    }
+
+    /// Updates the counts and the hash sum after `record` has replaced `before`.
+    fn update_totals(&mut self, key: Key, record: Record, before: Option<Record>) {
+        let count_key = (key.namespace(), record.purpose());
+        let counts = Arc::make_mut(&mut self.counts)
+            .entry(count_key)
+            .or_default();
+        counts[count_index(&record)] += 1;
+        if let Some(before) = &before {
+            counts[count_index(before)] -= 1;
+        }
+        let was_active = before.as_ref().is_some_and(Record::is_active);
+        self.update_occupancy(key.namespace(), was_active, record.is_active());
+        if let Some(sum) = &mut self.sum {
+            sum.add(hash(&key, &record));
+            if let Some(before) = &before {
+                sum.sub(hash(&key, before));
+            }
+        }
+    }
+
+    fn update_occupancy(&mut self, partition: NamespaceId, was_used: bool, is_used: bool) {
+        let (occupancy, index) = (Arc::make_mut(&mut self.occupancy), usize::from(partition.0));
+        if index >= occupancy.len() {
+            occupancy.resize(index + 1, 0);
+        }
+        occupancy[index] += u64::from(is_used);
+        occupancy[index] -= u64::from(was_used);
+    }
+
+    /// Returns whether a partition has any active record or link.
+    pub fn is_occupied(&self, partition: NamespaceId) -> bool {
+        let count = self.occupancy.get(usize::from(partition.0));
+        count.is_some_and(|count| *count > 0)
+    }
+
+    /// Records that the subject repeated their opt-out of a purpose at time `at`. Returns `false`
+    /// if there is no such opt-out.
+    pub fn repeat(&mut self, key: &Key, purpose: PurposeId, at: Millis) -> bool {
+        let shard = self.shard_mut(key);
+        let Some(record) = shard.find_mut(key, Selector::stated(purpose)) else {
+            return false;
+        };
+        if record.opts_in() {
+            return false;
+        }
+        let first = !has_extra(record);
+        record.set_extra_time(at.max(record.extra_time()));
+        shard.extra_count += u64::from(first);
+        true
+    }
+
+    /// Records that import `number` also contains a subject that is already on the list. This
+    /// extends the range of import numbers that is stored in the subject's record.
+    pub fn add_import(&mut self, key: &Key, purpose: PurposeId, number: u32) {
+        let existing = self.get(key).at(purpose).copied();
+        if let Some(mut record) =
+            existing.filter(|record| record.opts_out() && !record.kind().is_linked())
+        {
+            let before = record;
+            record.add_import(Some(&before), number);
+            if record != before {
+                self.put(*key, record);
+            }
+        }
+    }
+
+    /// Returns the key of every subject that has a record or a tombstone.
+    pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
+        let entries = self.shards.iter().flat_map(|shard| shard.first.iter());
+        entries.map(|(key, _)| *key)
+    }
+
+    /// Returns all records, ordered by shard, key and selector.
+    pub fn iter(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
+        self.select(|_| true)
+    }
+
+    /// Returns the opt-outs that have been repeated. The result also includes records from imported
+    /// lists, because they store their import range in the same field as the repeat time.
+    pub fn repeated(&self) -> impl Iterator<Item = (Key, Record)> + '_ {
+        self.select(|record| record.repeated_at() > Millis(0))
+    }
+
+    fn select(&self, wanted: fn(&Record) -> bool) -> impl Iterator<Item = (Key, Record)> + '_ {
+        self.shards.iter().flat_map(move |shard| {
+            let mut selected = Vec::new();
+            for (key, first) in shard.first.iter() {
+                let start = selected.len();
+                let records = shard
+                    .records(key, first)
+                    .all()
+                    .filter(|record| wanted(record));
+                selected.extend(records.map(|record| (*key, *record)));
+                selected[start..].sort_unstable_by_key(|(_, record)| record.selector());
+            }
+            selected
+        })
+    }
+
+    /// Returns the record counts for each namespace and purpose that has any records.
+    pub fn counts(&self) -> impl Iterator<Item = (NamespaceId, PurposeId, Counts)> + '_ {
+        let counts = self.counts.iter();
+        counts.map(|((namespace, purpose), counts)| (*namespace, *purpose, *counts))
+    }
+
+    /// Returns the number of subjects that have a record.
+    pub fn subjects(&self) -> usize {
+        self.shards.iter().map(|shard| shard.first.len()).sum()
+    }
+
+    pub fn len(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.records).sum()
+    }
+
+    /// Returns the number of records whose `extra` field is set.
+    pub fn extra_count(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.extra_count).sum()
+    }
+
+    /// Returns the sum of all row hashes.
+    pub fn sum(&self) -> Sum {
+        self.sum.unwrap_or_default()
+    }
+
+    pub fn link(&self, key: &Key) -> Option<&Link> {
+        self.shards[self.shard_of(key)].links.get(key)
+    }
+
+    /// Sets or clears an identifier's pointer to the next identifier in its ring.
+    pub fn set_link(&mut self, key: Key, link: Option<Link>) {
+        let shard = self.shard_mut(&key);
+        let before = if let Some(link) = link {
+            shard.links.insert(key, link)
+        } else {
+            shard.link_imports.remove(&key);
+            shard.links.remove(&key)
+        };
+        let linked = Arc::make_mut(&mut self.linked);
+        let linked = linked.entry(key.namespace()).or_default();
+        *linked += u64::from(link.is_some());
+        *linked -= u64::from(before.is_some());
+        self.update_occupancy(key.namespace(), before.is_some(), link.is_some());
+        if let Some(sum) = &mut self.sum {
+            if let Some(link) = &link {
+                sum.add(link.hash(&key));
+            }
+            if let Some(before) = &before {
+                sum.sub(before.hash(&key));
+            }
+        }
+    }
+
+    /// Returns the imports that linked an identifier in a list partition.
+    pub fn link_imports(&self, key: &Key) -> Option<ImportRange> {
+        let ranges = &self.shards[self.shard_of(key)].link_imports;
+        ranges.get(key).copied()
+    }
+
+    pub fn set_link_imports(&mut self, key: Key, range: ImportRange) {
+        self.shard_mut(&key).link_imports.insert(key, range);
+    }
+
+    /// Returns the import ranges of all links, ordered by shard and key.
+    pub fn all_link_imports(&self) -> impl Iterator<Item = (Key, ImportRange)> + '_ {
+        self.shards
+            .iter()
+            .flat_map(|shard| copied(&shard.link_imports))
+    }
+
+    /// Returns whether the namespace has any linked identifiers.
+    pub fn has_links(&self, namespace: NamespaceId) -> bool {
+        self.linked.get(&namespace).is_some_and(|count| *count > 0)
+    }
+
+    /// Returns all links, ordered by shard and key.
+    pub fn links(&self) -> impl Iterator<Item = (Key, Link)> + '_ {
+        self.shards.iter().flat_map(|shard| copied(&shard.links))
+    }
+
+    /// Returns the subject's region, if one was recorded.
+    pub fn region(&self, key: &Key) -> Option<Region> {
+        let shard = &self.shards[self.shard_of(key)];
+        shard.regions.get(key).copied()
+    }
+
+    pub fn set_region(&mut self, key: Key, region: Region) {
+        let before = self.shard_mut(&key).regions.insert(key, region);
+        if before.is_none() {
+            let region_counts = Arc::make_mut(&mut self.region_counts);
+            *region_counts.entry(key.namespace()).or_default() += 1;
+        }
+        if let Some(sum) = &mut self.sum {
+            sum.add(region_hash(&key, region));
+            if let Some(before) = before {
+                sum.sub(region_hash(&key, before));
+            }
+        }
+    }
+
+    pub fn regions_len(&self) -> u64 {
+        self.region_counts.values().sum()
+    }
+
+    pub fn regions_in(&self, namespace: NamespaceId) -> u64 {
+        self.region_counts
+            .get(&namespace)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    /// Returns all regions, ordered by shard and key.
+    pub fn regions(&self) -> impl Iterator<Item = (Key, Region)> + '_ {
+        self.shards.iter().flat_map(|shard| copied(&shard.regions))
+    }
+
+    /// Returns the memory used by records and by links, in bytes, excluding the small fixed
+    /// overhead of each table.
+    #[cfg(test)]
+    pub fn bytes(&self) -> (usize, usize) {
+        let record_bytes = |shard: &Arc<Shard>| {
+            let more = shard.more.iter().map(|(_, more)| more.capacity());
+            let more = more.sum::<usize>() * size_of::<Record>();
+            shard.first.bytes() + shard.more.bytes() + more
+        };
+        let links = |shard: &Arc<Shard>| shard.links.bytes();
+        let shards = || self.shards.iter();
+        (shards().map(record_bytes).sum(), shards().map(links).sum())
+    }
+}
+
+fn copied<V: Copy>(map: &CompactMap<V>) -> impl Iterator<Item = (Key, V)> {
+    map.iter().map(|(key, value)| (*key, *value))
+}
+
+/// Returns the index in [`Counts`] for a record's kind.
+fn count_index(record: &Record) -> usize {
+    match record.kind() {
+        RecordKind::OptOut | RecordKind::LinkedOptOut => 0,
+        RecordKind::OptIn | RecordKind::OptInUntil => 1,
+        RecordKind::SignalOptOut | RecordKind::LinkedSignal => 2,
+        RecordKind::Released | RecordKind::ReleasedSignal | RecordKind::Unconfirmed => 3,
+    }
+}
+
+fn has_extra(record: &Record) -> bool {
+    record.extra_time() > Millis(0)
+}
+
+fn hash(key: &Key, record: &Record) -> [u8; 32] {
+    match record.valid_until() {
+        Some(at) => Sha256::digest(&[&row(key, record), &at.0.to_be_bytes()]),
+        None => Sha256::digest(&[&row(key, record)]),
+    }
+}
+
+impl Shard {
+    fn records<'a>(&'a self, key: &Key, first: &'a FirstRecord) -> SubjectRecords<'a> {
+        let more = first.more.then(|| self.more.get(key)).flatten();
+        SubjectRecords {
+            first: Some(&first.record),
+            more: more.map_or(&[], Vec::as_slice),
+        }
+    }
+
+    fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
+        let first = self.first.get_mut(key)?;
+        let more = first.more.then(|| self.more.get_mut(key)).flatten();
+        iter::once(&mut first.record)
+            .chain(more.into_iter().flatten())
+            .find(|record| record.selector() == selector)
+    }
+
+    /// Inserts a record and returns the previous record with the same selector.
+    fn put(&mut self, key: Key, record: Record) -> Option<Record> {
+        if let Some(existing) = self.find_mut(&key, record.selector()) {
+            return Some(std::mem::replace(existing, record));
+        }
+        self.records += 1;
+        if let Some(first) = self.first.get_mut(&key) {
+            first.more = true;
+            match self.more.get_mut(&key) {
+                Some(more) => {
+                    more.reserve_exact(1);
+                    more.push(record);
+                }
+                None => drop(self.more.insert(key, vec![record])),
+            }
+        } else {
+            let more = false;
+            self.first.insert(key, FirstRecord { record, more });
+        }
+        None
+    }
+}
+
+impl<'a> SubjectRecords<'a> {
+    pub fn of(records: &'a [Record]) -> Self {
+        Self {
+            first: None,
+            more: records,
+        }
+    }
+
+    /// Returns the active records in arbitrary order.
+    pub fn iter(self) -> impl Iterator<Item = &'a Record> {
+        self.all().filter(|record| record.is_active())
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.first.is_none() && self.more.is_empty()
+    }
+
+    /// Returns all records, including tombstones.
+    pub fn all(self) -> impl Iterator<Item = &'a Record> {
+        self.first.into_iter().chain(self.more)
+    }
+
+    /// Returns the person's stated preference for exactly this purpose.
+    pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
+        self.selected(Selector::stated(purpose))
+    }
+
+    /// Returns the signal record for exactly this purpose.
+    pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
+        self.selected(Selector {
+            purpose,
+            is_signal: true,
+        })
+    }
+
+    /// Returns the selected record, unless it is a tombstone.
+    pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
+        self.iter().find(|record| record.selector() == selector)
+    }
+
+    /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
+    /// highest revision among the subject's records, because every event writes a record, and a
+    /// record is only ever replaced by a later event.
+    pub fn last_revision(self) -> Revision {
+        self.all().map(Record::revision).max().unwrap_or(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ids::EventId, token::Token};
+
+    fn key(n: u8) -> Key {
+        let token = Token {
+            generation: 1,
+            bytes: [n; 16],
+        };
+        Key::new(NamespaceId(0), token)
+    }
+
+    fn record(purpose: u16, revision: Revision) -> Record {
+        let id = EventId::new(Millis(0), [0; 10]);
+        Record::new(
+            PurposeId(purpose),
+            RecordKind::OptOut,
+            id,
+            revision,
+            Millis(0),
+        )
+    }
+
+    #[test]
+    fn first_record_is_inline_and_put_replaces_it() {
+        assert_eq!(size_of::<(Key, FirstRecord)>(), 58);
+        let mut shard = Shard::default();
+        assert_eq!(shard.put(key(1), record(1, 1)), None);
+        assert_eq!(shard.put(key(1), record(1, 2)), Some(record(1, 1)));
+        assert_eq!(shard.put(key(1), record(2, 3)), None);
+        assert_eq!(shard.put(key(1), record(3, 4)), None);
+        assert_eq!(shard.put(key(1), record(2, 5)), Some(record(2, 3)));
+        assert_eq!((shard.first.len(), shard.records), (1, 3));
+        let records = shard.records(&key(1), shard.first.get(&key(1)).unwrap());
+        assert_eq!(records.at(PurposeId(2)), Some(&record(2, 5)));
+        assert_eq!(records.last_revision(), 5);
+    }
+
+    #[test]
+    fn extend_in_batches_restores_all_records() {
+        let mut records = Records::small();
+        for (n, purposes) in [(1, 1), (2, 3), (3, 2), (4, 1)] {
+            for purpose in 0..purposes {
+                records.put(key(n), record(purpose, 1));
+            }
+        }
+        let all: Vec<_> = records.iter().collect();
+        for batch_size in 1..all.len() {
+            let mut restored = Records::small();
+            for batch in all.chunks(batch_size) {
+                restored.extend(batch);
+            }
+            assert!(
+                restored.iter().eq(all.iter().copied()),
+                "batch size {batch_size}"
+            );
+            assert_eq!((restored.subjects(), restored.len()), (4, 7));
+            assert!(restored.counts().eq(records.counts()));
+        }
+    }
+
+    #[test]
+    fn counts_follow_current_record_kind() {
+        let mut records = Records::small();
+        let id = EventId::new(Millis(0), [0; 10]);
+        let mut put = |n, purpose, kind| {
+            let record = Record::new(PurposeId(purpose), kind, id, 1, Millis(0));
+            records.put(key(n), record);
+        };
+        put(1, 7, RecordKind::OptOut);
+        put(2, 7, RecordKind::OptOut);
+        put(2, 7, RecordKind::SignalOptOut);
+        put(2, 7, RecordKind::OptIn);
+        put(1, 8, RecordKind::OptIn);
+        put(2, 8, RecordKind::LinkedOptOut);
+        put(3, 8, RecordKind::LinkedOptOut);
+        put(3, 8, RecordKind::Released);
+        let counted: Vec<_> = records.counts().collect();
+        let at = |purpose, counts| (NamespaceId(0), PurposeId(purpose), counts);
+        assert_eq!(counted, [at(7, [1, 1, 1, 0]), at(8, [1, 1, 0, 1])]);
+    }
+}

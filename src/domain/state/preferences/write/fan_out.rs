@@ -1,0 +1,73 @@
+//! Estimates the work that a write causes in lists and child namespaces.
+
+use super::super::store::record::Key;
+use crate::state::State;
+use crate::{
+    command::{AppendRows, Body, ImportChunk, ImportRow, TokensByNamespace},
+    limits,
+    names::Namespace,
+    token::SubjectToken,
+};
+
+impl State {
+    /// Returns whether a command may visit so many records that it should not be applied on a
+    /// thread that also serves requests. The result does not affect the outcome.
+    pub fn is_slow_to_apply(&self, body: &Body) -> bool {
+        match body {
+            Body::SetPreference(set) => {
+                let new = set.denied.len();
+                self.fans_out(&set.namespace, &set.tokens, new, &set.children)
+            }
+            Body::ReportSignal(signal) => {
+                let new = limits::MAX_SIGNAL_PURPOSES;
+                self.fans_out(&signal.namespace, &signal.tokens, new, &signal.children)
+            }
+            Body::LinkIdentifiers(link) => {
+                self.fans_out(&link.namespace, &link.tokens, 0, &link.children)
+            }
+            Body::ImportChunk(ImportChunk { rows, .. })
+            | Body::AppendRows(AppendRows { rows, .. }) => {
+                rows.iter().map(row_copies).sum::<usize>() > limits::INLINE_CHILD_RECORDS
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether a write about one person, with `new` opt-outs, is slow to apply.
+    fn fans_out(
+        &self,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+        new: usize,
+        children: &TokensByNamespace,
+    ) -> bool {
+        let Ok(id) = self.namespaces.id(namespace) else {
+            return false;
+        };
+        let is_on_many_lists =
+            |one: &SubjectToken| self.link_count(one.token) > limits::INLINE_LINKS;
+        if self.namespaces.has_lists(id) && tokens.iter().any(is_on_many_lists) {
+            return true;
+        }
+        if children.is_empty() {
+            return false;
+        }
+        // Each token in a child also receives the person's existing opt-outs.
+        let records = |subject: &SubjectToken| self.records.get(&Key::new(id, subject.token));
+        let existing = tokens.iter().map(|one| records(one).iter().count()).max();
+        child_tokens(children) * new.max(existing.unwrap_or(0)) > limits::INLINE_CHILD_RECORDS
+    }
+}
+
+fn row_copies(row: &ImportRow) -> usize {
+    match row {
+        ImportRow::OptOut {
+            purposes, children, ..
+        } => child_tokens(children) * purposes.len(),
+        ImportRow::Refused => 0,
+    }
+}
+
+fn child_tokens(children: &TokensByNamespace) -> usize {
+    children.iter().map(|(_, tokens)| tokens.len()).sum()
+}

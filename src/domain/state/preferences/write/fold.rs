@@ -1,0 +1,189 @@
+//! Updates records and links from a preference event. This runs for new events and also when a
+//! state is rebuilt from the journal.
+
+use smallvec::SmallVec;
+
+use super::super::store::record::{Key, Record, RecordKind, Selector};
+use super::super::store::records::{Records, SubjectRecords};
+use crate::state::State;
+use crate::state::registry::NamespaceId;
+use crate::{
+    command::{Change, Signal},
+    event::{Event, EventKind, ListRef},
+    feature::Feature,
+    ids::Millis,
+    registry::{PurposeId, Registry},
+    rejection::Rejection,
+    token::SubjectToken,
+};
+
+impl State {
+    pub fn fold_preference(&mut self, event: &Event) -> Result<(), Rejection> {
+        let tokens = event.tokens.iter().map(|token| &token.subject);
+        let partition = self.namespaces.partition_of(event)?;
+        let owner = self.namespaces.owner(partition);
+        self.records
+            .fold(&self.registry, (owner, partition), event, tokens)?;
+        if let Some(at) = event.opted_in_at() {
+            self.track_opt_in(at);
+        }
+        // Identifiers that appear in the same request belong to the same person, so link them.
+        if self.supports(Feature::LinkedIdentifiers)
+            && event.follows.is_none()
+            && event.signal != Signal::Unconfirmed
+        {
+            if event.tokens.len() > 1 {
+                let tokens = event.tokens.iter().map(|token| token.subject.clone());
+                let tokens: Vec<SubjectToken> = tokens.collect();
+                self.link(partition, &tokens);
+                if let Some(list) = &event.list {
+                    self.add_link_import(partition, &tokens, list.number);
+                }
+            }
+            self.fold_region(event)?;
+        }
+        Ok(())
+    }
+}
+
+impl Records {
+    /// Updates the records of `tokens` from a preference event. `partition` is the namespace
+    /// `owner` or one of its lists.
+    pub fn fold<'a>(
+        &mut self,
+        registry: &Registry,
+        (owner, partition): (NamespaceId, NamespaceId),
+        event: &Event,
+        tokens: impl Iterator<Item = &'a SubjectToken>,
+    ) -> Result<(), Rejection> {
+        let updates = Update::all(registry, event)?;
+        for subject in tokens {
+            let key = Key::new(partition, subject.token);
+            for update in &updates {
+                let own = self.get(&key);
+                if update.applies(registry, own) {
+                    let mut record = update.record(own);
+                    let stated = || self.get(&Key::new(owner, subject.token));
+                    update.attribute_to_imports(&mut record, own, stated);
+                    self.put(key, record);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The effect of an event on one purpose.
+struct Update<'a> {
+    event: &'a Event,
+    purpose: PurposeId,
+    kind: RecordKind,
+    stated_at: Millis,
+}
+
+impl<'a> Update<'a> {
+    /// Returns an update for each purpose of an event.
+    fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
+        let released = event
+            .purposes
+            .iter()
+            .filter(|_| event.kind == EventKind::Released);
+        let released = released.map(|purpose| (purpose, Change::OptOut));
+        let updates = released.chain(event.iter_changes()).map(|(name, change)| {
+            let unknown = || Rejection::PurposeUnknown {
+                purpose: name.to_string(),
+            };
+            Ok(Self {
+                event,
+                purpose: registry.id(name).ok_or_else(unknown)?,
+                kind: RecordKind::for_event(event, change),
+                stated_at: event.stated_at(change),
+            })
+        });
+        updates.collect()
+    }
+
+    /// Returns the list of an imported row. Returns `None` if the event removes an opt-out or
+    /// copies one from a linked identifier.
+    fn source_list(&self) -> Option<&ListRef> {
+        let is_row = self.event.kind == EventKind::OptOut && self.event.follows.is_none();
+        self.event.list.as_ref().filter(|_| is_row)
+    }
+
+    fn import_time(&self) -> Option<Millis> {
+        let imported = self.event.signal == Signal::Import;
+        self.event.expressed_at.filter(|_| imported)
+    }
+
+    /// Returns whether the update takes precedence over the subject's existing records.
+    fn applies(&self, registry: &Registry, own: SubjectRecords<'_>) -> bool {
+        let (expressed_at, expires) = (self.event.expressed_at, self.event.valid_until.is_some());
+        if self.kind.opts_in() && own.has_newer_consent(self.purpose, expressed_at, expires) {
+            return false;
+        }
+        match self.source_list() {
+            Some(_) => own.is_new_to_list(self.purpose, self.import_time()),
+            None => own.accepts(registry, self.purpose, self.kind, self.import_time()),
+        }
+    }
+
+    /// Builds the new record, which keeps the later times of the record that it replaces.
+    fn record(&self, own: SubjectRecords<'_>) -> Record {
+        let is_signal = matches!(
+            self.kind,
+            RecordKind::SignalOptOut | RecordKind::LinkedSignal
+        );
+        let replaced = own.selected(Selector {
+            purpose: self.purpose,
+            is_signal,
+        });
+        // Unlinking removes propagated records, so one that replaces a direct opt-out must itself
+        // count as direct.
+        let was_direct = replaced.is_some_and(|old| old.opts_out() && !old.kind().is_linked());
+        let kind = match self.kind {
+            RecordKind::LinkedOptOut if was_direct => RecordKind::OptOut,
+            RecordKind::LinkedSignal if was_direct => RecordKind::SignalOptOut,
+            kind => kind,
+        };
+        let keeps_time = |old: &&Record| {
+            old.opts_out() && self.import_time().is_some() || old.opts_in() && kind.opts_in()
+        };
+        let kept = replaced.filter(keeps_time).map(Record::stated_at);
+        let stated_at = self.stated_at.max(kept.unwrap_or_default());
+        let event = self.event;
+        let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
+        let extra_time = match (kind, event.valid_until) {
+            (RecordKind::OptInUntil, Some(expiry)) => Some(expiry),
+            _ => replaced
+                .map(Record::repeated_at)
+                .filter(|repeated_at| record.opts_out() && *repeated_at > stated_at),
+        };
+        record.set_extra_time(extra_time.unwrap_or_default());
+        record
+    }
+
+    /// Stores which imports contributed to a list's record, so that undoing them removes it.
+    /// `stated` returns the subject's records in the namespace that owns the list.
+    fn attribute_to_imports<'r>(
+        &self,
+        record: &mut Record,
+        own: SubjectRecords<'_>,
+        stated: impl Fn() -> SubjectRecords<'r>,
+    ) {
+        if let Some(list) = self.source_list() {
+            // Earlier imports no longer count once an opt-in has revoked their record. Otherwise,
+            // undoing this import would not remove the new record.
+            let before = own.at(self.purpose).filter(|before| {
+                let consent = stated().at(self.purpose);
+                !before.kind().is_linked() && !consent.is_some_and(|own| own.revokes(before))
+            });
+            record.add_import(before, list.number);
+        } else if self.event.list.is_some()
+            && record.kind() == RecordKind::OptOut
+            && let Some(before) = own.at(self.purpose)
+        {
+            // A copy from a linked identifier only updates the time of an imported record.
+            record.set_extra_time(before.extra_time());
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! Preference changes. A write runs through `request`, `redundancy`, `change` and `fold`.
+
+pub mod accept_opt_outs;
+pub mod change;
+pub mod fan_out;
+pub mod fold;
+pub mod redundancy;
+pub mod repeats;
+pub mod request;
+pub mod side_effects;
+pub mod stale_opt_ins;

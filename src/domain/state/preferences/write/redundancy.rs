@@ -1,0 +1,228 @@
+//! Detects redundant changes, which need no new event because existing records already express
+//! them.
+
+use super::super::read::merge::RecordView;
+use super::super::store::record::{Key, Record, RecordKind};
+use super::super::store::records::SubjectRecords;
+use super::change::SubjectChange;
+use crate::state::State;
+use crate::{
+    feature::Feature,
+    ids::Millis,
+    limits,
+    names::Namespace,
+    registry::{PurposeId, Registry},
+    token::SubjectToken,
+};
+
+impl State {
+    /// Checks whether a change is redundant, and if so, returns the newest existing record that
+    /// matches the change. Returns `None` if the change would have an effect, or if any matching
+    /// record is at least a day old.
+    pub fn find_redundant(&self, change: &SubjectChange<'_>) -> Option<Record> {
+        if change.is_direct_statement()
+            && self.supports(Feature::LinkedIdentifiers)
+            && !self.all_linked_opted_out(change)
+        {
+            return None;
+        }
+        // An opt-out must also take effect in the child namespaces. If the request has no tokens
+        // for some child namespace, the opt-out cannot be copied to that child. A new event is then
+        // needed in this namespace, so the change is not redundant.
+        let has_tokens_for =
+            |children: &Namespace| change.children.iter().any(|(name, _)| name == children);
+        let mut children = self.namespaces.children(change.namespace_id);
+        if change.is_direct_statement()
+            && !change.denied.is_empty()
+            && !children.all(|(_, name)| has_tokens_for(name))
+        {
+            return None;
+        }
+        // A backdated opt-in, such as an old paper form, is redundant if newer opt-ins cover all of
+        // its purposes.
+        if let Some(newer) = self.superseding_consent(change) {
+            return Some(newer);
+        }
+        // A change that specifies an expiry, a consent text, a channel or a new region is not
+        // redundant, even if the preference itself stays the same.
+        let region_unchanged = |subject: &SubjectToken| {
+            let key = Key::new(change.namespace_id, subject.token);
+            change.region.is_none() || self.records.region(&key) == change.region
+        };
+        let has_new_details = change.valid_for_days > 0
+            || !change.consent_text.is_empty()
+            || change.channel.is_some()
+            || !change.tokens.iter().all(region_unchanged);
+        if change.is_direct_statement() && has_new_details {
+            return None;
+        }
+        let mut newest: Option<Record> = None;
+        for subject in change.tokens {
+            let token = std::slice::from_ref(subject);
+            let merged = self.merge_records(change.namespace_id, token);
+            let at = self.log_time;
+            let view = self.identifier_view(change.namespace_id, token, &merged, at);
+            for (purpose, kind) in change.record_kinds() {
+                let record = *self.matching_record(view, purpose, kind, change.import_time())?;
+                // Unlike the erasure's opt-out, the person's own one propagates.
+                let is_erasure = self
+                    .erasures
+                    .wrote(&Key::new(change.namespace_id, subject.token), &record);
+                if (kind == RecordKind::OptOut && is_erasure)
+                    || (kind == RecordKind::OptIn && self.renews_consent(change, &record))
+                {
+                    return None;
+                }
+                if newest.is_none_or(|newest| newest.revision() < record.revision()) {
+                    newest = Some(record);
+                }
+            }
+        }
+        newest
+    }
+
+    /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
+    /// backdated opt-out afterward, which would otherwise revoke the opt-in.
+    fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
+        let stated_at = change
+            .expressed_at
+            .map_or(self.log_time, |at| at.min(self.log_time));
+        self.supports(Feature::ConsentRenewal)
+            && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
+            && self.has_lists(change.namespace_id)
+    }
+
+    /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
+    /// contains only opt-ins, and each of them has already been superseded by a newer opt-in.
+    fn superseding_consent(&self, change: &SubjectChange<'_>) -> Option<Record> {
+        let mut newest: Option<Record> = None;
+        for subject in change.tokens.iter().filter(|_| change.denied.is_empty()) {
+            let key = Key::new(change.namespace_id, subject.token);
+            let records = self.records.get(&key);
+            for purpose in &change.opt_in {
+                if !records.has_newer_consent(
+                    *purpose,
+                    change.expressed_at,
+                    change.valid_for_days > 0,
+                ) {
+                    return None;
+                }
+                let own = records.at(*purpose).copied();
+                newest = newest.into_iter().chain(own).max_by_key(Record::revision);
+            }
+        }
+        newest
+    }
+
+    fn matching_record<'a>(
+        &self,
+        view: RecordView<'a>,
+        purpose: PurposeId,
+        kind: RecordKind,
+        import_time: Option<Millis>,
+    ) -> Option<&'a Record> {
+        let (registry, records) = (&*self.registry, view.own);
+        if import_time.is_some() && !records.accepts(registry, purpose, kind, import_time) {
+            return records.at(purpose);
+        }
+        if kind == RecordKind::Unconfirmed {
+            return records.deciding_record(registry, purpose);
+        }
+        let is_recent = |record: &&Record| {
+            let age = self.log_time.0.saturating_sub(record.received_at().0);
+            age < limits::REPEAT_WINDOW_MS
+        };
+        if kind == RecordKind::SignalOptOut {
+            let signal = records.signal_at(purpose);
+            // Match only a signal that was received for this identifier. A signal that was
+            // propagated from a linked identifier does not make the new signal redundant.
+            return signal.filter(|record| {
+                (is_recent(record) && record.kind() == kind)
+                    || records.opted_in_after_signal(registry, purpose)
+            });
+        }
+        let own = records.at(purpose).filter(is_recent);
+        own.filter(|own| own.kind() == kind)
+            .filter(|own| match kind {
+                // A repeated opt-in is redundant only if the purpose is not currently denied, and
+                // neither the purpose's definition nor its consent text has changed since the
+                // previous opt-in.
+                RecordKind::OptIn => {
+                    self.denial_at(view, purpose, &|_| true).is_none()
+                        && own.revision() > registry.last_consent_needed(purpose)
+                        && own.revision() > registry.consent_since(purpose)
+                }
+                // A repeated opt-out needs a new event if the person has opted in since the
+                // previous opt-out, for example to a descendant purpose.
+                _ => !records
+                    .consents(registry, purpose)
+                    .any(|other| other.revokes(own)),
+            })
+    }
+}
+
+impl SubjectRecords<'_> {
+    /// Returns whether an imported row adds anything to its list. If the person is already on the
+    /// list, the row is new only if it has a later date than the existing entry.
+    pub(crate) fn is_new_to_list(self, purpose: PurposeId, stated_at: Option<Millis>) -> bool {
+        let existing = self.at(purpose);
+        let existing = existing.filter(|record| record.opts_out() && !record.kind().is_linked());
+        existing.is_none_or(|existing| stated_at.is_some_and(|at| existing.stated_at() < at))
+    }
+
+    /// Returns whether an existing opt-in for the purpose supersedes an incoming opt-in that was
+    /// expressed at `expressed_at`.
+    ///
+    /// Order matters only if at least one of the two opt-ins has an expiry. If neither does, this
+    /// returns `false`, and the incoming opt-in is recorded even if it is older.
+    pub(crate) fn has_newer_consent(
+        self,
+        purpose: PurposeId,
+        expressed_at: Option<Millis>,
+        expires: bool,
+    ) -> bool {
+        let own = self.at(purpose).filter(|own| own.opts_in());
+        own.zip(expressed_at).is_some_and(|(own, expressed_at)| {
+            own.stated_at() > expressed_at && (expires || own.valid_until().is_some())
+        })
+    }
+
+    /// Returns whether a record of the given kind should be written for a purpose. Returns `false`
+    /// in these cases:
+    ///
+    /// - The record is a repeated browser signal, and the person opted in after the first signal.
+    /// - The record is an unconfirmed opt-in, and another record already applies to the purpose.
+    /// - The record is an imported row with a date, and the person has stated a preference for the
+    ///   purpose since that date.
+    pub(crate) fn accepts(
+        self,
+        registry: &Registry,
+        purpose: PurposeId,
+        kind: RecordKind,
+        import_time: Option<Millis>,
+    ) -> bool {
+        match (kind, import_time) {
+            (RecordKind::SignalOptOut, _) => !self.opted_in_after_signal(registry, purpose),
+            (RecordKind::Unconfirmed, _) => self.deciding_record(registry, purpose).is_none(),
+            // An imported row always replaces a propagated opt-out or an unconfirmed opt-in,
+            // regardless of the row's date, because the person did not state either of those
+            // preferences for this identifier.
+            (RecordKind::OptOut, Some(at)) => self.at(purpose).is_none_or(|own| {
+                own.kind().is_linked()
+                    || own.kind() == RecordKind::Unconfirmed
+                    || own.stated_at() < at
+            }),
+            _ => true,
+        }
+    }
+
+    /// Returns whether the person opted in to the purpose, or to one of its descendants, after
+    /// being opted out by a browser signal. If so, later browser signals are ignored, which keeps
+    /// them from canceling the opt-in.
+    fn opted_in_after_signal(self, registry: &Registry, purpose: PurposeId) -> bool {
+        self.signal_at(purpose).is_some_and(|signal| {
+            let mut consents = self.consents(registry, purpose);
+            consents.any(|own| own.revokes(signal))
+        })
+    }
+}

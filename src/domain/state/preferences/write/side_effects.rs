@@ -1,0 +1,168 @@
+//! Detects the effects of a write that its caller may not expect: two accounts that become one
+//! person, and consents that an imported row revokes or fails to revoke.
+
+use refrain_proto::v1::ImportRowResult;
+
+use super::super::lists::rows::ListRow;
+use super::super::people::links::Identifier;
+use super::super::store::record::{Key, Record};
+use crate::state::State;
+use crate::state::apply::Apply;
+use crate::state::registry::NamespaceId;
+use crate::{
+    command::TokensByNamespace, feature::Feature, names::Namespace, outcome::Recorded,
+    registry::PurposeId, token::SubjectToken,
+};
+
+/// Two accounts that linking a request's identifiers would join.
+pub struct Join {
+    accounts: [Identifier; 2],
+    /// The request's identifier that already belongs to an account that the request does not name.
+    shared: SubjectToken,
+}
+
+/// An opt-in that allows a purpose.
+pub struct Consent {
+    namespace: NamespaceId,
+    subject: SubjectToken,
+    purpose: PurposeId,
+}
+
+impl State {
+    /// Returns the accounts that linking `tokens` would join through another identifier. A request
+    /// that names both accounts joins them deliberately, so it does not count.
+    pub fn find_join(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Option<Join> {
+        if tokens.len() < 2 || !self.supports(Feature::SideEffects) || !self.has_links(tokens) {
+            return None;
+        }
+        let persons = self.persons(partition, tokens);
+        if persons.len() < 2 {
+            return None;
+        }
+        let has_type = |one: &Identifier, name: &str| {
+            let subject = self.namespaces.subject(*one);
+            subject.is_some_and(|subject| subject.identifier_type.as_str() == name)
+        };
+        let is_account = |one: &&Identifier| has_type(one, "account");
+        let is_named = |one: &Identifier| tokens.iter().any(|named| named.token == one.key.token());
+        let mut holders: Vec<(&[Identifier], Identifier)> = persons
+            .iter()
+            .filter_map(|person| Some((&person[..], *person.iter().find(is_account)?)))
+            .collect();
+        // People share a phone number more often than an email address.
+        holders.sort_by_key(|(person, _)| {
+            let is_own = person.iter().filter(is_account).any(is_named);
+            (is_own, !has_type(&person[0], "phone"))
+        });
+        let [(person, account), (_, other), ..] = holders[..] else {
+            return None;
+        };
+        if person.iter().filter(is_account).any(is_named) {
+            return None;
+        }
+        Some(Join {
+            accounts: [account, other],
+            shared: self.namespaces.subject(person[0])?,
+        })
+    }
+
+    /// Returns the consents that `row` could revoke, including those of linked identifiers and
+    /// those in child namespaces.
+    pub fn consents_at_stake(
+        &self,
+        row: &ListRow<'_>,
+        children: &TokensByNamespace,
+    ) -> Vec<Consent> {
+        let mut consents = Vec::new();
+        let owner = self.namespaces.owner(row.partition);
+        let children = children.iter();
+        let children =
+            children.filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
+        for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {
+            let mut linked = Vec::new();
+            if self.has_links(tokens) {
+                let members = self.persons(namespace, tokens).into_iter().flatten();
+                let members = members.filter(|member| self.has_opt_in(&member.key));
+                linked.extend(members.filter_map(|member| self.namespaces.subject(member)));
+            }
+            for subject in tokens.iter().chain(&linked) {
+                let records = self.records.get(&Key::new(namespace, subject.token));
+                for record in records.iter().filter(|record| record.opts_in()) {
+                    let overlaps = row.purposes.iter();
+                    let overlaps =
+                        overlaps.filter_map(|listed| self.narrower(record.purpose(), *listed));
+                    let found = overlaps.map(|purpose| Consent {
+                        namespace,
+                        subject: subject.clone(),
+                        purpose,
+                    });
+                    consents.extend(found.filter(|consent| self.is_in_effect(consent)));
+                }
+            }
+        }
+        consents
+    }
+
+    /// Describes an applied row. `consents` are those that were at stake before it.
+    pub fn row_result(
+        &self,
+        row: u64,
+        recorded: &Recorded,
+        consents: &[Consent],
+    ) -> ImportRowResult {
+        let kept = consents.iter().filter(|consent| self.is_in_effect(consent));
+        let kept = kept.count();
+        ImportRowResult {
+            row,
+            changed: recorded.changed,
+            kept_consent: kept > 0,
+            revoked_consent: kept < consents.len(),
+            joined_accounts: recorded.joined_accounts,
+        }
+    }
+
+    fn has_links(&self, tokens: &[SubjectToken]) -> bool {
+        let is_linked = |one: &SubjectToken| self.records.linked_in(one.token).next().is_some();
+        tokens.iter().any(is_linked)
+    }
+
+    fn has_opt_in(&self, key: &Key) -> bool {
+        self.records.get(key).iter().any(Record::opts_in)
+    }
+
+    /// Returns the more specific of two purposes, or `None` if neither covers the other.
+    fn narrower(&self, one: PurposeId, other: PurposeId) -> Option<PurposeId> {
+        if one == other || self.registry.is_descendant(one, other) {
+            Some(one)
+        } else {
+            self.registry.is_descendant(other, one).then_some(other)
+        }
+    }
+
+    fn is_in_effect(&self, consent: &Consent) -> bool {
+        let tokens = std::slice::from_ref(&consent.subject);
+        let merged = self.merge_records(consent.namespace, tokens);
+        let view = self.identifier_view(consent.namespace, tokens, &merged, self.log_time);
+        let mut is_denied = false;
+        let opt_in =
+            view.for_each_denying_record(&self.registry, consent.purpose, |_| is_denied = true);
+        opt_in.is_some() && !is_denied
+    }
+}
+
+impl Apply<'_> {
+    /// Reports an anomaly if the accounts of `join` are now one person, and returns whether they
+    /// are. The limit on identifiers per person may have prevented the link.
+    pub fn report_join(&mut self, namespace: &Namespace, join: Option<Join>) -> bool {
+        let Some(Join { accounts, shared }) = join else {
+            return false;
+        };
+        let person = self.state.person(accounts[0]);
+        let is_joined = person.iter().any(|member| member.key == accounts[1].key);
+        if is_joined {
+            let owner = self.state.namespaces.owner(accounts[0].key.namespace());
+            self.count_shared(namespace, owner, &shared, 1);
+        }
+        is_joined
+    }
+}
