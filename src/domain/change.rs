@@ -139,6 +139,22 @@ pub struct Unlink {
     pub namespace: Namespace,
     /// The identifiers to unlink: 1 to 16 distinct tokens.
     pub tokens: Vec<SubjectToken>,
+    /// Whether all identifiers keep the opt-outs that they inherited.
+    pub keep_opt_outs: bool,
+    /// Whether the identifiers stay linked to each other.
+    pub together: bool,
+}
+
+impl Unlink {
+    /// Creates a request to remove wrong links.
+    pub fn new(namespace: Namespace, tokens: Vec<SubjectToken>) -> Self {
+        Self {
+            namespace,
+            tokens,
+            keep_opt_outs: false,
+            together: false,
+        }
+    }
 }
 
 /// A request to revert an import. Removes the import's opt-outs and identifier links, and any

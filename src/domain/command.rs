@@ -178,6 +178,10 @@ impl Body {
                 ..
             }) if !settings.types.is_empty() => Feature::IdentifierTypes,
             Self::BackfillTypes(_) => Feature::IdentifierTypes,
+            Self::Propose(Propose {
+                change: ProposedChange::Unlink(unlink),
+                ..
+            }) if unlink.keep_opt_outs || unlink.together => Feature::Inheritance,
             Self::Propose(propose) if !propose.reason.is_empty() => Feature::DetailedEvents,
             Self::Propose(propose) => match &propose.change {
                 ProposedChange::Settings(settings) => return settings.required_feature(),

@@ -56,6 +56,17 @@ pub enum EventKind {
     EventsRemoved = 32,
 }
 
+/// How the cluster derived an event. See `v1::Derivation`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum Derivation {
+    Inherited = 1,
+    Kept = 2,
+    Redated = 3,
+    Restated = 4,
+    Split = 5,
+}
+
 /// A subject token in an event, with a pointer to the previous event for the same token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EventToken {
@@ -123,6 +134,7 @@ pub struct Event {
     pub from_parent: bool,
     pub list: Option<ListRef>,
     pub channel: Option<Channel>,
+    pub derivation: Option<Derivation>,
     /// The decision for each affected purpose after this event, evaluated over all of the event's
     /// tokens. These decisions are not stored in the state.
     pub decisions: Vec<(PurposeName, Decision)>,
@@ -163,6 +175,7 @@ impl Event {
             from_parent: false,
             list: None,
             channel: None,
+            derivation: None,
         }
     }
 

@@ -129,6 +129,9 @@ features! {
     /// declare its types and give them aliases. A repeated opt-out outranks an earlier opt-in under
     /// another spelling.
     IdentifierTypes = 16,
+    /// Inherited opt-outs are stored apart from statements and derived after every change. Related
+    /// namespaces share their links, an undo is exact, and an unlink has options.
+    Inheritance = 17,
 }
 
 /// The highest feature level that this build supports.
@@ -184,6 +187,11 @@ const LEVEL_SUMMARIES: &[(u32, &str)] = &[
         16,
         "checks with an unknown identifier type are reported, and namespaces can declare their \
          types",
+    ),
+    (
+        17,
+        "opt-outs follow the links of related namespaces, and undoing an import or a link keeps \
+         all other opt-outs",
     ),
 ];
 

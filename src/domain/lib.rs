@@ -6,6 +6,7 @@
 #![cfg_attr(test, allow(clippy::too_many_lines))]
 
 mod anomaly;
+mod calling_codes;
 mod change;
 mod command;
 pub mod decision_id;
@@ -64,7 +65,7 @@ pub use derived_key::{DerivedKey, MAC_BYTES};
 pub use encoding::{DecodeError, wire};
 pub use erasure::{EraseEvidence, RewrapEvidence, RotateWrappingKey};
 pub use escape::{escaped, is_bidi_mark, needs_escaping};
-pub use event::{Detail, Event, EventKind, ListRef};
+pub use event::{Derivation, Detail, Event, EventKind, ListRef};
 pub use evidence::{
     DataKey, Evidence, SEALING_RANDOM_BYTES, SealedEvidence, Sealer, SealingKey,
     WRAPPING_RANDOM_BYTES, WrappedKey, WrappingId,
@@ -99,7 +100,7 @@ pub use state::{
 };
 pub use state::{Erased, ErasedSubjects, ErasureScope, RemovalProgress};
 pub use token::derive;
-pub use token::{KeyFingerprint, SubjectToken, Token, TokenKey, TokenRole, value_sha256};
+pub use token::{KeyFingerprint, SubjectToken, Suffix, Token, TokenKey, TokenRole, value_sha256};
 pub use tokenizer::{
     Access, FormRef, IdentifierRef, Placeholder, TokenSettings, Tokenizer, dedup_tokens,
     parse_sha256, require_known_key,

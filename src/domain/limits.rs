@@ -94,3 +94,13 @@ pub const KEY_SCAN_BATCH: usize = 16_384;
 pub const RETIRED_WRAPPING_KEYS: usize = 1_024;
 /// Maximum number of nodes whose last wrapping key rotation is tracked.
 pub const ROTATIONS: usize = 1_024;
+
+/// The number of tokens at which a search of a family's links stops, per token that it starts from.
+/// Only links from before a namespace joined its family can exceed `MAX_LINKED_TOKENS`.
+pub const MAX_SEARCHED_TOKENS: usize = 512;
+
+/// The maximum number of phone numbers that inherit the opt-outs of one ten-digit hash.
+pub const MAX_NUMBERS_PER_SUFFIX: u16 = 32;
+
+/// The maximum number of different rows that are kept for undoing one list entry or link.
+pub const MAX_CONTRIBUTIONS: usize = 8;

@@ -211,6 +211,12 @@ impl PurposeName {
 impl IdentifierType {
     /// The type under which a value such as `null` is recorded, so that it is not linked.
     pub const PLACEHOLDER: Self = Self(SmolStr::new_inline("placeholder"));
+    pub const PHONE: Self = Self(SmolStr::new_inline("phone"));
+
+    /// Returns whether this is the type of a device, which people share and replace.
+    pub fn is_device(&self) -> bool {
+        matches!(self.as_str(), "device" | "ctv")
+    }
 
     pub fn parse(text: &str) -> Result<Self, Rejection> {
         // Nearly every check and event has this type.

@@ -35,9 +35,21 @@ pub struct SubjectToken {
     /// (big-endian) followed by the token bytes. `None` if no parent was known when this token was
     /// created.
     ///
-    /// This field is not stored in preference events.
+    /// Below feature level 17, this field is not stored in preference events.
     pub above: Option<[u8; 18]>,
     pub role: TokenRole,
+    /// The last ten digits of a phone number that a write may link.
+    pub suffix: Option<Box<Suffix>>,
+}
+
+/// The tokens of a phone number's last ten digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Suffix {
+    /// The number's calling code, or 0 if it is unknown.
+    pub calling_code: u16,
+    pub token: [u8; 16],
+    /// The token in the parent namespace.
+    pub above: Option<[u8; 16]>,
 }
 
 /// The role of a token. One identifier can have several tokens: a primary token, optionally
@@ -73,6 +85,7 @@ impl SubjectToken {
             identifier_type,
             token,
             above: None,
+            suffix: None,
             role: TokenRole::Primary,
         }
     }
@@ -164,15 +177,25 @@ impl SubjectToken {
         (*parent == parent_index.to_be_bytes()).then(|| Self {
             token,
             above: None,
+            suffix: None,
             ..self.clone()
         })
     }
 
-    /// Returns a copy without the parent namespace token. This is the form that events store.
+    #[must_use]
+    pub fn with_parent(self, parent_index: u16, token: Token) -> Self {
+        Self {
+            above: Some(parent_part(parent_index, token)),
+            ..self
+        }
+    }
+
+    /// Returns a copy without the parent's token and the suffix.
     #[must_use]
     pub fn without_parent(&self) -> Self {
         Self {
             above: None,
+            suffix: None,
             ..self.clone()
         }
     }
@@ -260,6 +283,13 @@ impl fmt::Debug for TokenKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenKey(secret)")
     }
+}
+
+/// Returns the value of [`SubjectToken::above`].
+pub(crate) fn parent_part(parent_index: u16, token: Token) -> [u8; 18] {
+    let mut part = token.to_bytes();
+    part[..2].copy_from_slice(&parent_index.to_be_bytes());
+    part
 }
 
 fn from_hex<const N: usize>(digits: &str) -> Option<[u8; N]> {

@@ -11,12 +11,12 @@ use sha2::{Digest as _, Sha256};
 
 use super::identifier_types::{TypeRules, hashed_type};
 use super::names::{IdentifierType, Namespace};
-use super::normalize::{has_country_code, is_canonical_address, is_uuid};
+use super::normalize::{has_country_code, is_canonical_address, is_uuid, spellings};
 use super::region::Region;
 use super::rejection::Rejection;
-use super::token::{SubjectToken, Token, TokenKey, TokenRole, value_sha256};
+use super::token::{SubjectToken, Suffix, Token, TokenKey, TokenRole, parent_part, value_sha256};
 use super::validate::check_tokens;
-use crate::limits;
+use crate::{calling_codes, limits};
 
 pub use self::{names::parse_sha256, placeholder::Placeholder, review::Access};
 
@@ -105,6 +105,8 @@ pub struct TokenSettings {
     pub links_children: bool,
     /// Whether the state machine verifies the digest (feature level 13).
     pub is_verified: bool,
+    /// Whether related namespaces share their links (feature level 17).
+    pub shares_links: bool,
 }
 
 impl TokenSettings {
@@ -236,6 +238,38 @@ impl Tokenizer<'_> {
         distinct(tokens)
     }
 
+    /// Sets [`SubjectToken::suffix`] for each phone number among the tokens of `identifiers`.
+    pub fn add_suffixes<'i>(
+        &self,
+        tokens: &mut [SubjectToken],
+        identifiers: impl Iterator<Item = IdentifierRef<'i>>,
+    ) {
+        let phone = IdentifierType::PHONE;
+        let codes = identifiers.filter_map(|identifier| {
+            let ("phone", Some(FormRef::Value(raw))) = (identifier.r#type, identifier.form) else {
+                return None;
+            };
+            let number = spellings(&phone, raw, self.country).ok()?.value;
+            Some((
+                self.key
+                    .token(self.namespace, &phone, &value_sha256(&number)),
+                calling_codes::of_number(&number)?,
+            ))
+        });
+        let codes: Vec<(Token, u16)> = codes.collect();
+        for group in tokens.chunk_by_mut(|_, next| next.role != TokenRole::Primary) {
+            let code = codes.iter().find(|(token, _)| *token == group[0].token);
+            let digits = group.iter().find(|one| one.role == TokenRole::PhoneSuffix);
+            group[0].suffix = digits.map(|digits| {
+                Box::new(Suffix {
+                    calling_code: code.map_or(0, |(_, code)| *code),
+                    token: digits.token.bytes,
+                    above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                })
+            });
+        }
+    }
+
     fn derive<'i, I>(&self, identifiers: &'i [I]) -> Result<Vec<SubjectToken>, Rejection>
     where
         &'i I: Into<IdentifierRef<'i>>,
@@ -255,6 +289,7 @@ impl Tokenizer<'_> {
                     .parent
                     .map(|(index, parent)| parent_part(*index, token_in(parent))),
                 role,
+                suffix: None,
             });
         })?;
         Ok(tokens)
@@ -338,13 +373,6 @@ fn distinct(tokens: Vec<SubjectToken>) -> Result<Vec<SubjectToken>, Rejection> {
     }
     check_tokens(&tokens)?;
     Ok(tokens)
-}
-
-/// Returns the value of [`SubjectToken::above`].
-fn parent_part(parent_index: u16, token: Token) -> [u8; 18] {
-    let mut part = token.to_bytes();
-    part[..2].copy_from_slice(&parent_index.to_be_bytes());
-    part
 }
 
 /// Rejects a token that was created with an unknown key. Such a token matches no records, so the

@@ -80,7 +80,7 @@ impl Api {
                 digest = converter.digest();
                 let tokens = converter.write_tokens(&identifiers)?;
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                ProposedChange::Unlink(Unlink { namespace, tokens })
+                ProposedChange::Unlink(Unlink::new(namespace, tokens))
             }
         };
         Ok((change, digest))

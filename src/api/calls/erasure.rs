@@ -210,10 +210,7 @@ impl Api {
                 .authorize(&call.caller, &need(&namespace).into())?;
             let tokens =
                 convert::writable_tokens(self.converter(settings).tokens(identifiers)?, true);
-            Ok((
-                namespace,
-                tokens.iter().map(SubjectToken::without_parent).collect(),
-            ))
+            Ok((namespace, tokens))
         });
         tokens.collect()
     }

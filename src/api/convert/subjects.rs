@@ -186,7 +186,12 @@ impl Converter<'_> {
         let tokens = self
             .tokenizer()
             .lasting_tokens(identifiers, true, &|one| self.is_stored(one));
-        self.settings.own_parts(tokens?)
+        let mut tokens = self.settings.own_parts(tokens?)?;
+        if self.settings.shares_links && identifiers.len() > 1 {
+            self.tokenizer()
+                .add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+        }
+        Ok(tokens)
     }
 
     /// Returns the tokens under which a change is stored.
@@ -245,12 +250,14 @@ impl Converter<'_> {
                 IdentifierRef::from(*identifier).placeholder() == Some(Placeholder::Zeros);
             !(matches!(identifier.form, Some(Form::Token(_))) || is_zeros && identifiers.len() > 1)
         };
+        let index = self.settings.index.filter(|_| self.settings.shares_links);
+        let parent = index.map(|index| (index, self.settings.namespace.clone()));
         let (mut by_child, mut pacer) = (Vec::new(), Pacer::start());
         for (namespace, country) in &self.settings.children {
             pacer.pace().await;
             let tokenizer = Tokenizer {
                 namespace,
-                parent: None,
+                parent: parent.as_ref(),
                 country: *country,
                 ..self.tokenizer()
             };

@@ -47,7 +47,7 @@ impl Event {
 /// Decodes a `Leaf`. Returns `None` if it is invalid or has a detail, which is rare.
 fn read_leaf(bytes: &[u8]) -> Option<Event> {
     let (mut tokens, mut purposes, mut decisions) = (Vec::new(), Vec::new(), Vec::new());
-    let fields = Fields::<34>::read(bytes, |number, value| {
+    let fields = Fields::<35>::read(bytes, |number, value| {
         match number {
             5 => {
                 let token = Fields::<3>::of(value)?;
@@ -62,7 +62,7 @@ fn read_leaf(bytes: &[u8]) -> Option<Event> {
                 decisions.push((decided.delimited(1).name()?, decided.varint(2).variant()?));
             }
             // The fields of the `detail` oneof, and any later field.
-            11..=19 | 30 | 34.. => return None,
+            11..=19 | 30 | 35.. => return None,
             _ => {}
         }
         Some(())
@@ -101,6 +101,7 @@ fn read_leaf(bytes: &[u8]) -> Option<Event> {
         from_parent: fields.varint(31).number::<u64>()? != 0,
         list: fields.optional(32, list)?,
         channel: fields.optional(33, Value::variant)?,
+        derivation: fields.optional(34, Value::variant)?,
     })
 }
 
@@ -131,6 +132,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
         from_parent,
         list,
         channel,
+        derivation,
         decisions,
     } = event;
     let leaf = &mut Writer(buffer);
@@ -181,6 +183,7 @@ fn write_leaf(event: &Event, buffer: &mut Vec<u8>) {
         });
     }
     leaf.optional(33, channel.map(|channel| channel as u64));
+    leaf.optional(34, derivation.map(|derivation| derivation as u64));
 }
 
 pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
@@ -188,14 +191,20 @@ pub(super) fn write_subject(subject: &SubjectToken, message: &mut Writer<'_>) {
     message.bytes(2, subject.token.to_bytes());
     message.optional_bytes(3, subject.above);
     message.number(4, Stored::<u32>::store(&subject.role));
+    if let Some(suffix) = &subject.suffix {
+        message.bytes(5, Stored::<Bytes>::store(suffix));
+    }
 }
 
 pub(super) fn read_subject(message: Value<'_>) -> Option<SubjectToken> {
-    let fields = Fields::<5>::of(message)?;
+    let fields = Fields::<6>::of(message)?;
     Some(SubjectToken {
         identifier_type: fields.delimited(1).name()?,
         token: Token::from_bytes(fields.delimited(2).array()?),
         above: fields.unless_empty(3, Value::array)?,
+        suffix: fields.unless_empty(5, |value| {
+            Stored::load(&Bytes::copy_from_slice(value.bytes()?)).ok()
+        })?,
         role: TokenRole::load(&fields.varint(4).number::<u32>()?).ok()?,
     })
 }

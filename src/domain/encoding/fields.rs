@@ -39,7 +39,7 @@ use crate::{
 
 // Subjects, purposes, members, keys and evidence.
 messages! {
-    SubjectToken = leaf::SubjectToken { token, above, role; identifier_type = r#type }
+    SubjectToken = leaf::SubjectToken { token, above, role, suffix; identifier_type = r#type }
     Purpose = leaf::Purpose {
         name, description, default_deny, essential, schema_version, also_denied_by, since,
         removed, former_names, regions, consent_text, consent_since;
@@ -56,7 +56,7 @@ messages! {
     Event = Leaf {
         id, revision, kind, namespace, tokens, purposes, signal, principal, evidence_sha256, detail,
         change_id, proposed_by, basis, service, follows, region, consent_text, decisions,
-        from_parent, list, channel;
+        from_parent, list, channel, derivation;
         received_at = received_at_ms, expressed_at = expressed_at_ms, valid_until = valid_until_ms
     }
     EventToken = leaf::Token { subject, previous }
@@ -107,7 +107,7 @@ messages! {
         violated_id, violated;
         imported_at = imported_at_ms
     }
-    Unlink = leaf::Unlink { namespace, tokens }
+    Unlink = leaf::Unlink { namespace, tokens, keep_opt_outs, together }
     UndoImport = leaf::UndoImport { namespace, import_id }
 }
 one_of! {

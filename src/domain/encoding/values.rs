@@ -9,7 +9,7 @@ use crate::{
     anomaly::AnomalyKind,
     change::{ChangeKind, Credential, Parent},
     command::{Change, Channel, Decision, Signal},
-    event::EventKind,
+    event::{Derivation, EventKind},
     evidence::WrappingId,
     identifier_types::{MistakeKind, TypeLabel},
     ids::{EventId, Millis, OpaqueKey, RequestId},
@@ -18,7 +18,7 @@ use crate::{
     names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName},
     region::Region,
     rejection::RejectionKind,
-    token::{KeyFingerprint, Token, TokenRole},
+    token::{KeyFingerprint, Suffix, Token, TokenRole},
 };
 
 /// Implements `Stored` for types that need no conversion.
@@ -104,6 +104,7 @@ numbers!(
     Change,
     Channel,
     Decision,
+    Derivation,
     EventKind,
     MistakeKind,
     RejectionKind,
@@ -166,6 +167,33 @@ impl Stored<Bytes> for Token {
 
     fn load(bytes: &Bytes) -> Result<Self, DecodeError> {
         Stored::load(bytes).map(Self::from_bytes)
+    }
+}
+
+impl Stored<Bytes> for Suffix {
+    fn store(&self) -> Bytes {
+        let own = self
+            .calling_code
+            .to_be_bytes()
+            .into_iter()
+            .chain(self.token);
+        own.chain(self.above.into_iter().flatten()).collect()
+    }
+
+    fn load(bytes: &Bytes) -> Result<Self, DecodeError> {
+        let read = || {
+            let (code, rest) = bytes.split_first_chunk()?;
+            let (token, above) = rest.split_first_chunk()?;
+            Some(Self {
+                calling_code: u16::from_be_bytes(*code),
+                token: *token,
+                above: (!above.is_empty())
+                    .then(|| above.try_into())
+                    .transpose()
+                    .ok()?,
+            })
+        };
+        read().ok_or(DecodeError::Damaged("Suffix"))
     }
 }
 

@@ -22,7 +22,7 @@ impl State {
         if event.revision != self.revision + 1 {
             return inconsistent("the event's revision is not the current revision plus one");
         }
-        if event.kind == EventKind::OptOut && event.list.is_some() {
+        if matches!(event.kind, EventKind::OptOut | EventKind::Repeated) && event.list.is_some() {
             self.ensure_partition_of(event)?;
         }
         let (at, namespace) = (event.received_at, event.namespace.as_ref());
@@ -32,6 +32,9 @@ impl State {
             (EventKind::OptOut, Detail::Erasure(erasure)) => self.fold_erasure(event, erasure)?,
             (EventKind::EventsRemoved, Detail::Removal(removal)) => {
                 self.fold_removal(event, removal)?;
+            }
+            (EventKind::Repeated, Detail::None) if event.derivation.is_some() => {
+                self.fold_preference(event)?
             }
             (EventKind::Repeated, Detail::None) => self.fold_repeated(event)?,
             (EventKind::Region, Detail::None) => self.fold_region(event)?,
@@ -48,6 +51,7 @@ impl State {
             (EventKind::FeatureLevel, Detail::FeatureLevel(level)) => {
                 self.fold_feature_level(*level)?;
                 self.track_opt_in(at);
+                self.track_opt_out(at);
             }
             (EventKind::NamespaceSettings, Detail::Settings(gpc)) => {
                 self.fold_settings(namespace, gpc)?;
@@ -94,6 +98,9 @@ impl State {
         }
         if self.supports(Feature::IdentifierTypes) {
             self.fold_types(event);
+        }
+        if self.supports(Feature::Inheritance) {
+            self.fold_pointers(event);
         }
         self.revision = event.revision;
         self.log_time = self.log_time.max(at);

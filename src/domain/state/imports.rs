@@ -302,6 +302,7 @@ impl ValidRow<'_> {
             purposes: &self.purposes,
             stated_at: self.expressed_at,
             keeps_time: false,
+            children: self.children,
             list,
         }
     }
@@ -353,8 +354,14 @@ impl Apply<'_> {
             return Ok(recorded);
         }
         let parent = self.state.namespaces.id(row.namespace)?;
+        // The other children inherit the row.
+        let local = self.state.local_subjects(&row.subject());
         for (child, tokens) in children {
-            if self.state.child(parent, child).is_none() {
+            let needs_row = |id| {
+                !self.state.supports(Feature::Inheritance)
+                    || local.iter().any(|one| one.partition == id)
+            };
+            if !self.state.child(parent, child).is_some_and(needs_row) {
                 continue;
             }
             let list = ListRef {
@@ -370,6 +377,7 @@ impl Apply<'_> {
                 partition,
                 tokens,
                 list: &list,
+                children: &[],
                 ..*row
             })?;
         }

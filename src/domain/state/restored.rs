@@ -88,13 +88,13 @@ impl State {
             Millis::MAX
         };
         for (key, record) in later.records.repeated() {
-            let own = self.records.get(&key).at(record.purpose());
+            let own = self.records.get(&key).selected(record.selector());
             if own.is_some_and(|own| own.revision() == record.revision())
                 && record.repeated_at() <= latest
                 && self.namespaces.list_info(key.namespace()).is_none()
             {
                 self.records
-                    .repeat(&key, record.purpose(), record.repeated_at());
+                    .repeat_selected(&key, record.selector(), record.repeated_at());
             }
         }
         self.gates = later.gates.clone();
@@ -128,6 +128,7 @@ impl State {
             );
         }
         self.make_imports_permanent();
+        self.records.clear_contributions();
         // The original cluster may have accepted opt-outs that are missing from the backup. Treat
         // every existing opt-out as if the person had repeated it at the time of the restore. An
         // opt-in request created before the restore then cannot revoke any of these opt-outs.

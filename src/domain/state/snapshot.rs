@@ -93,6 +93,8 @@ impl State {
             .chain(self.records.link_sections())
             .chain(self.records.link_import_sections())
             .chain(self.records.region_sections())
+            .chain(self.records.number_sections())
+            .chain(self.records.contribution_sections())
             .chain(self.erasures.sections());
         let requests = batches(self.request_rows(), Message::encoded_len);
         let imports = batches(self.imports.rows(), Message::encoded_len);
@@ -185,6 +187,7 @@ impl State {
             gates: self.gates().map(Stored::store).collect(),
             gate_lease_ms: self.gates.lease_ms,
             last_opt_in_ms: self.pending_repeats.last_opt_in.0,
+            last_opt_out_ms: self.pending_repeats.last_opt_out.0,
             deferred_repeats: self.pending_repeats.rows(),
             erasures: self.removal_progress().erasures,
             completed_erasures: self.removal_progress().completed,
@@ -204,6 +207,7 @@ impl State {
             watched: self.anomalies.count(),
             evidence: self.evidence.count(),
             repeated: self.records.extra_count(),
+            contributions: self.records.contribution_count(),
             type_histories: self.type_digest().store(),
         }
     }
@@ -285,6 +289,8 @@ impl State {
                 self.restore_links(&section.links)?;
                 self.restore_link_imports(&section.named_links)?;
                 self.restore_regions(&section.regions)?;
+                self.records.restore_numbers(&section.numbers)?;
+                self.records.restore_contributions(&section.contributions)?;
                 self.erasures.restore(&section)?;
                 Arc::make_mut(&mut self.monitor).restore(section, &self.registry)
             }

@@ -57,6 +57,7 @@ pub fn event(event: Event) -> v1::Event {
         decisions: decisions.collect(),
         from_parent: event.from_parent,
         channel: event.channel.map(i32::from),
+derivation: event.derivation.map(i32::from),
         list: text(event.list.as_ref().map(|list| &list.name)),
         import_id: text(event.list.as_ref().and_then(|list| list.import_id.as_ref())),
         ..v1::Event::default()

@@ -267,7 +267,9 @@ impl PartialReplica {
         let exact = self.exact.as_ref()?;
         let namespace = exact.namespaces.id(query.namespace).ok()?;
         let has_expiry = |token: &SubjectToken| {
-            let records = exact.token_view(namespace, token, Millis(0));
+            let token = std::slice::from_ref(token);
+            let merged = exact.merge_records(namespace, token);
+            let records = exact.identifier_view(namespace, token, &merged, Millis(0));
             records
                 .own
                 .iter()

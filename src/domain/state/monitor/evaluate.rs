@@ -9,11 +9,12 @@ use super::super::registry::NamespaceId;
 use crate::{
     change::Override,
     event::Event,
+    feature::Feature,
     ids::{EventId, Millis},
     limits,
     monitor::{DecisionPoint, ProcessingReport, Proof, ReportVerdict, ViolationKind},
     names::ListName,
-    registry::{PurposeId, Registry},
+    registry::PurposeId,
     rejection::Rejection,
     token::SubjectToken,
 };
@@ -123,7 +124,9 @@ impl State {
         let parent = self.namespaces.parent(namespace);
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
         let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
-        let sources = iter::once((namespace, &report.tokens)).chain(parent.zip(Some(&inherited)));
+        // A child can also have records under the parent's tokens.
+        let own = [&report.tokens[..], &inherited].concat();
+        let sources = iter::once((namespace, &own)).chain(parent.zip(Some(&inherited)));
         let changed = sources.clone().any(|(id, tokens)| {
             let mut records = tokens
                 .iter()
@@ -133,7 +136,7 @@ impl State {
         let identifiers = SubjectToken::identifiers(&report.tokens);
         if !changed {
             let owner = |id| self.namespaces.owner(id);
-            let merged = |tokens| self.records.merge(namespace, parent, owner, tokens);
+            let merged = |tokens| self.records.merge(self, namespace, owner, tokens);
             let opt_outs =
                 identifiers.filter_map(|tokens| Some((&tokens[0], opt_out(merged(tokens))?)));
             return Ok(Some(opt_outs.collect()));
@@ -149,13 +152,13 @@ impl State {
                 if let Some((id, tokens)) =
                     sources.find(|(id, _)| self.namespaces.name(*id) == name)
                 {
-                    past.fold(&self.registry, id, event, tokens)?;
+                    past.fold(self, id, event, tokens)?;
                 }
             }
             let owner = |partition| past.owner(partition);
             let identifiers = SubjectToken::identifiers(&report.tokens);
             let merged =
-                identifiers.map(|tokens| past.records.merge(namespace, parent, owner, tokens));
+                identifiers.map(|tokens| past.records.merge(self, namespace, owner, tokens));
             Ok(merged.map(opt_out).collect::<Vec<_>>())
         };
         let effective = events.partition_point(|event| event.received_at <= since);
@@ -304,7 +307,7 @@ impl PastRecords {
     /// Applies an event of the namespace `owner` to those of `tokens` that it names.
     fn fold(
         &mut self,
-        registry: &Registry,
+        state: &State,
         owner: NamespaceId,
         event: &Event,
         tokens: &[SubjectToken],
@@ -323,8 +326,13 @@ impl PastRecords {
                 .any(|named| named.subject.token == subject.token)
         };
         let tokens = tokens.iter().filter(is_named);
-        self.records
-            .fold(registry, (owner, partition), event, tokens)
+        self.records.fold(
+            &state.registry,
+            (owner, partition),
+            event,
+            tokens,
+            state.supports(Feature::Inheritance),
+        )
     }
 }
 

@@ -5,14 +5,15 @@
 //! each of its imported lists. A partition is identified by its *slot* in the namespace table.
 
 mod erasure;
+mod legacy;
 mod lists;
 mod people;
 mod read;
 mod store;
 mod write;
 
-pub use erasure::erase::ErasureScope;
 pub use erasure::erased::{Erased, ErasedSubjects, Erasures, RemovalProgress};
+pub use erasure::scope::ErasureScope;
 #[cfg(test)]
 pub use lists::row_plan::IGNORE_ROW_PLANS;
 pub use lists::row_plan::RowPlan;
@@ -23,7 +24,7 @@ pub use read::check::{CheckPlan, OptOutOrigin};
 pub use read::decide::{DecisionQuery, Reason, Verdict};
 pub use read::merge::MergedRecords;
 pub use read::query::{Preferences, StoredPreference};
-pub use store::record::{Key, Record, Selector};
+pub use store::record::{Key, Record};
 pub use store::records::{RecordPosition, Records};
 pub(super) use store::{record, region_row};
 pub use write::change::SubjectChange;

@@ -106,7 +106,7 @@ impl State {
     ) -> Result<Vec<(PurposeName, [u64; 2])>, Rejection> {
         let parent = self.registry.parent_of(name)?;
         let mut opt_outs: BTreeMap<PurposeId, [u64; 2]> = BTreeMap::new();
-        for (_, purpose, [opted_out, _, signaled, _]) in self.records.counts() {
+        for (_, purpose, [opted_out, _, signaled, ..]) in self.records.counts() {
             let sums = opt_outs.entry(purpose).or_default();
             sums[0] += opted_out;
             sums[1] += signaled;

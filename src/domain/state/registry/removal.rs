@@ -75,8 +75,9 @@ impl State {
         let opted_out_of = denying.find(|other| {
             let path: Vec<PurposeId> = self.registry.path(**other).collect();
             let mut counts = self.records.counts();
-            counts
-                .any(|(_, at, counts)| path.contains(&at) && counts.iter().any(|count| *count > 0))
+            counts.any(|(_, at, counts)| {
+                path.contains(&at) && counts[..4].iter().any(|count| *count > 0)
+            })
         });
         let opted_out_of = opted_out_of.and_then(|other| self.names(&[*other]).pop());
         let mut namespaces = self.namespaces();

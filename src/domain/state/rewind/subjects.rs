@@ -5,11 +5,11 @@ use std::slice;
 
 use super::super::State;
 use super::super::apply::Apply;
-use super::super::preferences::{DecisionQuery, Key, Record, Selector};
+use super::super::preferences::{DecisionQuery, Key, Record};
 use super::Rewind;
 use crate::{
     command::{Body, Decision, Proposal, RaiseFeatureLevel, Signal},
-    event::{Detail, Event, EventKind, EventToken, ListRef},
+    event::{Derivation, Detail, Event, EventKind, EventToken, ListRef},
     feature::Feature,
     ids::{EventId, Millis},
     names::{Namespace, Principal, PurposeName, ServiceName},
@@ -44,11 +44,8 @@ impl State {
         let records = self
             .records
             .get(&Key::new(partition, location.subject.token));
-        let record = records.selected(Selector {
-            purpose: self.registry.id(location.purpose)?,
-            is_signal: location.from_signal,
-        });
-        record.copied().filter(Record::opts_out)
+        let opt_outs = records.opt_outs(self.registry.id(location.purpose)?, location.from_signal);
+        opt_outs.max_by_key(|record| record.recency()).copied()
     }
 
     /// Returns whether a check in `region` would be denied, based on the records in the subject's
@@ -114,7 +111,14 @@ impl Rewind {
             consent_text: String::new(),
             ..event
         };
+        let inherits = self.restored.supports(Feature::Inheritance);
         let persons = match (event.kind, &event.detail) {
+            (EventKind::OptOut | EventKind::Repeated, _) if event.derivation.is_some() => {
+                // The restored state derives most of these opt-outs itself.
+                self.propagate(&namespace, slice::from_ref(&subjects), &event)?;
+                self.replay_opt_out(&namespace, &subjects, &event)?;
+                vec![subjects]
+            }
             (EventKind::OptOut | EventKind::Preferences, _) => {
                 (event.kind, event.detail) = (EventKind::OptOut, Detail::None);
                 self.replay_opt_out(&namespace, &subjects, &event)?;
@@ -137,7 +141,12 @@ impl Rewind {
                 self.append(event.clone())?;
                 vec![subjects]
             }
-            (EventKind::Repeated, _) => return self.append(event),
+            (EventKind::Repeated, _) if !inherits => return self.append(event),
+            (EventKind::Repeated, _) => {
+                self.append(event.clone())?;
+                vec![subjects]
+            }
+            (EventKind::OptIn, _) if inherits => vec![subjects],
             _ => return Ok(()),
         };
         self.propagate(&namespace, &persons, &event)
@@ -177,14 +186,25 @@ impl Rewind {
                 .as_ref()
                 .and_then(|state| state.opt_out_at(location));
             let original = original.filter(|record| record.revision() == event.revision);
-            let original = original.map(|record| (record.stated_at(), self.until + 1));
+            let original = original.map(|record| {
+                (
+                    record.stated_at(),
+                    if event.derivation.is_some() {
+                        0
+                    } else {
+                        self.until + 1
+                    },
+                )
+            });
             let before = self
                 .restored
                 .opt_out_at(location)
                 .map(|record| record.recency());
             expected.extend(original.max(before).map(|moment| (location, moment)));
         }
-        self.append(event.clone())?;
+        if event.derivation.is_none() {
+            self.append(event.clone())?;
+        }
         for (location, moment) in expected {
             let restored = self.restored.opt_out_at(location);
             if restored.is_none_or(|record| record.recency() < moment) {
@@ -213,6 +233,13 @@ impl Rewind {
             expressed_at: Some(expressed_at),
             ..rewind.new_event(kind, location, origin)
         };
+        if self.restored.supports(Feature::Inheritance) {
+            return self.append(Event {
+                derivation: Some(Derivation::Kept),
+                follows: Some(origin.0),
+                ..event(self, EventKind::OptOut)
+            });
+        }
         if location.from_signal {
             // Remove the record of the previous browser signal first. Otherwise, the new signal
             // would be ignored if the person had opted in after the previous signal.
@@ -234,18 +261,22 @@ impl Rewind {
         if !state.supports(Feature::LinkedIdentifiers) {
             return Ok(());
         }
-        let partition = state.namespaces.partition_of(event)?;
+        let (partition, ordinal) = if state.supports(Feature::Inheritance) {
+            (state.namespaces.id(namespace)?, state.revision)
+        } else {
+            (state.namespaces.partition_of(event)?, 0)
+        };
         // This placeholder command is never applied. It only supplies the time, the principal and
         // the base ID for new events.
         let level = state.feature_level();
         let command = Proposal::internal(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }));
         let mut apply = Apply {
             state,
-            command: &command.into_command(event.received_at, event.id.derive(0)),
+            command: &command.into_command(event.received_at, event.id.derive(ordinal)),
             events: Vec::new(),
         };
         for tokens in persons {
-            apply.propagate(partition, namespace, tokens, &ServiceName::none())?;
+            apply.spread(partition, namespace, tokens)?;
         }
         apply.record_repeats()?;
         self.events
@@ -364,7 +395,11 @@ impl Rewind {
         expressed_at: Millis,
         origin: Origin,
     ) -> Result<(), Rejection> {
-        match self.restored.opt_out_at(location) {
+        match self
+            .restored
+            .opt_out_at(location)
+            .filter(|_| !self.restored.supports(Feature::Inheritance))
+        {
             Some(opt_out) if opt_out.stated_at() > expressed_at => Ok(()),
             Some(_) => self.renew(location, expressed_at, origin),
             None => self.append(Event {

@@ -24,10 +24,7 @@ fn is_linked(driven: &StateHarness, person: u8) -> bool {
 }
 
 fn unlink(driven: &mut StateHarness, person: u8) {
-    let unlink = Unlink {
-        namespace: Namespace::default_namespace(),
-        tokens: subjects(&[person]),
-    };
+    let unlink = Unlink::new(Namespace::default_namespace(), subjects(&[person]));
     let id = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
     driven.approve("bob", id, ChangeKind::Registry).unwrap();
 }

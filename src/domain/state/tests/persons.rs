@@ -197,10 +197,7 @@ fn token_identity_ignores_identifier_type() {
         .state
         .identifiers(&namespace, &[by_token.clone(), device.clone(), subject(2)]);
     assert_eq!(persons, Ok(vec![subjects(&[1, 2]), vec![device]]));
-    let unlink = ProposedChange::Unlink(Unlink {
-        namespace,
-        tokens: vec![by_token],
-    });
+    let unlink = ProposedChange::Unlink(Unlink::new(namespace, vec![by_token]));
     let change = registry_event_id(&harness.propose("ann", unlink));
     harness
         .approve("bob", change, ChangeKind::Registry)
@@ -241,10 +238,10 @@ fn unlink_requires_approval_and_removes_propagated_opt_outs() {
     link(&mut harness, &[1, 2, 3]).unwrap();
     harness.opt_out(&[2], &["marketing"]).unwrap();
     let unlink = |numbers: &[u8]| {
-        ProposedChange::Unlink(Unlink {
-            namespace: Namespace::default_namespace(),
-            tokens: subjects(numbers),
-        })
+        ProposedChange::Unlink(Unlink::new(
+            Namespace::default_namespace(),
+            subjects(numbers),
+        ))
     };
     let not_linked = harness.propose("ann", unlink(&[7]));
     assert_eq!(rejection_reason(&not_linked), "LINK_INVALID");
@@ -320,10 +317,8 @@ fn link_backfill_is_idempotent() {
 
 /// Unlinks identifier `n` from the person's other identifiers.
 fn unlink(harness: &mut StateHarness, n: u8) {
-    let unlink = ProposedChange::Unlink(Unlink {
-        namespace: Namespace::default_namespace(),
-        tokens: subjects(&[n]),
-    });
+    let unlink =
+        ProposedChange::Unlink(Unlink::new(Namespace::default_namespace(), subjects(&[n])));
     let change = registry_event_id(&harness.propose("ann", unlink));
     harness
         .approve("bob", change, ChangeKind::Registry)

@@ -18,10 +18,8 @@ fn identifier_links_match_golden() {
     let mut driven = StateHarness::at_level(3);
     driven.opt_out(&[1], &["sale"]).unwrap();
     driven.gpc(&[2]).unwrap();
-    let unlink = ProposedChange::Unlink(Unlink {
-        namespace: Namespace::default_namespace(),
-        tokens: subjects(&[2]),
-    });
+    let unlink =
+        ProposedChange::Unlink(Unlink::new(Namespace::default_namespace(), subjects(&[2])));
     let recall = Body::BackfillLinks(BackfillLinks {
         after: 0,
         to: 9,

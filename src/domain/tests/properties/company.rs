@@ -394,7 +394,7 @@ impl Company {
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
                 return (
                     None,
-                    Some(ProposedChange::Unlink(Unlink { namespace, tokens })),
+                    Some(ProposedChange::Unlink(Unlink::new(namespace, tokens))),
                 );
             }
         };

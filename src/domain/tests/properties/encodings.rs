@@ -289,6 +289,7 @@ fn events() -> impl Strategy<Value = Event> {
                 consent_text,
                 decisions,
                 from_parent: revision % 2 == 1,
+                derivation: Derivation::try_from(i32::from(revision.to_le_bytes()[1] % 8)).ok(),
                 channel: Channel::try_from(i32::from(revision.to_le_bytes()[0] % 16)).ok(),
                 list: follows.map(|follows| ListRef {
                     name: ListName::unnamed(),

@@ -1,38 +1,19 @@
 //! Erases people, and tracks the removal of their events. See `docs/design/erasure.md`.
 
-use sha2::{Digest as _, Sha256};
+use super::super::people::graph::Graph;
 
-use super::super::people::links::Identifier;
-use super::super::store::record::{Key, Record, RecordKind};
+use super::super::store::record::{Key, Layer, Record, RecordKind};
 use super::erased::{Erased, RemovalProgress};
 use crate::{
     CommandOutcome, Detail, ErasePerson, Event, EventKind, Feature, Millis, Namespace, PurposeName,
-    Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token, TokenRole,
-    TokensByNamespace,
+    Recorded, Rejection, Removal, Reply, Revision, Signal, SubjectToken, Token,
     erasure::ErasedEvidence,
     event::EventToken,
     limits,
     person_erasure::Erasure,
+    registry::PurposeId,
     state::{State, apply::Apply, fold::inconsistent, registry::NamespaceId},
 };
-
-/// The tokens that an erasure covers, by namespace.
-pub struct ErasureScope(pub TokensByNamespace);
-
-impl ErasureScope {
-    /// Returns a nonzero value that changes with the scope.
-    pub fn digest(&self) -> u64 {
-        let mut hash = Sha256::new();
-        for (namespace, tokens) in &self.0 {
-            hash.update(namespace.as_str());
-            for subject in tokens {
-                hash.update(subject.token.to_bytes());
-            }
-        }
-        let bytes = hash.finalize();
-        u64::from_be_bytes(bytes.first_chunk().copied().unwrap_or_default()) | 1
-    }
-}
 
 impl State {
     pub fn removal_progress(&self) -> RemovalProgress {
@@ -42,19 +23,28 @@ impl State {
     /// Returns whether an identifier was ever erased in a namespace or in its parent.
     pub(crate) fn was_erased(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let parent = self.namespaces.parent(namespace);
-        let keys = tokens.iter().flat_map(|subject| {
-            let above = parent.and_then(|id| Some(Key::new(id, subject.in_parent(id.0)?.token)));
-            above
-                .into_iter()
-                .chain([Key::new(namespace, subject.token)])
-        });
-        { keys }.any(|key| self.erasures.get(&key).is_some())
+        let own = self
+            .stored_tokens(namespace, tokens)
+            .into_iter()
+            .map(|token| Key::new(namespace, token));
+        let above = tokens
+            .iter()
+            .filter_map(|subject| Some(Key::new(parent?, subject.in_parent(parent?.0)?.token)));
+        own.chain(above)
+            .any(|key| self.erasures.get(&key).is_some())
     }
 
     /// Returns whether a token was erased and has not opted in since.
     pub(crate) fn is_forgotten(&self, partition: NamespaceId, token: Token) -> bool {
         let key = Key::new(self.namespaces.owner(partition), token);
         self.erasures.get(&key).is_some() && !self.records.get(&key).iter().any(Record::opts_in)
+    }
+
+    /// Returns whether a token is forgotten, and its erasure is not older than `at`.
+    pub(crate) fn is_forgotten_since(&self, id: NamespaceId, token: Token, at: Millis) -> bool {
+        let erased = self.erasures.get(&Key::new(id, token));
+        erased.is_some_and(|erased| erased.revision > 0 && erased.at >= at)
+            && self.is_forgotten(id, token)
     }
 
     /// Fails if the cluster's feature level does not support erasures.
@@ -67,75 +57,6 @@ impl State {
         })
     }
 
-    pub fn erasure_scope(&self, erase: &ErasePerson) -> Result<ErasureScope, Rejection> {
-        let related = erase.related.iter().map(|(name, tokens)| (name, tokens));
-        let mut scope = Vec::new();
-        for (namespace, named) in [(&erase.namespace, &erase.tokens)]
-            .into_iter()
-            .chain(related)
-        {
-            let id = self.namespaces.id(namespace)?;
-            scope.push((
-                namespace.clone(),
-                self.covered_tokens(id, named, erase.linked),
-            ));
-        }
-        Ok(ErasureScope(scope))
-    }
-
-    /// Returns the named tokens, followed by the linked ones if `with_linked` is set.
-    fn covered_tokens(
-        &self,
-        id: NamespaceId,
-        named: &[SubjectToken],
-        with_linked: bool,
-    ) -> Vec<SubjectToken> {
-        // Other people can have the same last digits.
-        let named = named
-            .iter()
-            .filter(|subject| subject.role != TokenRole::PhoneSuffix);
-        let mut tokens: Vec<SubjectToken> =
-            named.clone().map(SubjectToken::without_parent).collect();
-        let mut linked: Vec<SubjectToken> = Vec::new();
-        let found = named.flat_map(|subject| self.linked_to(id, subject.token));
-        for other in found.filter_map(|one| self.namespaces.subject(one)) {
-            if !tokens
-                .iter()
-                .chain(&linked)
-                .any(|subject| subject.token == other.token)
-            {
-                linked.push(other);
-            }
-        }
-        // A hash names only one of an identifier's tokens. An alternate token belongs to a named
-        // identifier if the person has no other identifier of its type.
-        let is_named = |alternate: &SubjectToken| {
-            let has_type =
-                |subject: &&SubjectToken| subject.identifier_type == alternate.identifier_type;
-            tokens.iter().any(|subject| has_type(&subject))
-                && linked
-                    .iter()
-                    .filter(has_type)
-                    .all(|subject| subject.role != TokenRole::Primary)
-        };
-        let covered = linked
-            .iter()
-            .filter(|subject| with_linked || is_named(subject));
-        let covered: Vec<SubjectToken> = covered.cloned().collect();
-        tokens.extend(covered);
-        tokens
-    }
-
-    /// Returns the other identifiers of a token's person, whichever types the namespace links now.
-    fn linked_to(&self, id: NamespaceId, token: Token) -> Vec<Identifier> {
-        let partition = self.link_partitions(id, token).first().copied();
-        let one = partition.and_then(|partition| self.records.linked(Key::new(partition, token)));
-        let mut person =
-            one.map_or_else(Vec::new, |one| self.person(one.in_partition(id)).into_vec());
-        person.retain(|other| other.key.token() != token);
-        person
-    }
-
     pub fn fold_erasure(&mut self, event: &Event, erasure: &Erasure) -> Result<(), Rejection> {
         let (Some(namespace), [token], None) = (&event.namespace, &event.tokens[..], &event.list)
         else {
@@ -144,30 +65,22 @@ impl State {
         let (id, token) = (self.namespaces.id(namespace)?, token.subject.token);
         let root = self.purpose_id(&PurposeName::root())?;
         let (revision, at) = (event.revision, event.received_at);
-        // If the person has opted out of `*` themselves, that still propagates to new links.
         let key = Key::new(id, token);
-        let is_own = |record: &Record| record.opts_out() && !self.erasures.wrote(&key, record);
-        // A child keeps its links, and the record's new date must not cancel their consents.
-        let is_revoked_by_link = |own: &Record| {
-            self.linked_to(id, token).iter().any(|other| {
-                let records = self.records.get(&other.in_partition(id).key);
-                records.iter().any(|record| record.revokes(own))
-                    && !records.is_opted_out(&self.registry, root)
-            })
-        };
-        let propagates =
-            |own: &Record| is_own(own) && !(event.from_parent && is_revoked_by_link(own));
-        let own = self.records.get(&key).at(root);
-        let opt_out = if own.is_some_and(propagates) {
-            0
+        let opt_out = if self.supports(Feature::Inheritance) {
+            if !event.from_parent {
+                self.forget_choices(key, event);
+            }
+            self.records.put(
+                key,
+                Record::new(root, RecordKind::Erasure, event.id, revision, at),
+            );
+            self.erasures
+                .get(&key)
+                .filter(|_| event.from_parent)
+                .map_or(0, |before| before.opt_out)
         } else {
-            revision
+            self.replace_with_opt_out(id, token, event)
         };
-        if !event.from_parent {
-            self.forget(id, token);
-        }
-        let record = Record::new(root, RecordKind::OptOut, event.id, revision, at);
-        self.records.put(key, record);
         let own = self.erasures.get(&key);
         let (erased, erased_at) = match (event.from_parent, own) {
             (false, _) => (revision, at),
@@ -192,44 +105,50 @@ impl State {
         Ok(())
     }
 
-    /// Deletes a token's records, links and region in a namespace and its lists. The opt-outs that
-    /// linked identifiers inherited become their own.
-    fn forget(&mut self, id: NamespaceId, token: Token) {
+    /// Like [`Self::forget`], but keeps the token's pointers and its own opt-out of `*`, which new links
+    /// still inherit.
+    fn forget_choices(&mut self, key: Key, event: &Event) {
+        let records = self.records.get(&key);
+        let own = records.opt_outs(PurposeId::ROOT, false).filter(|record| {
+            record.layer() != Layer::Inherited && self.is_inheritable(&key, record)
+        });
+        let is_revoked = |at: &Millis| {
+            records
+                .at(PurposeId::ROOT)
+                .is_some_and(|own| own.opts_in() && own.stated_at() >= *at)
+        };
+        let own = own
+            .map(Record::last_stated)
+            .max()
+            .filter(|at| !is_revoked(at));
+        let own = own.map(|at| {
+            Record::new(
+                PurposeId::ROOT,
+                RecordKind::Kept,
+                event.id,
+                event.revision,
+                at,
+            )
+        });
+        let pointers = records
+            .all()
+            .filter(|record| matches!(record.layer(), Layer::Pointer(_)));
+        let kept: Vec<Record> = pointers.copied().chain(own).collect();
+        self.forget(key.namespace(), key.token());
+        for record in kept {
+            self.records.put(key, record);
+        }
+    }
+
+    /// Deletes a token's records, links and region in a namespace and its lists.
+    pub fn forget(&mut self, id: NamespaceId, token: Token) {
         let others = self.linked_to(id, token);
         for partition in self.link_partitions(id, token) {
             if let Some(one) = self.records.linked(Key::new(partition, token)) {
                 self.records.unlink(one);
             }
         }
-        let mut adopted = Vec::new();
-        for other in &others {
-            let person = self.linked_to(id, other.key.token());
-            let person: Vec<Token> = person.iter().map(|one| one.key.token()).collect();
-            // The source of a copy may also have been linked only through the erased token.
-            let before = others.iter().map(|one| one.key.token()).chain([token]);
-            let separated: Vec<Token> = before.filter(|one| !person.contains(one)).collect();
-            for (partition, records) in self.records_by_partition(id, other.key.token()) {
-                let is_source = |source: Token, copy: &Record| {
-                    let records = self.records.get(&Key::new(partition, source));
-                    let record = records.selected(copy.selector());
-                    record.is_some_and(|record| !record.kind().is_linked())
-                };
-                let loses_source = |copy: &&Record| {
-                    separated.iter().any(|source| is_source(*source, copy))
-                        || !person.iter().any(|source| is_source(*source, copy))
-                };
-                let copies = records.iter().filter(|record| record.kind().is_linked());
-                let key = other.in_partition(partition).key;
-                adopted.extend(
-                    copies
-                        .filter(loses_source)
-                        .map(|copy| (key, copy.into_direct())),
-                );
-            }
-        }
-        for (key, record) in adopted {
-            self.records.put(key, record);
-        }
+        self.adopt_legacy_copies(id, token, &others);
         // A slot that another namespace has reused may still have this namespace's tombstones.
         let own = self.records.of_token(token).filter(|(slot, records)| {
             let mut owners = records
@@ -265,22 +184,16 @@ impl Apply<'_> {
         if ![0, scope.digest()].contains(&erase.scope_digest) {
             return Err(Rejection::ErasureScopeChanged);
         }
-        let parent = self.state.namespaces.id(&erase.namespace)?;
-        let children = erase.children.iter();
-        // The tokens of a linked identifier cannot be converted, so follow the child's own links.
-        let has_linked = scope
-            .0
-            .iter()
-            .take(1)
-            .any(|(_, tokens)| erase.linked && tokens.len() > erase.tokens.len());
-        let children = children.filter_map(|(name, tokens)| {
-            let id = self.state.child(parent, name)?;
-            Some((
-                name.clone(),
-                self.state.covered_tokens(id, tokens, has_linked),
-            ))
-        });
-        let children: TokensByNamespace = children.collect();
+        let id = self.state.namespaces.id(&erase.namespace)?;
+        let (children, before) = if self.state.supports(Feature::Inheritance) {
+            let children = self.state.denied_in_children(id, erase);
+            (
+                children,
+                Some(self.begin_removal(Graph::unshared(self.state, id, &[], &scope.0))?),
+            )
+        } else {
+            (self.state.covered_in_children(id, erase, &scope), None)
+        };
         for (namespace, tokens) in &scope.0 {
             tokens
                 .iter()
@@ -322,6 +235,9 @@ impl Apply<'_> {
                 self.record(event)?;
                 first = first.or(Some(recorded));
             }
+        }
+        if let Some(before) = before {
+            self.finish_removal(before, None)?;
         }
         first
             .map(CommandOutcome::Preference)

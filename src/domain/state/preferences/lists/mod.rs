@@ -1,5 +1,8 @@
 //! Imported lists.
 
+pub mod entry_rows;
 pub mod link_imports;
+pub mod link_rows;
+pub mod removal;
 pub mod row_plan;
 pub mod rows;

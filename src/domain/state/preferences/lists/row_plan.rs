@@ -99,6 +99,8 @@ impl Apply<'_> {
         let owner = namespaces.owner(row.partition);
         let is_new = subject.above.is_none()
             && namespaces.parent(owner).is_none()
+            && !self.state.is_in_family(owner)
+            && records.numbers(subject.token).next().is_none()
             && records.region(&Key::new(owner, subject.token)).is_none()
             && records.of_token(subject.token).next().is_none()
             && records.linked_in(subject.token).next().is_none();

@@ -44,68 +44,7 @@ const ALIAS_FLAG: u8 = 0x80;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Identifier {
     pub key: Key,
-    type_number: u8,
-}
-
-/// The result of checking whether two identifiers can be linked.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Linkability {
-    /// They already belong to the same person.
-    AlreadyLinked,
-    Linkable,
-    /// Linking would exceed the limit on identifiers per person. This usually means that many
-    /// people share one address.
-    TooMany,
-}
-
-/// Reuses the results of [`State::person`], which walks a ring in each of the person's lists.
-///
-/// A cache serves one namespace, and is valid only while that namespace's links stay the same.
-#[derive(Default)]
-pub struct PersonCache(Vec<CachedPerson>);
-
-struct CachedPerson {
-    members: Person,
-    /// Whether a search from any member finds the same identifiers. It may not if the result was
-    /// truncated, or if a token is stored with two types.
-    is_symmetric: bool,
-}
-
-impl CachedPerson {
-    fn is_person_of(&self, one: Identifier) -> bool {
-        let one = one.in_partition(self.members[0].key.namespace());
-        self.members[0] == one || self.is_symmetric && self.members.contains(&one)
-    }
-}
-
-impl PersonCache {
-    /// Returns the same identifiers as [`State::person`], in arbitrary order.
-    pub fn get(&mut self, state: &State, one: Identifier) -> Person {
-        let home = one.key.namespace();
-        if let Some(person) = self.0.iter().find(|person| person.is_person_of(one)) {
-            let members = person.members.iter();
-            return members.map(|member| member.in_partition(home)).collect();
-        }
-        let members = state.person(one);
-        if members.len() > 1 && state.namespaces.has_lists(state.namespaces.owner(home)) {
-            let keys: HashSet<Key> = members.iter().map(|member| member.key).collect();
-            self.0.push(CachedPerson {
-                is_symmetric: keys.len() == members.len() && keys.len() < limits::MAX_LINKED_TOKENS,
-                members: members.clone(),
-            });
-        }
-        members
-    }
-
-    /// Empties the cache, unless a link between the two identifiers changes no person.
-    pub fn note_link(&mut self, one: Identifier, other: Identifier) {
-        let has_both = |person: &CachedPerson| {
-            person.is_symmetric && person.is_person_of(one) && person.is_person_of(other)
-        };
-        if !self.0.iter().any(has_both) {
-            self.0.clear();
-        }
-    }
+    pub type_number: u8,
 }
 
 impl Namespaces {
@@ -144,7 +83,7 @@ impl Identifier {
         }
     }
 
-    fn role(&self) -> TokenRole {
+    pub fn role(&self) -> TokenRole {
         if self.type_number & ALIAS_FLAG == 0 {
             TokenRole::Primary
         } else {
@@ -198,40 +137,6 @@ impl State {
         })
     }
 
-    /// Checks whether two identifiers can be linked in the partition that stores them. Each
-    /// imported list has its own partition.
-    ///
-    /// A link that exists only in another list's partition does not count as `AlreadyLinked`,
-    /// because undoing that list's import would remove the link.
-    pub fn linkability(
-        &self,
-        one: Identifier,
-        other: Identifier,
-        persons: &mut PersonCache,
-    ) -> Linkability {
-        let home = one.key.namespace();
-        let own = [self.namespaces.owner(home), home];
-        let mut linked = own
-            .iter()
-            .flat_map(|partition| self.records.person(one.in_partition(*partition)));
-        if linked.any(|identifier| identifier.key.token() == other.key.token()) {
-            return Linkability::AlreadyLinked;
-        }
-        let mut person = persons.get(self, one);
-        if !person.iter().any(|identifier| identifier.key == other.key) {
-            person.extend(persons.get(self, other));
-        }
-        let identifiers = person
-            .iter()
-            .filter(|identifier| identifier.role() == TokenRole::Primary);
-        if identifiers.count() > limits::MAX_IDENTIFIERS || person.len() > limits::MAX_LINKED_TOKENS
-        {
-            Linkability::TooMany
-        } else {
-            Linkability::Linkable
-        }
-    }
-
     /// Converts a subject token to an identifier.
     ///
     /// If the token is already linked, the result has the stored identifier type instead of the
@@ -270,12 +175,25 @@ impl Records {
         Some(Identifier { key, type_number })
     }
 
-    /// Merges the rings of two identifiers, which must be in different rings.
-    pub fn join(&mut self, one: Identifier, other: Identifier) {
-        // Swapping the successors of one element from each ring merges the rings.
-        let (after_one, after_other) = (self.successor(one), self.successor(other));
-        self.set_link(one.key, Some(Link::to(&after_other, one.type_number)));
-        self.set_link(other.key, Some(Link::to(&after_one, other.type_number)));
+    /// Links the identifiers in this order. The caller must also update the rest of their rings.
+    pub fn set_ring(&mut self, ring: &[Identifier]) {
+        for (one, next) in ring.iter().zip(ring.iter().cycle().skip(1)) {
+            let link = (ring.len() > 1).then(|| Link::to(&next.key, one.type_number));
+            if self.link(&one.key) != link.as_ref() {
+                self.set_link(one.key, link);
+            }
+        }
+    }
+
+    /// Returns the rings that contain any of the keys.
+    pub fn rings(&self, keys: impl IntoIterator<Item = Key>) -> Vec<Person> {
+        let mut rings: Vec<Person> = Vec::new();
+        for one in keys.into_iter().filter_map(|key| self.linked(key)) {
+            if !rings.iter().flatten().any(|member| member.key == one.key) {
+                rings.push(self.person(one));
+            }
+        }
+        rings
     }
 
     /// Removes an identifier from its ring.
@@ -293,7 +211,7 @@ impl Records {
         );
     }
 
-    fn successor(&self, one: Identifier) -> Key {
+    pub fn successor(&self, one: Identifier) -> Key {
         let link = self.link(&one.key);
         link.map_or(one.key, |link| link.next(one.key.namespace()))
     }
@@ -339,6 +257,7 @@ impl State {
 mod tests {
     use super::*;
     use crate::fixtures::*;
+    use crate::state::preferences::legacy::links::{Linkability, PersonCache};
 
     fn identifier(n: u8) -> Identifier {
         let token = Token {

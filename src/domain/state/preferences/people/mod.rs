@@ -1,5 +1,11 @@
 //! Links between identifiers, and the opt-outs that are inherited through them.
 
+pub mod derived;
+pub mod graph;
+pub mod inherit;
+pub mod limit;
 pub mod links;
 pub mod person;
-pub mod propagate;
+pub mod pointers;
+pub mod sources;
+pub mod unlink;

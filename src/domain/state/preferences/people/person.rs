@@ -5,23 +5,36 @@
 
 use smallvec::SmallVec;
 
-use super::super::write::change::SubjectChange;
-use super::links::{Identifier, Linkability, Person, PersonCache};
-use crate::state::apply::Apply;
-use crate::state::registry::{NamespaceId, Namespaces};
-use crate::state::{JournalScan, State};
+use super::super::Key;
+use super::graph::Graph;
+use super::links::{Identifier, Person};
+use crate::state::{JournalScan, State, apply::Apply, registry::NamespaceId};
 use crate::{
-    change::Unlink,
-    command::{BackfillLinks, LinkIdentifiers, TokensByNamespace},
-    event::{Detail, Event, EventKind, ListRef},
-    feature::Feature,
-    ids::EventId,
-    limits,
-    names::{Namespace, ServiceName},
-    outcome::{CommandOutcome, Recorded, Reply},
-    rejection::Rejection,
-    token::SubjectToken,
+    BackfillLinks, CommandOutcome, Detail, Event, EventId, EventKind, Feature, LinkIdentifiers,
+    ListRef, Namespace, Recorded, Rejection, Reply, ServiceName, SubjectToken, TokenRole, limits,
 };
+
+/// The identifiers that a write names.
+pub struct Subject<'a> {
+    /// The partition of a namespace, or of `list`.
+    pub partition: NamespaceId,
+    pub list: Option<&'a ListRef>,
+    pub tokens: &'a [SubjectToken],
+    pub children: &'a [(Namespace, Vec<SubjectToken>)],
+    pub service: Option<&'a ServiceName>,
+}
+
+impl<'a> Subject<'a> {
+    pub fn new(partition: NamespaceId, tokens: &'a [SubjectToken]) -> Self {
+        Self {
+            partition,
+            list: None,
+            tokens,
+            children: &[],
+            service: None,
+        }
+    }
+}
 
 /// The base ordinal for deriving the IDs of a command's additional events. To avoid ID collisions,
 /// it is far above any import row number and below the ordinals used for anomaly events.
@@ -39,78 +52,6 @@ impl State {
         if self.has_gained(Feature::LinkedIdentifiers, level_before) {
             self.link_backfill.scan_until = self.revision;
         }
-    }
-
-    /// Returns the pairs to link. A list links no token that has been erased.
-    fn linkable_pairs(
-        &self,
-        partition: NamespaceId,
-        tokens: &[SubjectToken],
-    ) -> Vec<(Identifier, Identifier)> {
-        let mut pairs = pairs(&self.namespaces, partition, tokens);
-        if self.namespaces.list_info(partition).is_some() {
-            let is_forgotten = |one: &Identifier| self.is_forgotten(partition, one.key.token());
-            pairs.retain(|(one, other)| !is_forgotten(one) && !is_forgotten(other));
-        }
-        pairs
-    }
-
-    /// Links the given tokens, skipping unlinkable types and links that would exceed the per-person
-    /// limit.
-    pub fn link(&mut self, namespace: NamespaceId, tokens: &[SubjectToken]) {
-        let mut persons = PersonCache::default();
-        for (one, other) in self.linkable_pairs(namespace, tokens) {
-            if self.linkability(one, other, &mut persons) == Linkability::Linkable {
-                persons.note_link(one, other);
-                self.records.join(one, other);
-            }
-        }
-    }
-
-    /// Returns whether linking `tokens` would create any link that does not exist yet. If a link
-    /// would exceed the maximum number of identifiers per person, also returns the token
-    /// responsible. That token probably represents an identifier that many people share.
-    pub fn would_link(
-        &self,
-        namespace: NamespaceId,
-        tokens: &[SubjectToken],
-    ) -> (bool, Option<SubjectToken>) {
-        let (mut new, mut shared, mut persons) = (false, None, PersonCache::default());
-        for (one, other) in self.linkable_pairs(namespace, tokens) {
-            match self.linkability(one, other, &mut persons) {
-                Linkability::AlreadyLinked => {}
-                Linkability::Linkable => new = true,
-                Linkability::TooMany => {
-                    let mut size = |identifier: &Identifier| persons.get(self, *identifier).len();
-                    let larger = if size(&one) < size(&other) {
-                        other
-                    } else {
-                        one
-                    };
-                    shared = shared.or_else(|| self.namespaces.subject(larger));
-                }
-            }
-        }
-        (new, shared)
-    }
-
-    /// Returns whether the limit on a person's identifiers blocks any part of a link, in its own
-    /// namespace, the parent or a child.
-    pub fn limit_blocks(&self, link: &LinkIdentifiers) -> Result<bool, Rejection> {
-        let id = self.namespaces.id(&link.namespace)?;
-        let blocks = |id, tokens: &[SubjectToken]| self.would_link(id, tokens).1.is_some();
-        let in_parent = self
-            .namespaces
-            .parent_with_name(id)
-            .is_some_and(|(parent, _)| {
-                let tokens = link.tokens.iter().filter_map(|own| own.in_parent(parent.0));
-                blocks(parent, &tokens.collect::<Vec<_>>())
-            });
-        let in_child = link
-            .children
-            .iter()
-            .any(|(name, tokens)| self.child(id, name).is_some_and(|id| blocks(id, tokens)));
-        Ok(blocks(id, &link.tokens) || in_parent || in_child)
     }
 
     pub fn fold_linked(
@@ -134,28 +75,6 @@ impl State {
         Ok(())
     }
 
-    /// Applies an `Unlinked` event. If the event belongs to a list, only that list's links are
-    /// removed. Otherwise, the links are removed from the namespace and from all of its lists.
-    pub fn fold_unlinked(
-        &mut self,
-        event: &Event,
-        tokens: &[SubjectToken],
-    ) -> Result<(), Rejection> {
-        let partition = self.namespaces.partition_of(event)?;
-        for subject in tokens {
-            let partitions = match &event.list {
-                Some(_) => vec![partition],
-                None => self.link_partitions(partition, subject.token),
-            };
-            for partition in &partitions {
-                if let Some(one) = self.identifier(*partition, subject) {
-                    self.records.unlink(one);
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Groups the tokens by person and returns all linked identifiers of each person. Skips tokens
     /// whose identifier type cannot be linked.
     pub fn persons(
@@ -163,6 +82,9 @@ impl State {
         namespace: NamespaceId,
         tokens: &[SubjectToken],
     ) -> SmallVec<[Person; 1]> {
+        if self.is_in_family(self.namespaces.owner(namespace)) {
+            return self.persons_in_family(namespace, tokens);
+        }
         let mut persons: SmallVec<[Person; 1]> = SmallVec::new();
         let linked = tokens.iter();
         for one in linked.filter_map(|subject| self.identifier(namespace, subject)) {
@@ -174,46 +96,129 @@ impl State {
         persons
     }
 
+    fn persons_in_family(
+        &self,
+        partition: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> SmallVec<[Person; 1]> {
+        let id = self.namespaces.owner(partition);
+        let graph = Graph::new(self, id, tokens, &[]);
+        let (mut persons, mut seen) = (SmallVec::new(), Vec::new());
+        // A relative can still have the links of an identifier that was erased here.
+        let is_visible =
+            |token| !self.is_forgotten(id, token) || !self.link_partitions(id, token).is_empty();
+        for (subject, &start) in tokens.iter().zip(&graph.named) {
+            let Some(first) = self
+                .identifier(partition, subject)
+                .filter(|_| !seen.contains(&start))
+            else {
+                continue;
+            };
+            let mut others = graph.linked_to(self, Some(id), &[start]);
+            others.retain(|at| *at != start && is_visible(subject.token));
+            let linked = others.iter().filter_map(|at| {
+                let member = &graph.members[*at];
+                let token = member.subjects(self, id).first()?.token;
+                let (key, type_number) = (Key::new(partition, token), member.type_number?);
+                is_visible(token).then_some(Identifier { key, type_number })
+            });
+            persons.push([first].into_iter().chain(linked).collect());
+            seen.extend(others.into_iter().filter(|at| {
+                graph.members[*at]
+                    .subjects(self, id)
+                    .iter()
+                    .all(|one| is_visible(one.token))
+            }));
+        }
+        persons
+    }
+
+    /// Returns `false` if none of the tokens is linked. This is cheaper than a search.
+    pub fn may_have_links(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        let is_linked = |one: &SubjectToken| self.records.linked_in(one.token).next().is_some();
+        self.is_in_family(self.namespaces.owner(partition)) || tokens.iter().any(is_linked)
+    }
+
+    /// Returns the children in which a subject has an identifier that it lacks in the parent. A
+    /// national phone number is a different one in a child with another phone country.
+    pub fn local_subjects<'a>(&self, subject: &Subject<'a>) -> Vec<Subject<'a>> {
+        let parent = self.namespaces.owner(subject.partition);
+        let is_local = |one: &SubjectToken| {
+            let shared = one.in_parent(parent.0).map(|shared| shared.token);
+            one.role == TokenRole::Primary
+                && subject.tokens.iter().all(|own| Some(own.token) != shared)
+        };
+        let local = subject
+            .children
+            .iter()
+            .filter(|(_, tokens)| tokens.iter().any(is_local));
+        local
+            .filter_map(|(name, tokens)| Some(Subject::new(self.child(parent, name)?, tokens)))
+            .collect()
+    }
+
     /// Looks up a child namespace of `parent`. The child may have been removed or reparented since
     /// the request was created.
     pub fn child(&self, parent: NamespaceId, name: &Namespace) -> Option<NamespaceId> {
         let id = self.namespaces.id(name).ok();
         id.filter(|id| self.namespaces.parent(*id) == Some(parent))
     }
-
-    /// Returns whether any of the identifiers is linked to another one.
-    pub fn are_linked(&self, unlink: &Unlink) -> Result<bool, Rejection> {
-        let id = self.namespaces.id(&unlink.namespace)?;
-        let persons = self.persons(id, &unlink.tokens);
-        Ok(persons.iter().any(|person| person.len() > 1))
-    }
 }
 
 impl Apply<'_> {
-    /// Links the identifiers in a change and propagates opt-outs to each person's other
-    /// identifiers, including those in child namespaces.
-    pub fn link_and_propagate(&mut self, change: &SubjectChange<'_>) -> Result<(), Rejection> {
-        let (namespace, id, tokens) = (change.namespace, change.namespace_id, change.tokens);
-        // Applying an event links the subject tokens in that event, but that is not always enough.
-        // The change may have produced no event, or an event with only some of the tokens, so link
-        // the tokens explicitly here.
-        let (new, shared) = self.state.would_link(id, tokens);
-        if new {
-            let tokens = tokens.iter().map(SubjectToken::without_parent);
-            self.record_linked(namespace, None, vec![tokens.collect()])?;
+    /// Runs before a write changes the subject's statements or links.
+    pub fn prepare_write(
+        &mut self,
+        subject: &Subject<'_>,
+        makes_room: bool,
+    ) -> Result<(), Rejection> {
+        if self.state.may_inherit(subject.partition, subject.tokens) {
+            self.keep_orphans(&Graph::of(self.state, subject))?;
         }
-        self.propagate(id, namespace, tokens, change.service)?;
-        self.link_in_parent(id, tokens, change.service)?;
-        self.link_in_children(id, change.children, change.service)?;
-        if !change.denied.is_empty() || !self.state.supports(Feature::ChildLinks) {
-            for (child, tokens) in change.children {
-                self.propagate_to_child(change, child, tokens)?;
-            }
-        }
-        if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {
-            self.count_shared(namespace, id, &shared, limits::MAX_IDENTIFIERS);
+        if makes_room && subject.tokens.len() > 1 {
+            self.make_room(subject.partition, subject.tokens)?;
         }
         Ok(())
+    }
+
+    /// Records the links and pointers that a write's own event did not create. It may have had no
+    /// event, or one with only some of the tokens.
+    pub fn record_links(&mut self, subject: &Subject<'_>) -> Result<(), Rejection> {
+        let (id, tokens) = (
+            self.state.namespaces.owner(subject.partition),
+            subject.tokens,
+        );
+        if tokens.len() < 2 {
+            return Ok(());
+        }
+        let namespace = self.state.namespace_name(id)?;
+        let (new, shared) = self.state.would_link(subject.partition, tokens);
+        if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) {
+            self.record_linked(&namespace, subject.list, vec![tokens.to_vec()])?;
+        }
+        if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {
+            self.count_shared(&namespace, id, &shared, limits::MAX_IDENTIFIERS);
+        }
+        if subject.list.is_none() {
+            for local in self.state.local_subjects(subject) {
+                self.record_links(&local)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a person's opt-outs to their other identifiers, at any feature level.
+    pub fn spread(
+        &mut self,
+        partition: NamespaceId,
+        namespace: &Namespace,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        if self.state.supports(Feature::Inheritance) {
+            self.inherit(&Subject::new(partition, tokens), self.events.len())
+        } else {
+            self.propagate(partition, namespace, tokens, &ServiceName::none())
+        }
     }
 
     /// Records a `Linked` event. Each entry of `persons` contains the tokens of one person.
@@ -230,50 +235,6 @@ impl Apply<'_> {
             ..self.event(EventKind::Linked, Detail::Linked(persons))
         };
         self.record(event)
-    }
-
-    /// Links the identifiers in the parent namespace too, provided that `tokens` includes their
-    /// subject tokens for that namespace. An opt-out that is recorded in the parent for any one
-    /// identifier then applies to all of them.
-    fn link_in_parent(
-        &mut self,
-        id: NamespaceId,
-        tokens: &[SubjectToken],
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
-        let Some((parent, name)) = self.state.namespaces.parent_with_name(id) else {
-            return Ok(());
-        };
-        let parent_tokens = tokens
-            .iter()
-            .filter_map(|subject| subject.in_parent(parent.0));
-        let parent_tokens: Vec<SubjectToken> = parent_tokens.collect();
-        if self.state.would_link(parent, &parent_tokens).0 {
-            self.record_linked(&name, None, vec![parent_tokens.clone()])?;
-            self.propagate(parent, &name, &parent_tokens, service)?;
-        }
-        Ok(())
-    }
-
-    /// Links identifiers in the child namespaces, so that an opt-out in a child namespace covers
-    /// all of the identifiers.
-    fn link_in_children(
-        &mut self,
-        parent: NamespaceId,
-        children: &TokensByNamespace,
-        service: &ServiceName,
-    ) -> Result<(), Rejection> {
-        for (name, tokens) in children {
-            if self.state.supports(Feature::ChildLinks)
-                && let Some(id) = self.state.child(parent, name)
-                && self.state.would_link(id, tokens).0
-            {
-                let bare = tokens.iter().map(SubjectToken::without_parent);
-                self.record_linked(name, None, vec![bare.collect()])?;
-                self.propagate(id, name, tokens, service)?;
-            }
-        }
-        Ok(())
     }
 
     /// Handles an explicit request to link the identifiers of one person.
@@ -293,23 +254,26 @@ impl Apply<'_> {
             });
         }
         let (new, shared) = self.state.would_link(id, &link.tokens);
-        if shared.is_some() {
+        if shared.is_some() && !self.state.fits_without_devices(id, &link.tokens) {
             return Err(Rejection::LinkInvalid {
                 why: "the person would have more than the maximum of 16 identifiers; check \
                     whether any of the identifiers is an address that many people share",
             });
         }
         let join = self.state.find_join(id, &link.tokens);
-        let event_id = if new {
-            let tokens = link.tokens.iter().map(SubjectToken::without_parent);
-            let event_id = self.record_linked(&link.namespace, None, vec![tokens.collect()])?;
-            self.propagate(id, &link.namespace, &link.tokens, &ServiceName::none())?;
-            Some(event_id)
+        let event_id = if self.state.supports(Feature::Inheritance) {
+            let subject = Subject {
+                children: &link.children,
+                ..Subject::new(id, &link.tokens)
+            };
+            self.prepare_write(&subject, true)?;
+            let first = self.events.len();
+            self.record_links(&subject)?;
+            self.inherit(&subject, first)?;
+            self.events.get(first).map(|(event, _)| event.id)
         } else {
-            None
+            self.link_and_copy(id, link, new)?
         };
-        self.link_in_parent(id, &link.tokens, &ServiceName::none())?;
-        self.link_in_children(id, &link.children, &ServiceName::none())?;
         if let Some(event_id) = event_id
             && self.report_join(&link.namespace, join)
         {
@@ -324,7 +288,7 @@ impl Apply<'_> {
         Ok(CommandOutcome::Registry {
             event_id,
             revision: self.state.revision,
-            changed: new,
+            changed: event_id.is_some(),
             purpose: None,
         })
     }
@@ -343,7 +307,7 @@ impl Apply<'_> {
                 if !new.is_empty() {
                     self.record_linked(namespace, None, new.clone())?;
                     for tokens in &new {
-                        self.propagate(id, namespace, tokens, &ServiceName::none())?;
+                        self.spread(id, namespace, tokens)?;
                     }
                 }
             }
@@ -352,46 +316,8 @@ impl Apply<'_> {
         Ok(self.done())
     }
 
-    pub fn unlinked_event(&self, unlink: &Unlink) -> Event {
-        Event {
-            namespace: Some(unlink.namespace.clone()),
-            ..self.event(EventKind::Unlinked, Detail::Unlinked(unlink.tokens.clone()))
-        }
-    }
-
     pub fn derived_id(&self) -> EventId {
         let number = self.events.len() as u64;
         self.command.event_id.derive(DERIVED_ORDINAL_BASE | number)
     }
-
-    /// Unlinks identifiers and removes the opt-outs that were propagated through those links.
-    pub fn unlink(&mut self, unlink: &Unlink, event: Event) -> Reply {
-        let id = self.state.namespaces.id(&unlink.namespace)?;
-        let persons = self.state.persons(id, &unlink.tokens);
-        let follows = event.id;
-        let reply = self.record_and_reply(Some(event))?;
-        let partitions = self.state.record_partitions(id, persons.iter().flatten());
-        self.release(&unlink.namespace, &partitions, &persons, follows)?;
-        Ok(reply)
-    }
-}
-
-/// Returns all pairs of linkable identifiers. Every pair is tried because one identifier may be
-/// impossible to link, such as an address shared by many people. The other identifiers must still
-/// be linked to each other.
-fn pairs(
-    namespaces: &Namespaces,
-    namespace: NamespaceId,
-    tokens: &[SubjectToken],
-) -> Vec<(Identifier, Identifier)> {
-    if tokens.len() < 2 {
-        return Vec::new();
-    }
-    let linked = tokens.iter();
-    let linked = linked.filter_map(|subject| namespaces.identifier(namespace, subject));
-    let linked: Vec<Identifier> = linked.collect();
-    let earlier = linked.iter().enumerate();
-    earlier
-        .flat_map(|(at, other)| linked[..at].iter().map(|one| (*one, *other)))
-        .collect()
 }

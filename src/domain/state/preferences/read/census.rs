@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use hashbrown::HashMap;
 
+use super::super::people::graph::Graph;
 use super::super::store::record::Key;
 use super::decide::{DecisionQuery, Reason};
 use crate::state::State;
@@ -164,9 +165,16 @@ impl State {
     fn record_keys(&self, owner: NamespaceId, subject: &SubjectToken, keys: &mut Vec<Key>) {
         let keys_of = |token| {
             let partitions = self.records_by_partition(owner, token);
-            partitions.map(move |(id, _)| Key::new(id, token))
+            let used = partitions.filter(|(_, records)| records.last_revision() > 0);
+            used.map(move |(id, _)| Key::new(id, token))
         };
         keys.clear();
+        if self.is_in_family(owner) {
+            let graph = Graph::new(self, owner, std::slice::from_ref(subject), &[]);
+            let person = graph.linked_to(self, Some(owner), &[0]).into_iter();
+            let subjects = person.flat_map(|at| graph.members[at].subjects(self, owner));
+            return keys.extend(subjects.flat_map(|subject| keys_of(subject.token)));
+        }
         let linked = self.link_partitions(owner, subject.token);
         match linked.first().and_then(|id| self.identifier(*id, subject)) {
             Some(identifier) => {

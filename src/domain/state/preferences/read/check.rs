@@ -54,7 +54,7 @@ impl CheckPlan<'_> {
                     id
                 }
             };
-            let merged = state.records.merge(self.namespace, parent, owner, tokens);
+            let merged = state.records.merge(state, self.namespace, owner, tokens);
             let view = merged.view(state.evaluation_time(self.query.at));
             let mut since = None;
             state.for_each_denial(view, self.id, &|_, record| record.opts_out(), |denial| {
@@ -81,8 +81,9 @@ impl CheckPlan<'_> {
 
     /// Returns the smallest token among the identifiers that are linked to `subject`.
     pub fn person(&self, subject: &SubjectToken) -> Token {
-        let identifier = self.state.identifier(self.namespace, subject);
-        let linked = identifier.map(|one| self.state.person(one));
+        let linked = self
+            .state
+            .persons(self.namespace, std::slice::from_ref(subject));
         let tokens = linked.iter().flatten().map(|other| other.key.token());
         tokens
             .min_by_key(|token| token.bytes)

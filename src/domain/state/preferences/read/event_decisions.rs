@@ -3,11 +3,12 @@
 
 use smallvec::SmallVec;
 
+use super::super::Record;
 use super::decide::DecisionQuery;
 use crate::state::State;
 use crate::{
     command::{Change, Decision},
-    event::{Event, EventKind},
+    event::{Event, EventKind, EventToken},
     feature::Feature,
     limits,
     names::{PurposeName, ServiceName},
@@ -80,7 +81,15 @@ impl State {
             .filter(|(_, change)| *change == Change::OptIn);
         let mut permitted = ids(&mut permitted.map(|(name, _)| name));
         let mut named = ids(&mut changes.map(|(name, _)| name));
-        if event.kind == EventKind::Released {
+        // A derived opt-out can be older than an opt-in to a descendant.
+        let has_opt_in = |one: &EventToken| {
+            self.records
+                .of_token(one.subject.token)
+                .any(|(_, records)| records.iter().any(Record::opts_in))
+        };
+        if event.kind == EventKind::Released
+            || event.derivation.is_some() && event.tokens.iter().any(has_opt_in)
+        {
             permitted = ids(&mut event.purposes.iter());
             named.clone_from(&permitted);
         }

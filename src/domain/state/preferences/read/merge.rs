@@ -14,10 +14,9 @@ use crate::{
 #[derive(Clone, Copy)]
 pub struct RecordView<'a> {
     pub own: SubjectRecords<'a>,
-    /// The person's records in the parent namespace. Only opt-outs are inherited from there.
+    /// The person's records in the parent namespace, below feature level 17.
     pub inherited: SubjectRecords<'a>,
-    /// Opt-outs from imported lists, and opt-outs that apply because they match the last digits of
-    /// the person's phone number.
+    /// Opt-outs from imported lists, from the parent and from the last digits of a phone number.
     pub listed: SubjectRecords<'a>,
     /// The time against which consent expiry is evaluated.
     pub at: Millis,
@@ -59,8 +58,8 @@ impl Records {
     /// are read only if the identifier's token in that namespace is known.
     pub fn merge(
         &self,
+        state: &State,
         namespace: NamespaceId,
-        parent: Option<NamespaceId>,
         owner: impl Fn(NamespaceId) -> NamespaceId,
         tokens: &[SubjectToken],
     ) -> MergedRecords {
@@ -68,11 +67,15 @@ impl Records {
             is_populated: true,
             ..MergedRecords::default()
         };
+        let parent = state.namespaces.parent(namespace);
         for subject in tokens {
-            let mut add = |namespace, token, stated: &mut Vec<Record>| {
+            let mut add = |namespace, token, mut stated: Option<&mut Vec<Record>>| {
                 let partitions = self.of_token(token);
                 for (id, records) in partitions.filter(|(id, _)| owner(*id) == namespace) {
-                    if id == namespace && !subject.role.only_denies() {
+                    if let Some(stated) = &mut stated
+                        && id == namespace
+                        && !subject.role.only_denies()
+                    {
                         keep_newest(stated, records.iter());
                     } else {
                         let opt_outs = records.iter().filter(|record| record.opts_out());
@@ -80,11 +83,20 @@ impl Records {
                     }
                 }
             };
-            add(namespace, subject.token, &mut merged.own);
-            if let Some(parent) = parent
-                && let Some(in_parent) = subject.in_parent(parent.0)
-            {
-                add(parent, in_parent.token, &mut merged.inherited);
+            add(namespace, subject.token, Some(&mut merged.own));
+            let Some((parent, shared)) =
+                parent.and_then(|id| Some((id, subject.in_parent(id.0)?.token)))
+            else {
+                continue;
+            };
+            if !state.supports(Feature::Inheritance) {
+                add(parent, shared, Some(&mut merged.inherited));
+                continue;
+            }
+            add(parent, shared, None);
+            let others = state.child_tokens(namespace, shared).chain([shared]);
+            for other in others.filter(|other| *other != subject.token) {
+                add(namespace, other, Some(&mut merged.own));
             }
         }
         // The order of partitions differs between nodes.
@@ -148,12 +160,13 @@ impl State {
     }
 
     pub fn merge_records(&self, namespace: NamespaceId, tokens: &[SubjectToken]) -> MergedRecords {
-        if tokens.len() < 2 && !self.has_lists(namespace) {
+        let is_shared =
+            || self.namespaces.parent(namespace).is_some() && self.supports(Feature::Inheritance);
+        if tokens.len() < 2 && !self.has_lists(namespace) && !is_shared() {
             return MergedRecords::default();
         }
-        let parent = self.namespaces.parent(namespace);
         let owner = |id| self.namespaces.owner(id);
-        let mut merged = self.records.merge(namespace, parent, owner, tokens);
+        let mut merged = self.records.merge(self, namespace, owner, tokens);
         if tokens.len() > 1 && self.supports(Feature::IdentifierTypes) {
             merged.honor_repeats();
         }

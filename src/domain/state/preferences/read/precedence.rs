@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use super::super::store::record::{Record, RecordKind};
+use super::super::store::record::{Layer, Record, RecordKind, Selector};
 use super::super::store::records::SubjectRecords;
 use super::merge::RecordView;
 use crate::state::State;
@@ -196,7 +196,9 @@ impl<'a> RecordView<'a> {
 
     /// Returns an unconfirmed opt-in to the purpose or to one of its ancestors.
     pub(crate) fn unconfirmed(self, registry: &Registry, purpose: PurposeId) -> Option<&'a Record> {
-        let mut own = registry.path(purpose).filter_map(|step| self.own.at(step));
+        let mut own = registry
+            .path(purpose)
+            .flat_map(|step| self.own.of_purpose(step));
         own.find(|own| own.kind() == RecordKind::Unconfirmed)
     }
 
@@ -229,7 +231,7 @@ impl<'a> RecordView<'a> {
             let outdated = |record: &Record| record.revision() <= consent_since;
             let has_expired =
                 |record: &Record| record.valid_until().is_some_and(|until| until <= self.at);
-            let own = self.own.at(step).into_iter();
+            let own = self.own.selected(Selector::stated(step)).into_iter();
             for record in own.chain(self.own.signal_at(step)) {
                 if record.opts_in() && !outdated(record) {
                     if has_expired(record) {
@@ -238,6 +240,13 @@ impl<'a> RecordView<'a> {
                         opted_in = Some(newer(opted_in, record));
                     }
                 } else if record.kind() != RecordKind::Unconfirmed && !revokes(opted_in, record) {
+                    visit(record);
+                }
+            }
+            for record in self.own.of_purpose(step) {
+                if record.layer() != Layer::Stated
+                    && !opted_in.is_some_and(|own| own.outranks(record))
+                {
                     visit(record);
                 }
             }
@@ -257,8 +266,7 @@ impl<'a> RecordView<'a> {
                     visit(record);
                 }
             }
-            let listed = self.listed.at(step).into_iter();
-            for record in listed.chain(self.listed.signal_at(step)) {
+            for record in self.listed.of_purpose(step) {
                 if !opted_in.is_some_and(|opt_in| opt_in.revokes_including_repeats(record)) {
                     visit(record);
                 }
@@ -274,14 +282,18 @@ impl<'a> RecordView<'a> {
 }
 
 impl<'a> SubjectRecords<'a> {
-    /// Like [`RecordView::deciding_record`], but ignores the parent namespace, lists and consent
-    /// expiry.
+    /// Like [`RecordView::deciding_record`], but ignores inherited opt-outs, lists and consent expiry.
     pub(crate) fn deciding_record(
         self,
         registry: &Registry,
         purpose: PurposeId,
     ) -> Option<&'a Record> {
-        self.to_view().deciding_record(registry, purpose)
+        let is_own = |record: &&Record| !matches!(record.layer(), Layer::Inherited | Layer::Kept);
+        let own: Vec<Record> = self.iter().filter(is_own).copied().collect();
+        let found = SubjectRecords::of(&own)
+            .to_view()
+            .deciding_record(registry, purpose)?;
+        self.selected(found.selector())
     }
 
     pub fn to_view(self) -> RecordView<'a> {

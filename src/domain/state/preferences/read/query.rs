@@ -2,7 +2,6 @@
 //! active records.
 
 use std::collections::BTreeMap;
-use std::iter;
 
 use hashbrown::HashSet;
 
@@ -106,16 +105,16 @@ impl State {
             let subject = &tokens[0];
             let key = Key::new(namespace_id, subject.token);
             let view = self.identifier_view(namespace_id, tokens, merged, requested.at);
-            let active = view.own.iter();
+            let active = view.own.visible();
             let active = active.filter_map(|record| self.resolve_record(&key, record));
             let mut active: Vec<StoredPreference> = active.collect();
             // A list stores the same records under every token of an identifier, so it is enough to
             // read the first token that has records.
             let mut read = HashSet::new();
-            for SubjectToken { token, .. } in *tokens {
+            for token in &self.stored_tokens(namespace_id, tokens) {
                 for (list, listed) in self.records_by_partition(namespace_id, *token) {
                     if list != namespace_id && listed.iter().next().is_some() && read.insert(list) {
-                        let (key, listed) = (Key::new(list, *token), listed.iter());
+                        let (key, listed) = (Key::new(list, *token), listed.visible());
                         active
                             .extend(listed.filter_map(|record| self.resolve_record(&key, record)));
                     }
@@ -177,7 +176,7 @@ impl State {
             .chain(with_role(TokenRole::Alternate))
             .chain(with_role(TokenRole::Alias))
             .collect();
-        let subject = |identifier| self.namespaces.subject(identifier);
+        let subject = |identifier| Some(self.extended(id, self.namespaces.subject(identifier)?));
         let persons = self.persons(id, &known).into_iter();
         let persons = persons.map(|all| all.into_iter().filter_map(subject).collect());
         let persons = persons.filter(|all: &Vec<SubjectToken>| {
@@ -196,7 +195,10 @@ impl State {
     /// Returns all active records, in the same order on every node. This is a full scan, so call it
     /// on a clone of the state.
     pub fn active_records(&self) -> impl Iterator<Item = StoredPreference> + '_ {
-        let records = self.records.iter();
+        let records = self
+            .records
+            .iter()
+            .filter(|(key, record)| self.records.get(key).is_visible(record));
         records.filter_map(|(key, record)| self.resolve_record(&key, &record))
     }
 
@@ -245,9 +247,11 @@ impl State {
             let token = subject.in_parent(parent.0)?.token;
             Some((token, self.last_revision_at(parent, &token)))
         };
-        let own = |subject: &SubjectToken| {
-            let token = subject.token;
-            (token, self.last_revision_at(id, &token))
+        let own = |subject| {
+            let tokens = self.stored_tokens(id, std::slice::from_ref(subject));
+            tokens
+                .into_iter()
+                .map(|token| (token, self.last_revision_at(id, &token)))
         };
         // Below feature level 4, skip tokens derived from the last digits of a phone number,
         // because older nodes do not include those tokens in writes.
@@ -256,7 +260,7 @@ impl State {
             .iter()
             .filter(|subject| known || subject.role != TokenRole::PhoneSuffix);
         known
-            .flat_map(|subject| iter::once(own(subject)).chain(inherited(subject)))
+            .flat_map(|subject| own(subject).chain(inherited(subject)))
             .collect()
     }
 

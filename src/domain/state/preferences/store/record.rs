@@ -43,6 +43,17 @@ impl ImportRange {
         Self(u64::from(first.min(number)) << 20 | u64::from(last.max(number)))
     }
 
+    /// Returns the smallest range that includes both.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        let (first, last) = other.numbers();
+        Self::including(Some(Self::including(Some(self), first)), last)
+    }
+
+    pub fn is_permanent(self) -> bool {
+        self.0 == 0
+    }
+
     fn numbers(self) -> (u32, u32) {
         let number = |bits: u64| u32::try_from(bits & u64::from(limits::MAX_IMPORTS_PER_LIST));
         (
@@ -61,7 +72,7 @@ impl ImportRange {
 ///
 /// Browser signals are stored separately from stated preferences, so a subject can have one of each
 /// for the same purpose.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 pub enum RecordKind {
     /// The person opted out.
     OptOut = 1,
@@ -69,9 +80,9 @@ pub enum RecordKind {
     OptIn = 2,
     /// A browser signal opted the person out.
     SignalOptOut = 3,
-    /// The person opted out under another, linked identifier.
+    /// A copy of a linked identifier's opt-out, from before feature level 17.
     LinkedOptOut = 20,
-    /// A browser signal opted the person out under another, linked identifier.
+    /// A copy of a linked identifier's browser signal, from before feature level 17.
     LinkedSignal = 21,
     /// A tombstone for an opt-out that was removed, for example by unlinking. It preserves the
     /// revision of the subject's latest event, which is needed to read the subject's history.
@@ -82,6 +93,36 @@ pub enum RecordKind {
     OptInUntil = 24,
     /// The person requested a double opt-in but has not confirmed it yet.
     Unconfirmed = 25,
+    // See `Layer` for the remaining kinds.
+    Inherited = 26,
+    InheritedSignal = 27,
+    ReleasedInherited = 28,
+    ReleasedInheritedSignal = 29,
+    Kept = 30,
+    KeptSignal = 31,
+    ReleasedKept = 32,
+    Separate = 33,
+    Erasure = 34,
+    ParentToken = 35,
+    ChildToken = 36,
+    SuffixToken = 37,
+}
+
+/// Records in different layers never replace each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Layer {
+    /// A statement of the person or of a list.
+    Stated,
+    /// The person's last opt-out, while an opt-in occupies the `Stated` layer.
+    Separate,
+    /// The newest inherited opt-out.
+    Inherited,
+    /// An inherited opt-out that has become a statement.
+    Kept,
+    /// The opt-out of `*` that an erasure leaves. It is never inherited.
+    Erasure,
+    /// A pointer to another token, with its `RecordKind`. See `people::pointers`.
+    Pointer(u8),
 }
 
 impl RecordKind {
@@ -111,12 +152,25 @@ impl RecordKind {
         }
     }
 
+    pub fn layer(self) -> Layer {
+        match self {
+            Self::Separate => Layer::Separate,
+            Self::Inherited
+            | Self::InheritedSignal
+            | Self::ReleasedInherited
+            | Self::ReleasedInheritedSignal => Layer::Inherited,
+            Self::Kept | Self::KeptSignal | Self::ReleasedKept => Layer::Kept,
+            Self::Erasure => Layer::Erasure,
+            Self::ParentToken | Self::ChildToken | Self::SuffixToken => Layer::Pointer(self as u8),
+            _ => Layer::Stated,
+        }
+    }
+
     pub fn opts_in(self) -> bool {
         matches!(self, Self::OptIn | Self::OptInUntil)
     }
 
-    /// Returns whether the record was propagated from a linked identifier. Such a record is removed
-    /// when the identifiers are unlinked.
+    /// Returns whether the record is a copy from before feature level 17.
     pub fn is_linked(self) -> bool {
         matches!(self, Self::LinkedOptOut | Self::LinkedSignal)
     }
@@ -130,18 +184,21 @@ pub struct Key {
     namespace: u16,
 }
 
-/// Selects one of a subject's records. For each purpose, a subject has at most one stated
-/// preference and one browser signal.
+/// Selects one of a subject's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Selector {
     pub(crate) purpose: PurposeId,
     pub is_signal: bool,
+    pub layer: Layer,
 }
 
 impl Selector {
     pub(crate) fn stated(purpose: PurposeId) -> Self {
-        let is_signal = false;
-        Self { purpose, is_signal }
+        Self {
+            purpose,
+            is_signal: false,
+            layer: Layer::Stated,
+        }
     }
 }
 
@@ -285,6 +342,41 @@ impl Record {
         Self { kind, ..self }
     }
 
+    #[must_use]
+    pub fn with_kind(self, kind: RecordKind) -> Self {
+        Self { kind, ..self }
+    }
+
+    /// Creates a pointer to a token. It has no event, so it stores the token in place of the event
+    /// ID, and the namespace for which it is valid in place of the time.
+    pub fn pointer(kind: RecordKind, to: Token, within: NamespaceId) -> Self {
+        let id = EventId(Uuid::from_bytes(to.bytes));
+        Self::new(PurposeId::ROOT, kind, id, 0, Millis(within.0.into()))
+    }
+
+    /// Returns the target of a pointer that is stored under `from`, if it is valid `within`.
+    pub fn target(&self, from: Token, within: NamespaceId) -> Option<Token> {
+        (self.stated_at.get() == u64::from(within.0)).then_some(Token {
+            bytes: self.event_id,
+            ..from
+        })
+    }
+
+    pub fn layer(&self) -> Layer {
+        self.kind.layer()
+    }
+
+    /// Returns the time at which an opt-out was last stated or repeated.
+    pub fn last_stated(&self) -> Millis {
+        self.stated_at().max(self.repeated_at())
+    }
+
+    /// Returns whether this opt-in revokes `opt_out` and is not older than its last repeat. With equal
+    /// times the opt-in came last, because an opt-out that follows an opt-in is not a repeat.
+    pub fn outranks(&self, opt_out: &Self) -> bool {
+        self.revokes(opt_out) && self.stated_at() >= opt_out.repeated_at()
+    }
+
     pub fn kind(&self) -> RecordKind {
         self.kind
     }
@@ -329,22 +421,42 @@ impl Record {
         (self.stated_at(), self.revision())
     }
 
-    /// Returns `false` for a tombstone.
+    /// Returns `false` for a tombstone or a pointer.
     pub fn is_active(&self) -> bool {
-        !matches!(self.kind, RecordKind::Released | RecordKind::ReleasedSignal)
+        use RecordKind as Kind;
+        !matches!(
+            self.kind,
+            Kind::Released
+                | Kind::ReleasedSignal
+                | Kind::ReleasedInherited
+                | Kind::ReleasedInheritedSignal
+                | Kind::ReleasedKept
+                | Kind::ParentToken
+                | Kind::ChildToken
+                | Kind::SuffixToken
+        )
     }
 
     /// Returns whether the record comes from a browser signal rather than from the person's stated
     /// preference.
     pub fn is_signal(&self) -> bool {
-        use RecordKind::{LinkedSignal, ReleasedSignal, SignalOptOut};
-        matches!(self.kind, SignalOptOut | LinkedSignal | ReleasedSignal)
+        use RecordKind as Kind;
+        matches!(
+            self.kind,
+            Kind::SignalOptOut
+                | Kind::LinkedSignal
+                | Kind::ReleasedSignal
+                | Kind::InheritedSignal
+                | Kind::ReleasedInheritedSignal
+                | Kind::KeptSignal
+        )
     }
 
     pub(crate) fn selector(&self) -> Selector {
         Selector {
             purpose: self.purpose(),
             is_signal: self.is_signal(),
+            layer: self.layer(),
         }
     }
 
@@ -401,6 +513,10 @@ impl Record {
         ImportRange(self.extra.get())
     }
 
+    pub fn set_import_range(&mut self, range: ImportRange) {
+        self.extra = U48::new(range.0);
+    }
+
     /// Extends the range of imports that contributed to this record to include import `number`.
     /// `before` is the opt-out that this record replaces, or `None` if no opt-out was in effect.
     pub fn add_import(&mut self, before: Option<&Self>, number: u32) {
@@ -433,18 +549,7 @@ pub fn from_row(row: &[u8; ROW_BYTES]) -> Option<(Key, Record)> {
     event_id.copy_from_slice(&row[23..39]);
     let (_, revision) = row[..47].split_last_chunk::<8>()?;
     let (_, stated_at) = row.split_last_chunk::<8>()?;
-    let kind = match row[0] {
-        1 => RecordKind::OptOut,
-        2 => RecordKind::OptIn,
-        3 => RecordKind::SignalOptOut,
-        20 => RecordKind::LinkedOptOut,
-        21 => RecordKind::LinkedSignal,
-        22 => RecordKind::Released,
-        23 => RecordKind::ReleasedSignal,
-        24 => RecordKind::OptInUntil,
-        25 => RecordKind::Unconfirmed,
-        _ => return None,
-    };
+    let kind = RecordKind::try_from(i32::from(row[0])).ok()?;
     let revision = u64::from_be_bytes(*revision);
     let stated_at = Millis(u64::from_be_bytes(*stated_at));
     if revision >> 48 != 0 || stated_at > Millis::MAX {
@@ -473,13 +578,13 @@ pub fn repeat_row(key: &Key, record: &Record) -> [u8; REPEAT_BYTES] {
     repeat
 }
 
-/// Decodes the output of [`repeat_row`] into the subject key, the purpose and the timestamp.
-pub fn from_repeat_row(repeat: &[u8; REPEAT_BYTES]) -> Option<(Key, PurposeId, Millis)> {
+/// Decodes the output of [`repeat_row`] into the subject key, the selector and the timestamp.
+pub fn from_repeat_row(repeat: &[u8; REPEAT_BYTES]) -> Option<(Key, Selector, Millis)> {
     let mut row = [0; ROW_BYTES];
     row[..PREFIX_BYTES].copy_from_slice(&repeat[..PREFIX_BYTES]);
     row[ROW_BYTES - 8..].copy_from_slice(&repeat[PREFIX_BYTES..]);
     let (key, record) = from_row(&row)?;
-    Some((key, record.purpose(), record.stated_at()))
+    Some((key, record.selector(), record.stated_at()))
 }
 
 #[cfg(test)]

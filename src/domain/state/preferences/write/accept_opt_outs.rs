@@ -49,6 +49,9 @@ impl Apply<'_> {
         let change = self.opt_outs_of(set)?;
         if change.denied.is_empty() || self.state.still_opted_out(&change) {
             self.state.track_repeat(&change);
+            if self.state.supports(Feature::Inheritance) {
+                self.inherit(&change.subject(), self.events.len())?;
+            }
             return Ok(cached);
         }
         self.apply_change(change).map(CommandOutcome::Preference)

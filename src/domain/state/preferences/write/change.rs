@@ -6,6 +6,7 @@
 use refrain_base::clock::DAY_MS;
 use smallvec::SmallVec;
 
+use super::super::people::person::Subject;
 use super::super::store::record::{Key, Record, RecordKind};
 use super::super::store::records::SubjectRecords;
 use crate::state::State;
@@ -55,6 +56,21 @@ impl SubjectChange<'_> {
         denied.chain(self.opt_in.iter().map(|id| (*id, RecordKind::OptIn)))
     }
 
+    pub fn subject(&self) -> Subject<'_> {
+        let children = if self.awaits_confirmation() {
+            &[]
+        } else {
+            &self.children[..]
+        };
+        Subject {
+            partition: self.namespace_id,
+            list: None,
+            tokens: self.tokens,
+            children,
+            service: Some(self.service),
+        }
+    }
+
     fn awaits_confirmation(&self) -> bool {
         self.signal == Signal::Unconfirmed
     }
@@ -93,11 +109,25 @@ impl Apply<'_> {
     pub fn apply_change(&mut self, mut change: SubjectChange<'_>) -> Result<Recorded, Rejection> {
         self.state.drop_unusable_details(&mut change);
         let join = self.state.find_join(change.namespace_id, change.tokens);
+        let (inherits, links) = (
+            self.state.supports(Feature::Inheritance),
+            !change.awaits_confirmation(),
+        );
+        if inherits {
+            self.prepare_write(&change.subject(), links)?;
+        }
+        let first = self.events.len();
         let mut recorded = match self.state.find_redundant(&change) {
             Some(existing) => self.repeat_change(&change, &existing),
             None => self.record_change(&mut change)?,
         };
-        if self.state.supports(Feature::LinkedIdentifiers) && !change.awaits_confirmation() {
+        if inherits {
+            if links {
+                self.record_links(&change.subject())?;
+                self.opt_out_local_numbers(&change, recorded.event_id)?;
+            }
+            self.inherit(&change.subject(), first)?;
+        } else if self.state.supports(Feature::LinkedIdentifiers) && links {
             self.link_and_propagate(&change)?;
         }
         recorded.joined_accounts = self.report_join(change.namespace, join);
@@ -156,7 +186,7 @@ impl Apply<'_> {
             _ => (EventKind::Preferences, denied, Detail::OptedIn(opt_in)),
         };
         let previous = |subject: &&SubjectToken| EventToken {
-            subject: subject.without_parent(),
+            subject: state.journaled(subject),
             previous: state.last_revision_at(change.namespace_id, &subject.token),
         };
         Event {

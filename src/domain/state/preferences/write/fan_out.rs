@@ -1,5 +1,6 @@
 //! Estimates the work that a write causes in lists and child namespaces.
 
+use super::super::people::graph::Graph;
 use super::super::store::record::Key;
 use crate::state::State;
 use crate::{
@@ -48,6 +49,15 @@ impl State {
             |one: &SubjectToken| self.link_count(one.token) > limits::INLINE_LINKS;
         if self.namespaces.has_lists(id) && tokens.iter().any(is_on_many_lists) {
             return true;
+        }
+        if self.is_in_family(id) {
+            // Every namespace of the family can inherit every opt-out of every linked token.
+            let graph = Graph::new(self, id, tokens, &[]);
+            let records = graph
+                .members
+                .iter()
+                .map(|member| new + member.records(self).len());
+            return records.sum::<usize>() * graph.namespaces.len() > limits::INLINE_CHILD_RECORDS;
         }
         if children.is_empty() {
             return false;

@@ -9,9 +9,10 @@ use crate::state::State;
 use crate::state::registry::NamespaceId;
 use crate::{
     command::{Change, Signal},
-    event::{Event, EventKind, ListRef},
+    event::{Derivation, Event, EventKind, ListRef},
     feature::Feature,
     ids::Millis,
+    names::Namespace,
     registry::{PurposeId, Registry},
     rejection::Rejection,
     token::SubjectToken,
@@ -22,8 +23,23 @@ impl State {
         let tokens = event.tokens.iter().map(|token| &token.subject);
         let partition = self.namespaces.partition_of(event)?;
         let owner = self.namespaces.owner(partition);
-        self.records
-            .fold(&self.registry, (owner, partition), event, tokens)?;
+        let has_layers = self.supports(Feature::Inheritance);
+
+        self.records.fold(
+            &self.registry,
+            (owner, partition),
+            event,
+            tokens,
+            has_layers,
+        )?;
+        let opts_out = matches!(event.kind, EventKind::OptOut | EventKind::Preferences);
+        if opts_out
+            && event.follows.is_none()
+            && event.signal != Signal::Unconfirmed
+            && !event.namespace.as_ref().is_some_and(Namespace::is_probe)
+        {
+            self.track_opt_out(event.received_at);
+        }
         if let Some(at) = event.opted_in_at() {
             self.track_opt_in(at);
         }
@@ -55,21 +71,45 @@ impl Records {
         (owner, partition): (NamespaceId, NamespaceId),
         event: &Event,
         tokens: impl Iterator<Item = &'a SubjectToken>,
+        has_layers: bool,
     ) -> Result<(), Rejection> {
         let updates = Update::all(registry, event)?;
         for subject in tokens {
             let key = Key::new(partition, subject.token);
             for update in &updates {
                 let own = self.get(&key);
-                if update.applies(registry, own) {
-                    let mut record = update.record(own);
+                if let Some(derivation) = event.derivation {
+                    self.put(key, update.derived_record(own, derivation));
+                } else if update.applies(registry, own) {
+                    let mut record = update.record(own, has_layers);
                     let stated = || self.get(&Key::new(owner, subject.token));
                     update.attribute_to_imports(&mut record, own, stated);
-                    self.put(key, record);
+                    if has_layers {
+                        self.put_statement(registry, key, record);
+                    } else {
+                        self.put(key, record);
+                    }
                 }
             }
         }
         Ok(())
+    }
+
+    /// Stores a statement. An opt-in preserves the opt-out that it revokes, which others inherit. An
+    /// opt-out preserves an opt-in that would still deny under an override.
+    fn put_statement(&mut self, registry: &Registry, key: Key, mut record: Record) {
+        if let Some(&old) = self.get(&key).selected(record.selector()) {
+            let can_deny = match old.kind() {
+                RecordKind::OptIn => old.revision() <= registry.consent_since(old.purpose()),
+                kind => matches!(kind, RecordKind::OptInUntil | RecordKind::Unconfirmed),
+            };
+            if record.opts_in() && old.kind() == RecordKind::OptOut {
+                self.put(key, old.with_kind(RecordKind::Separate));
+            } else if record.kind() == RecordKind::OptOut && can_deny {
+                record = record.with_kind(RecordKind::Separate);
+            }
+        }
+        self.put(key, record);
     }
 }
 
@@ -84,22 +124,23 @@ struct Update<'a> {
 impl<'a> Update<'a> {
     /// Returns an update for each purpose of an event.
     fn all(registry: &Registry, event: &'a Event) -> Result<SmallVec<[Self; 2]>, Rejection> {
-        let released = event
-            .purposes
-            .iter()
-            .filter(|_| event.kind == EventKind::Released);
-        let released = released.map(|purpose| (purpose, Change::OptOut));
-        let updates = released.chain(event.iter_changes()).map(|(name, change)| {
-            let unknown = || Rejection::PurposeUnknown {
-                purpose: name.to_string(),
-            };
-            Ok(Self {
-                event,
-                purpose: registry.id(name).ok_or_else(unknown)?,
-                kind: RecordKind::for_event(event, change),
-                stated_at: event.stated_at(change),
-            })
-        });
+        let is_silent = event.kind == EventKind::Released
+            || event.kind == EventKind::Repeated && event.derivation.is_some();
+        let silent = event.purposes.iter().filter(|_| is_silent);
+        let updates = silent
+            .map(|purpose| (purpose, Change::OptOut))
+            .chain(event.iter_changes())
+            .map(|(name, change)| {
+                let unknown = || Rejection::PurposeUnknown {
+                    purpose: name.to_string(),
+                };
+                Ok(Self {
+                    event,
+                    purpose: registry.id(name).ok_or_else(unknown)?,
+                    kind: RecordKind::for_event(event, change),
+                    stated_at: event.stated_at(change),
+                })
+            });
         updates.collect()
     }
 
@@ -127,15 +168,46 @@ impl<'a> Update<'a> {
         }
     }
 
+    /// Builds the record of an event that the cluster derived.
+    fn derived_record(&self, own: SubjectRecords<'_>, derivation: Derivation) -> Record {
+        let (event, purpose) = (self.event, self.purpose);
+        let is_signal = event.signal == Signal::Gpc;
+        let new = |kind, at| Record::new(purpose, kind, event.id, event.revision, at);
+        let rewritten = match derivation {
+            Derivation::Redated => own.at(purpose),
+            Derivation::Restated => own
+                .opt_outs(purpose, is_signal)
+                .find(|old| own.is_visible(old)),
+            _ => None,
+        };
+        if let Some(old) = rewritten {
+            let mut record = new(old.kind(), self.stated_at);
+            record.set_extra_time(old.extra_time());
+            return record;
+        }
+        let kind = match (derivation, event.kind, is_signal) {
+            (Derivation::Inherited, EventKind::Released, false) => RecordKind::ReleasedInherited,
+            (Derivation::Inherited, EventKind::Released, true) => {
+                RecordKind::ReleasedInheritedSignal
+            }
+            (Derivation::Inherited, _, false) => RecordKind::Inherited,
+            (Derivation::Inherited, _, true) => RecordKind::InheritedSignal,
+            (_, EventKind::Released, _) => RecordKind::ReleasedKept,
+            (_, _, false) => RecordKind::Kept,
+            (_, _, true) => RecordKind::KeptSignal,
+        };
+        new(kind, self.stated_at)
+    }
+
     /// Builds the new record, which keeps the later times of the record that it replaces.
-    fn record(&self, own: SubjectRecords<'_>) -> Record {
+    fn record(&self, own: SubjectRecords<'_>, has_layers: bool) -> Record {
         let is_signal = matches!(
             self.kind,
             RecordKind::SignalOptOut | RecordKind::LinkedSignal
         );
         let replaced = own.selected(Selector {
-            purpose: self.purpose,
             is_signal,
+            ..Selector::stated(self.purpose)
         });
         // Unlinking removes propagated records, so one that replaces a direct opt-out must itself
         // count as direct.
@@ -149,7 +221,11 @@ impl<'a> Update<'a> {
             old.opts_out() && self.import_time().is_some() || old.opts_in() && kind.opts_in()
         };
         let kept = replaced.filter(keeps_time).map(Record::stated_at);
-        let stated_at = self.stated_at.max(kept.unwrap_or_default());
+        let first_signal = replaced.filter(|_| has_layers && kind == RecordKind::SignalOptOut);
+        let stated_at = first_signal.map_or(
+            self.stated_at.max(kept.unwrap_or_default()),
+            Record::stated_at,
+        );
         let event = self.event;
         let mut record = Record::new(self.purpose, kind, event.id, event.revision, stated_at);
         let extra_time = match (kind, event.valid_until) {

@@ -1,6 +1,8 @@
 //! Detects redundant changes, which need no new event because existing records already express
 //! them.
 
+use std::cell::LazyCell;
+
 use super::super::read::merge::RecordView;
 use super::super::store::record::{Key, Record, RecordKind};
 use super::super::store::records::SubjectRecords;
@@ -81,15 +83,41 @@ impl State {
         newest
     }
 
+    /// Returns whether no identifier that inherits the change's opt-outs has opted in since they were
+    /// last recorded.
+    pub fn all_linked_opted_out(&self, change: &SubjectChange<'_>) -> bool {
+        if !self.supports(Feature::Inheritance) {
+            return self.all_linked_have_copies(change);
+        }
+        let id = change.namespace_id;
+        let opt_ins = LazyCell::new(|| self.opt_ins_of_person(id, change.tokens));
+        change.tokens.iter().all(|subject| {
+            change.denied.iter().all(|purpose| {
+                let own = self.records.get(&Key::new(id, subject.token)).at(*purpose);
+                own.is_some_and(|own| {
+                    own.opts_out()
+                        && !SubjectRecords::of(&opt_ins)
+                            .consents(&self.registry, *purpose)
+                            .any(|opt_in| opt_in.revokes(own))
+                })
+            })
+        })
+    }
+
     /// Returns whether a repeated opt-in must be recorded with its later time. A list can receive a
     /// backdated opt-out afterward, which would otherwise revoke the opt-in.
     fn renews_consent(&self, change: &SubjectChange<'_>, existing: &Record) -> bool {
         let stated_at = change
             .expressed_at
             .map_or(self.log_time, |at| at.min(self.log_time));
-        self.supports(Feature::ConsentRenewal)
-            && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
-            && self.has_lists(change.namespace_id)
+        // Any opt-out in between could be inherited through a later link.
+        let follows_opt_out = self.supports(Feature::Inheritance)
+            && existing.stated_at() < stated_at
+            && existing.stated_at() <= self.pending_repeats.last_opt_out;
+        follows_opt_out
+            || self.supports(Feature::ConsentRenewal)
+                && stated_at.0.saturating_sub(existing.stated_at().0) >= limits::CONSENT_RENEWAL_MS
+                && self.has_lists(change.namespace_id)
     }
 
     /// Returns the newest existing record if the change is obsolete. A change is obsolete if it
@@ -161,7 +189,35 @@ impl State {
     }
 }
 
-impl SubjectRecords<'_> {
+impl<'a> SubjectRecords<'a> {
+    /// Returns whether the person has an opt-out for a purpose that is still fully in effect,
+    /// meaning that no later opt-in has revoked it even in part.
+    pub(crate) fn is_opted_out(self, registry: &Registry, purpose: PurposeId) -> bool {
+        let existing = self.at(purpose).filter(|record| record.opts_out());
+        existing.is_some_and(|existing| {
+            let mut consents = self.consents(registry, purpose);
+            !consents.any(|own| own.revokes(existing))
+        })
+    }
+
+    /// Returns the opt-ins that can fully or partly revoke an opt-out of `purpose`. These are
+    /// opt-ins to any of the following:
+    ///
+    /// - `purpose` itself.
+    /// - A descendant of `purpose`.
+    /// - A purpose whose `also_denied_by` list contains `purpose` or a descendant of `purpose`.
+    pub(crate) fn consents(
+        self,
+        registry: &Registry,
+        purpose: PurposeId,
+    ) -> impl Iterator<Item = &'a Record> {
+        let covers = move |id: PurposeId| id == purpose || registry.is_descendant(id, purpose);
+        self.iter().filter(move |own| {
+            let mut others = registry.also_denied_by(own.purpose()).iter();
+            own.opts_in() && (covers(own.purpose()) || others.any(|other| covers(*other)))
+        })
+    }
+
     /// Returns whether an imported row adds anything to its list. If the person is already on the
     /// list, the row is new only if it has a later date than the existing entry.
     pub(crate) fn is_new_to_list(self, purpose: PurposeId, stated_at: Option<Millis>) -> bool {

@@ -41,6 +41,8 @@ type RepeatTable = BTreeMap<(Millis, Key, PurposeId), IdentifierType>;
 pub struct PendingRepeats {
     /// No opt-in in the cluster was expressed later than this time.
     pub last_opt_in: Millis,
+    /// No opt-out was received or repeated later than this time. 0 below feature level 17.
+    pub last_opt_out: Millis,
     deferred: Arc<RepeatTable>,
     /// Repeated opt-outs to write to the journal at the end of the current command.
     due: RepeatTable,
@@ -67,6 +69,7 @@ impl PendingRepeats {
 
     pub fn restore(&mut self, header: &StateHeader) -> Result<(), DecodeError> {
         self.last_opt_in = Millis(header.last_opt_in_ms);
+        self.last_opt_out = Millis(header.last_opt_out_ms);
         for row in &header.deferred_repeats {
             let subject: SubjectToken = Stored::load(&row.subject)?;
             let key = Key::new(NamespaceId::stored(row.namespace)?, subject.token);
@@ -93,6 +96,7 @@ impl State {
         let key = Key::new(namespace, subject.token);
         let before = self.records.get(&key).at(purpose).copied();
         self.records.repeat(&key, purpose, at);
+        self.track_opt_out(at);
         let advanced = |record: &Record| {
             !record.opts_in() && at > record.repeated_at() && at >= record.stated_at()
         };
@@ -119,6 +123,12 @@ impl State {
         }
     }
 
+    pub fn track_opt_out(&mut self, at: Millis) {
+        if self.supports(Feature::Inheritance) {
+            self.pending_repeats.last_opt_out = self.pending_repeats.last_opt_out.max(at);
+        }
+    }
+
     pub fn fold_repeated(&mut self, event: &Event) -> Result<(), Rejection> {
         let namespace = self.namespaces.partition_of(event)?;
         let at = event.expressed_at.unwrap_or(event.received_at);
@@ -127,6 +137,7 @@ impl State {
             for token in &event.tokens {
                 let key = Key::new(namespace, token.subject.token);
                 self.records.repeat(&key, purpose, at);
+                self.track_opt_out(at);
             }
         }
         Ok(())
@@ -163,7 +174,7 @@ impl Apply<'_> {
         // the record is already in the journal.
         let records = &self.state.records;
         let due = due.into_iter().filter(|((at, key, purpose), _)| {
-            let record = records.get(key).at(*purpose);
+            let record = records.get(key).repeatable(*purpose);
             record.is_some_and(|record| record.repeated_at() == *at)
         });
         let due: Vec<_> = due.collect();

@@ -32,7 +32,10 @@ impl State {
     /// Returns the accounts that linking `tokens` would join through another identifier. A request
     /// that names both accounts joins them deliberately, so it does not count.
     pub fn find_join(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> Option<Join> {
-        if tokens.len() < 2 || !self.supports(Feature::SideEffects) || !self.has_links(tokens) {
+        if tokens.len() < 2
+            || !self.supports(Feature::SideEffects)
+            || !self.may_have_links(partition, tokens)
+        {
             return None;
         }
         let persons = self.persons(partition, tokens);
@@ -80,7 +83,7 @@ impl State {
             children.filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
         for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {
             let mut linked = Vec::new();
-            if self.has_links(tokens) {
+            if self.may_have_links(namespace, tokens) {
                 let members = self.persons(namespace, tokens).into_iter().flatten();
                 let members = members.filter(|member| self.has_opt_in(&member.key));
                 linked.extend(members.filter_map(|member| self.namespaces.subject(member)));
@@ -121,11 +124,6 @@ impl State {
         }
     }
 
-    fn has_links(&self, tokens: &[SubjectToken]) -> bool {
-        let is_linked = |one: &SubjectToken| self.records.linked_in(one.token).next().is_some();
-        tokens.iter().any(is_linked)
-    }
-
     fn has_opt_in(&self, key: &Key) -> bool {
         self.records.get(key).iter().any(Record::opts_in)
     }
@@ -157,8 +155,21 @@ impl Apply<'_> {
         let Some(Join { accounts, shared }) = join else {
             return false;
         };
-        let person = self.state.person(accounts[0]);
-        let is_joined = person.iter().any(|member| member.key == accounts[1].key);
+        let state = &*self.state;
+        let is_joined = if state.supports(Feature::Inheritance) {
+            let subjects = accounts
+                .iter()
+                .filter_map(|one| state.namespaces.subject(*one));
+            state
+                .persons(accounts[0].key.namespace(), &subjects.collect::<Vec<_>>())
+                .len()
+                == 1
+        } else {
+            state
+                .person(accounts[0])
+                .iter()
+                .any(|member| member.key == accounts[1].key)
+        };
         if is_joined {
             let owner = self.state.namespaces.owner(accounts[0].key.namespace());
             self.count_shared(namespace, owner, &shared, 1);

@@ -111,6 +111,11 @@ impl State {
                 .own
                 .iter()
                 .chain(view.inherited.iter())
+                .chain(
+                    view.listed
+                        .iter()
+                        .filter(|_| self.supports(Feature::Inheritance)),
+                )
                 .map(Record::purpose);
             let descendants =
                 recorded.filter(|purpose| self.registry.is_descendant(*purpose, covered));
@@ -167,7 +172,7 @@ impl State {
             return;
         }
         let mut subjects = change.tokens.to_vec();
-        if self.supports(Feature::LinkedIdentifiers) {
+        if self.supports(Feature::LinkedIdentifiers) && !self.supports(Feature::Inheritance) {
             let persons = self.persons(change.namespace_id, change.tokens);
             let linked = persons.into_iter().flatten();
             subjects.extend(linked.filter_map(|one| self.namespaces.subject(one)));

@@ -469,6 +469,7 @@ impl State {
             has_roles: self.supports(Feature::AlternateTokens),
             links_children: self.supports(Feature::ChildLinks),
             is_verified: self.supports(Feature::SettingsDigest),
+            shares_links: self.supports(Feature::Inheritance),
         }
     }
 

@@ -218,7 +218,7 @@ impl Script {
                 if self.one_in(2) {
                     self.link_identifiers();
                 }
-                ProposedChange::Unlink(Unlink { namespace, tokens })
+                ProposedChange::Unlink(Unlink::new(namespace, tokens))
             }
             8 if self.level >= 4 => self.undo(),
             9..12 => ProposedChange::Purpose(self.changed_purpose()),

@@ -213,7 +213,7 @@ impl Cluster {
             }),
             Action::Unlink => {
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                return self.approve(ProposedChange::Unlink(Unlink { namespace, tokens }));
+                return self.approve(ProposedChange::Unlink(Unlink::new(namespace, tokens)));
             }
             Action::Import(list, purpose, ago) => {
                 self.imports.push(UndoImport {

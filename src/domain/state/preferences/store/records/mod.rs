@@ -1,5 +1,7 @@
 //! The preference record table, split into 1,024 copy-on-write shards.
 
+mod contributions;
+mod numbers;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -9,7 +11,7 @@ use std::sync::Arc;
 use refrain_sha256::Sha256;
 
 use super::link_row::Link;
-use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
+use super::record::{ImportRange, Key, Layer, Record, RecordKind, Selector, row};
 use super::region_row::region_hash;
 use super::table::CompactMap;
 use crate::state::hash::Sum;
@@ -21,6 +23,8 @@ use crate::{
     token::Token,
 };
 
+pub use contributions::{Contribution, ContributionKind};
+pub use numbers::Number;
 pub use snapshot::RecordPosition;
 
 /// The number of shards. Must be a power of two.
@@ -48,8 +52,8 @@ pub struct Records {
 }
 
 /// Record counts for one namespace and purpose, in this order: opt-outs, opt-ins, signal opt-outs,
-/// and others (tombstones and unconfirmed opt-ins).
-pub type Counts = [u64; 4];
+/// others (such as tombstones and unconfirmed opt-ins), and pointers.
+pub type Counts = [u64; 5];
 
 /// One shard of the table. Most subjects have a single record, which is stored inline in `first`.
 #[derive(Debug, Clone, Default)]
@@ -63,6 +67,9 @@ struct Shard {
     link_imports: CompactMap<ImportRange>,
     /// The region of each subject, if one was recorded.
     regions: CompactMap<Region>,
+    numbers: CompactMap<Number>,
+    contributions: CompactMap<Vec<Contribution>>,
+    contribution_count: u64,
     records: u64,
     /// The number of records whose `extra` field is set.
     extra_count: u64,
@@ -162,6 +169,7 @@ impl Records {
 
     /// Deletes all records of a subject, including tombstones, and its region.
     pub fn remove(&mut self, key: Key) {
+        self.replace_contributions(key, |_| true, []);
         let records: Vec<Record> = self.get(&key).all().copied().collect();
         let shard = self.shard_mut(&key);
         shard.first.remove(&key);
@@ -236,8 +244,14 @@ impl Records {
     /// Records that the subject repeated their opt-out of a purpose at time `at`. Returns `false`
     /// if there is no such opt-out.
     pub fn repeat(&mut self, key: &Key, purpose: PurposeId, at: Millis) -> bool {
+        let latest = self.get(key).repeatable(purpose).map(Record::selector);
+        self.repeat_selected(key, latest.unwrap_or(Selector::stated(purpose)), at)
+    }
+
+    /// Like [`Self::repeat`], for an opt-out in any layer.
+    pub fn repeat_selected(&mut self, key: &Key, selector: Selector, at: Millis) -> bool {
         let shard = self.shard_mut(key);
-        let Some(record) = shard.find_mut(key, Selector::stated(purpose)) else {
+        let Some(record) = shard.find_mut(key, selector) else {
             return false;
         };
         if record.opts_in() {
@@ -328,6 +342,9 @@ impl Records {
 
     /// Sets or clears an identifier's pointer to the next identifier in its ring.
     pub fn set_link(&mut self, key: Key, link: Option<Link>) {
+        if link.is_none() {
+            self.replace_contributions(key, Contribution::is_link, []);
+        }
         let shard = self.shard_mut(&key);
         let before = if let Some(link) = link {
             shard.links.insert(key, link)
@@ -435,10 +452,14 @@ fn copied<V: Copy>(map: &CompactMap<V>) -> impl Iterator<Item = (Key, V)> {
 /// Returns the index in [`Counts`] for a record's kind.
 fn count_index(record: &Record) -> usize {
     match record.kind() {
-        RecordKind::OptOut | RecordKind::LinkedOptOut => 0,
+        RecordKind::OptOut
+        | RecordKind::LinkedOptOut
+        | RecordKind::Inherited
+        | RecordKind::Erasure => 0,
         RecordKind::OptIn | RecordKind::OptInUntil => 1,
-        RecordKind::SignalOptOut | RecordKind::LinkedSignal => 2,
-        RecordKind::Released | RecordKind::ReleasedSignal | RecordKind::Unconfirmed => 3,
+        RecordKind::SignalOptOut | RecordKind::LinkedSignal | RecordKind::InheritedSignal => 2,
+        RecordKind::ParentToken | RecordKind::ChildToken | RecordKind::SuffixToken => 4,
+        _ => 3,
     }
 }
 
@@ -515,22 +536,72 @@ impl<'a> SubjectRecords<'a> {
         self.first.into_iter().chain(self.more)
     }
 
-    /// Returns the person's stated preference for exactly this purpose.
+    /// Returns the person's latest statement for exactly this purpose.
     pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.selected(Selector::stated(purpose))
+        let stated = self
+            .of_purpose(purpose)
+            .filter(|record| !record.is_signal() && record.layer() <= Layer::Separate);
+        stated.max_by_key(|record| record.recency())
+    }
+
+    /// Returns the person's last opt-out or unconfirmed opt-in, even if an opt-in has revoked it.
+    pub(crate) fn repeatable(self, purpose: PurposeId) -> Option<&'a Record> {
+        let separate = Selector {
+            layer: Layer::Separate,
+            ..Selector::stated(purpose)
+        };
+        self.at(purpose)
+            .filter(|record| !record.opts_in())
+            .or_else(|| self.selected(separate))
+    }
+
+    /// Returns the active records of exactly this purpose, in all layers.
+    pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
+        self.all()
+            .filter(move |record| record.purpose() == purpose && record.is_active())
+    }
+
+    /// Returns the opt-outs or signals of exactly this purpose, in all layers.
+    pub(crate) fn opt_outs(
+        self,
+        purpose: PurposeId,
+        is_signal: bool,
+    ) -> impl Iterator<Item = &'a Record> {
+        self.of_purpose(purpose)
+            .filter(move |record| record.opts_out() && record.is_signal() == is_signal)
+    }
+
+    /// Returns whether a record takes precedence over those in the other layers.
+    pub fn is_visible(self, record: &Record) -> bool {
+        let rank = |one: &Record| {
+            (
+                one.kind() != RecordKind::Unconfirmed,
+                one.recency(),
+                one.layer(),
+            )
+        };
+        let hides =
+            |other: &Record| other.is_signal() == record.is_signal() && rank(other) > rank(record);
+        record.is_active() && !self.of_purpose(record.purpose()).any(hides)
+    }
+
+    /// Returns the preference and the signal that take precedence for each purpose.
+    pub fn visible(self) -> impl Iterator<Item = &'a Record> {
+        self.all().filter(move |record| self.is_visible(record))
     }
 
     /// Returns the signal record for exactly this purpose.
     pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
         self.selected(Selector {
-            purpose,
             is_signal: true,
+            ..Selector::stated(purpose)
         })
     }
 
     /// Returns the selected record, unless it is a tombstone.
     pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
-        self.iter().find(|record| record.selector() == selector)
+        self.of_purpose(selector.purpose)
+            .find(|record| record.selector() == selector)
     }
 
     /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
@@ -621,6 +692,6 @@ mod tests {
         put(3, 8, RecordKind::Released);
         let counted: Vec<_> = records.counts().collect();
         let at = |purpose, counts| (NamespaceId(0), PurposeId(purpose), counts);
-        assert_eq!(counted, [at(7, [1, 1, 1, 0]), at(8, [1, 1, 0, 1])]);
+        assert_eq!(counted, [at(7, [1, 1, 1, 0, 0]), at(8, [1, 1, 0, 1, 0])]);
     }
 }

@@ -38,13 +38,13 @@ impl Records {
         let (rows, rest) = rows.as_chunks::<REPEAT_BYTES>();
         let mut repeats = rows.iter().map(from_repeat_row);
         let all_restored = repeats.all(|row| {
-            let Some((key, purpose, at)) = row else {
+            let Some((key, selector, at)) = row else {
                 return false;
             };
-            if self.repeat(&key, purpose, at) {
+            if self.repeat_selected(&key, selector, at) {
                 return true;
             }
-            let existing = self.get(&key).at(purpose).copied();
+            let existing = self.get(&key).selected(selector).copied();
             let Some(mut expiring) = existing.filter(|record| record.valid_until().is_some())
             else {
                 return false;
@@ -68,7 +68,9 @@ impl Records {
         let links = self
             .shards
             .iter()
-            .map(|shard| shard.links.len() as u64)
+            .map(|shard| {
+                (shard.links.len() + shard.numbers.len()) as u64 + shard.contribution_count
+            })
             .sum::<u64>();
         rows.saturating_add(self.extra_count().saturating_mul(REPEAT_BYTES as u64))
             .saturating_add(links.saturating_mul(LINK_ROW_BYTES))

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use super::super::people::links::{Identifier, Person};
 use super::super::store::record::{Key, Record, Selector};
 use super::super::store::records::SubjectRecords;
 use super::super::write::change::SubjectChange;
-use super::links::{Identifier, Person, PersonCache};
+use super::links::PersonCache;
 use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::registry::NamespaceId;
@@ -37,7 +38,7 @@ struct Propagation {
 
 impl State {
     /// Returns whether all linked identifiers already have every opt-out in the change.
-    pub fn all_linked_opted_out(&self, change: &SubjectChange<'_>) -> bool {
+    pub fn all_linked_have_copies(&self, change: &SubjectChange<'_>) -> bool {
         let persons = self.persons(change.namespace_id, change.tokens);
         persons.iter().flatten().all(|identifier| {
             let records = self.records.get(&identifier.key);
@@ -359,17 +360,7 @@ impl Apply<'_> {
     }
 }
 
-impl<'a> SubjectRecords<'a> {
-    /// Returns whether the person has an opt-out for a purpose that is still fully in effect,
-    /// meaning that no later opt-in has revoked it even in part.
-    pub(crate) fn is_opted_out(self, registry: &Registry, purpose: PurposeId) -> bool {
-        let existing = self.at(purpose).filter(|record| record.opts_out());
-        existing.is_some_and(|existing| {
-            let mut consents = self.consents(registry, purpose);
-            !consents.any(|own| own.revokes(existing))
-        })
-    }
-
+impl SubjectRecords<'_> {
     /// Returns the earliest timestamp at which an opt-in for this identifier revokes `opt_out`.
     /// `repeated_at` is the time at which the person last repeated the opt-out.
     ///
@@ -407,24 +398,6 @@ impl<'a> SubjectRecords<'a> {
         existing.is_none_or(|existing| {
             let mut consents = self.consents(registry, purpose);
             consents.any(|own| own.revokes(existing) && !is_revoking(own))
-        })
-    }
-
-    /// Returns the opt-ins that can fully or partly revoke an opt-out of `purpose`. These are
-    /// opt-ins to any of the following:
-    ///
-    /// - `purpose` itself.
-    /// - A descendant of `purpose`.
-    /// - A purpose whose `also_denied_by` list contains `purpose` or a descendant of `purpose`.
-    pub(crate) fn consents(
-        self,
-        registry: &Registry,
-        purpose: PurposeId,
-    ) -> impl Iterator<Item = &'a Record> {
-        let covers = move |id: PurposeId| id == purpose || registry.is_descendant(id, purpose);
-        self.iter().filter(move |own| {
-            let mut others = registry.also_denied_by(own.purpose()).iter();
-            own.opts_in() && (covers(own.purpose()) || others.any(|other| covers(*other)))
         })
     }
 }

@@ -1,0 +1,186 @@
+//! Determines the tokens that an erasure covers.
+
+use sha2::{Digest as _, Sha256};
+
+use super::super::Key;
+use super::super::people::{graph::Graph, links::Identifier};
+use crate::state::{State, registry::NamespaceId};
+use crate::{ErasePerson, Rejection, SubjectToken, Token, TokenRole, TokensByNamespace};
+
+/// The tokens that an erasure covers, by namespace.
+pub struct ErasureScope(pub TokensByNamespace);
+
+impl ErasureScope {
+    /// Returns a nonzero value that changes with the scope.
+    pub fn digest(&self) -> u64 {
+        let mut hash = Sha256::new();
+        for (namespace, tokens) in &self.0 {
+            hash.update(namespace.as_str());
+            for subject in tokens {
+                hash.update(subject.token.to_bytes());
+            }
+        }
+        let bytes = hash.finalize();
+        u64::from_be_bytes(bytes.first_chunk().copied().unwrap_or_default()) | 1
+    }
+}
+
+impl State {
+    pub fn erasure_scope(&self, erase: &ErasePerson) -> Result<ErasureScope, Rejection> {
+        let related = erase.related.iter().map(|(name, tokens)| (name, tokens));
+        let mut scope = Vec::new();
+        for (namespace, named) in [(&erase.namespace, &erase.tokens)]
+            .into_iter()
+            .chain(related)
+        {
+            let id = self.namespaces.id(namespace)?;
+            scope.push((
+                namespace.clone(),
+                self.covered_tokens(id, named, erase.linked),
+            ));
+        }
+        if self.is_in_family(self.namespaces.id(&erase.namespace)?) {
+            self.add_family(erase, &mut scope)?;
+        }
+        Ok(ErasureScope(scope))
+    }
+
+    /// Returns the tokens that get only the opt-out of an erasure in the parent.
+    pub(super) fn denied_in_children(
+        &self,
+        parent: NamespaceId,
+        erase: &ErasePerson,
+    ) -> TokensByNamespace {
+        let graph = Graph::new(self, parent, &erase.tokens, &erase.children);
+        let children = graph.namespaces[1..]
+            .iter()
+            .filter(|_| graph.namespaces[0] == parent && erase.related.is_empty());
+        let children = children.filter_map(|&child| {
+            let (mut members, mut tokens) = (graph.named.clone(), Vec::new());
+            for id in [parent, child].into_iter().filter(|_| erase.linked) {
+                members = graph.linked_to(self, Some(id), &members);
+            }
+            self.add_members(child, &graph, &members, &mut tokens);
+            Some((self.namespaces.name(child)?.clone(), tokens))
+        });
+        children.collect()
+    }
+
+    /// Adds the tokens that only the family's links and pointers lead to.
+    fn add_family(
+        &self,
+        erase: &ErasePerson,
+        scope: &mut TokensByNamespace,
+    ) -> Result<(), Rejection> {
+        let id = self.namespaces.id(&erase.namespace)?;
+        let mut named = erase.tokens.clone();
+        named.retain(|subject| subject.role != TokenRole::PhoneSuffix);
+        let graph = Graph::new(self, id, &named, &[&erase.related[..], scope].concat());
+        let members = if erase.linked {
+            graph.linked_to(self, erase.related.is_empty().then_some(id), &graph.named)
+        } else {
+            graph.named.clone()
+        };
+        for (name, tokens) in scope {
+            let id = self.namespaces.id(name)?;
+            self.add_members(id, &graph, &members, tokens);
+            // A child would otherwise inherit the person's opt-outs again under the shared token.
+            for member in members.iter().map(|at| &graph.members[*at]) {
+                if let Some(token) = member.shared.map(|key| key.token())
+                    && self.child_tokens(id, token).next().is_none()
+                    && tokens.iter().all(|one| one.token != token)
+                {
+                    tokens.push(SubjectToken {
+                        token,
+                        role: TokenRole::Alternate,
+                        ..member.subject.clone()
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_members(
+        &self,
+        id: NamespaceId,
+        graph: &Graph,
+        members: &[usize],
+        tokens: &mut Vec<SubjectToken>,
+    ) {
+        for member in members {
+            let (subjects, is_covered) = (
+                graph.members[*member].subjects(self, id),
+                |tokens: &[SubjectToken], one: &SubjectToken| {
+                    tokens.iter().any(|other| other.token == one.token)
+                },
+            );
+            for subject in &subjects {
+                if !is_covered(tokens, subject) {
+                    let is_first = !subjects.iter().any(|one| is_covered(tokens, one));
+                    tokens.push(SubjectToken {
+                        role: if is_first {
+                            subject.role
+                        } else {
+                            TokenRole::Alternate
+                        },
+                        ..subject.without_parent()
+                    });
+                }
+            }
+        }
+    }
+
+    /// Returns the named tokens, followed by the linked ones if `with_linked` is set.
+    pub fn covered_tokens(
+        &self,
+        id: NamespaceId,
+        named: &[SubjectToken],
+        with_linked: bool,
+    ) -> Vec<SubjectToken> {
+        // Other people can have the same last digits.
+        let named = named
+            .iter()
+            .filter(|subject| subject.role != TokenRole::PhoneSuffix);
+        let mut tokens: Vec<SubjectToken> =
+            named.clone().map(SubjectToken::without_parent).collect();
+        let mut linked: Vec<SubjectToken> = Vec::new();
+        let found = named.flat_map(|subject| self.linked_to(id, subject.token));
+        for other in found.filter_map(|one| self.namespaces.subject(one)) {
+            if !tokens
+                .iter()
+                .chain(&linked)
+                .any(|subject| subject.token == other.token)
+            {
+                linked.push(other);
+            }
+        }
+        // A hash names only one of an identifier's tokens. An alternate token belongs to a named
+        // identifier if the person has no other identifier of its type.
+        let is_named = |alternate: &SubjectToken| {
+            let has_type =
+                |subject: &&SubjectToken| subject.identifier_type == alternate.identifier_type;
+            tokens.iter().any(|subject| has_type(&subject))
+                && linked
+                    .iter()
+                    .filter(has_type)
+                    .all(|subject| subject.role != TokenRole::Primary)
+        };
+        let covered = linked
+            .iter()
+            .filter(|subject| with_linked || is_named(subject));
+        let covered: Vec<SubjectToken> = covered.cloned().collect();
+        tokens.extend(covered);
+        tokens
+    }
+
+    /// Returns the other identifiers of a token's person, whichever types the namespace links now.
+    pub fn linked_to(&self, id: NamespaceId, token: Token) -> Vec<Identifier> {
+        let partition = self.link_partitions(id, token).first().copied();
+        let one = partition.and_then(|partition| self.records.linked(Key::new(partition, token)));
+        let mut person =
+            one.map_or_else(Vec::new, |one| self.person(one.in_partition(id)).into_vec());
+        person.retain(|other| other.key.token() != token);
+        person
+    }
+}

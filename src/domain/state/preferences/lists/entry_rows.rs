@@ -1,0 +1,79 @@
+//! The rows behind a list entry. See "Undoing an import" in `docs/design/decisions.md`.
+//!
+//! Most entries have one row, which the record itself describes.
+
+use super::super::store::record::{ImportRange, Key, RecordKind};
+use super::super::store::records::{Contribution, ContributionKind, Records};
+use crate::{Millis, limits, registry::PurposeId};
+
+/// Returns the date of an entry, or `None` if it has no rows.
+pub fn entry_time(rows: &[Contribution]) -> Option<Millis> {
+    let dated = rows
+        .iter()
+        .filter(|row| row.kind == ContributionKind::Dated);
+    dated.chain(rows.first()).map(|row| row.at).max()
+}
+
+/// Adds a row. `repeats` tells whether an undated row repeats one with the given date.
+pub fn add_row(rows: &mut Vec<Contribution>, new: Contribution, repeats: impl Fn(Millis) -> bool) {
+    let is_dated = new.kind == ContributionKind::Dated;
+    let is_same = |(at, row): &(usize, &mut Contribution)| {
+        // No undo can make a row matter that a permanent first row outranks.
+        let is_outranked = *at == 0 && row.imports.is_permanent() && (!is_dated || new.at < row.at);
+        is_outranked
+            || (*at == 0 || row.kind == new.kind)
+                && (row.at == new.at || !is_dated && repeats(row.at))
+    };
+    if is_dated && new.imports.is_permanent() && rows.iter().all(|row| row.at <= new.at) {
+        rows.clear();
+    }
+    match rows.iter_mut().enumerate().find(is_same) {
+        Some((_, row)) => row.imports = row.imports.union(new.imports),
+        None => rows.push(new),
+    }
+    if rows.len() > limits::MAX_CONTRIBUTIONS {
+        let second = rows.remove(1);
+        (rows[0].at, rows[0].imports) = (
+            rows[0].at.max(second.at),
+            rows[0].imports.union(second.imports),
+        );
+    }
+}
+
+impl Records {
+    pub(crate) fn entry_rows(&self, key: &Key, purpose: PurposeId) -> Vec<Contribution> {
+        let Some(entry) = self
+            .get(key)
+            .at(purpose)
+            .filter(|entry| entry.kind() == RecordKind::OptOut)
+        else {
+            return Vec::new();
+        };
+        let mut rows = self.contributions(key).to_vec();
+        rows.retain(|row| !row.is_link() && row.tag == purpose.0);
+        if rows.is_empty() {
+            rows.push(Contribution {
+                kind: ContributionKind::Dated,
+                tag: purpose.0,
+                at: entry.stated_at(),
+                imports: entry.import_range(),
+            });
+        }
+        rows
+    }
+
+    pub(crate) fn set_entry_rows(&mut self, key: Key, purpose: PurposeId, rows: &[Contribution]) {
+        let several = rows.iter().copied().filter(|_| rows.len() > 1);
+        self.replace_contributions(key, |row| !row.is_link() && row.tag == purpose.0, several);
+        if let Some(imports) = rows
+            .iter()
+            .map(|row| row.imports)
+            .reduce(ImportRange::union)
+            && let Some(mut entry) = self.get(&key).at(purpose).copied()
+            && entry.import_range() != imports
+        {
+            entry.set_import_range(imports);
+            self.put(key, entry);
+        }
+    }
+}

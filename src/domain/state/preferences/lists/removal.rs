@@ -1,0 +1,290 @@
+//! Removes list entries, for one person or because their import was undone.
+
+use super::super::people::{derived::Derived, graph::Graph, sources::Source};
+use super::super::store::record::{Key, Record, RecordKind};
+use super::entry_rows::entry_time;
+use crate::state::{
+    State,
+    apply::Apply,
+    registry::{ListInfo, NamespaceId},
+};
+use crate::{
+    CleanUpUndone, CommandOutcome, Derivation, Detail, Event, EventId, EventKind, EventToken,
+    Feature, ListName, ListRef, Namespace, Recorded, Rejection, Reply, SealedEvidence, ServiceName,
+    SetPreference, Signal, SubjectToken, UndoImport, limits, registry::PurposeId,
+};
+
+/// The removal of a subject from a list, for the given purposes.
+pub struct ListRemoval<'a> {
+    pub namespace: &'a Namespace,
+    pub partition: NamespaceId,
+    pub subject: &'a SubjectToken,
+    pub purposes: Vec<PurposeId>,
+    pub evidence: Option<&'a SealedEvidence>,
+    pub service: &'a ServiceName,
+    pub event_id: EventId,
+    pub derivation: Option<Derivation>,
+    pub follows: Option<EventId>,
+}
+
+impl State {
+    /// Resolves the import that `undo` refers to. Fails if it is unknown, already undone or cannot
+    /// be undone.
+    pub fn import_to_undo(&self, undo: &UndoImport) -> Result<ListRef, Rejection> {
+        let id = self.namespaces.id(&undo.namespace)?;
+        let import = self.import_of_list(&undo.namespace, undo.import_id);
+        let (name, number) = import.ok_or(Rejection::ImportUnknown)?;
+        let partition = self.namespaces.list(id, &name);
+        let listed = partition.and_then(|partition| self.namespaces.list_info(partition));
+        listed
+            .filter(|list| number > 0 && !list.undone.contains(&number))
+            .ok_or(Rejection::ImportUnknown)?;
+        Ok(ListRef {
+            name,
+            import_id: Some(undo.import_id),
+            number,
+        })
+    }
+}
+
+impl Apply<'_> {
+    /// Removes a subject from a list. The person's stated preferences and other lists are not
+    /// affected.
+    pub fn remove_from_list(
+        &mut self,
+        set: &SetPreference,
+        list: &ListName,
+        purposes: &[PurposeId],
+    ) -> Reply {
+        self.state
+            .check_evidence(set.evidence.as_ref().map(|sealed| &sealed.key))?;
+        if set.opaque_key.is_some() && set.expressed_at.is_none() {
+            return Err(Rejection::ExpressedAtRequired);
+        }
+        if !self.state.supports(Feature::Inheritance) {
+            return self.remove_and_release(set, list, purposes);
+        }
+        let id = self.state.namespaces.id(&set.namespace)?;
+        let graph = Graph::unshared(self.state, id, set.recorded_tokens(), &set.children);
+        let not_listed = || Rejection::NotListed {
+            list: list.to_string(),
+        };
+        // Remove only the opt-outs that the caller could have seen when making the request.
+        let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
+        let mut entries = Vec::new();
+        for &owner in graph
+            .namespaces
+            .iter()
+            .filter(|other| self.state.is_within(**other, id))
+        {
+            let name = if owner == id {
+                list.clone()
+            } else {
+                list.qualified(&set.namespace)
+            };
+            let Some(partition) = self.state.namespaces.list(owner, &name) else {
+                continue;
+            };
+            let named = (0..)
+                .zip(&graph.members)
+                .filter(|(at, _)| graph.named.contains(at));
+            for subject in named.flat_map(|(_, member)| member.subjects(self.state, owner)) {
+                let records = self.state.records.get(&Key::new(partition, subject.token));
+                for (kind, derivation) in [
+                    (RecordKind::OptOut, None),
+                    (RecordKind::Kept, Some(Derivation::Kept)),
+                ] {
+                    let mut listed = purposes.to_vec();
+                    listed.retain(|id| {
+                        records
+                            .of_purpose(*id)
+                            .any(|one| one.kind() == kind && one.stated_at() <= seen)
+                    });
+                    if !listed.is_empty() {
+                        entries.push((partition, subject.clone(), derivation, listed));
+                    }
+                }
+            }
+        }
+        if entries.is_empty() {
+            return Err(not_listed());
+        }
+        let (before, mut first) = (self.begin_removal(graph)?, None);
+        for (partition, subject, derivation, purposes) in entries {
+            for purpose in purposes.iter().filter(|_| derivation.is_none()) {
+                self.state.records.set_entry_rows(
+                    Key::new(partition, subject.token),
+                    *purpose,
+                    &[],
+                );
+            }
+            let recorded = self.record_list_removal(&ListRemoval {
+                namespace: &self.state.namespace_name(partition)?,
+                partition,
+                subject: &subject,
+                purposes,
+                evidence: set.evidence.as_ref().filter(|_| first.is_none()),
+                service: &set.service,
+                event_id: if first.is_none() {
+                    self.command.event_id
+                } else {
+                    self.derived_id()
+                },
+                derivation,
+                follows: None,
+            })?;
+            first = first.or(Some(recorded));
+        }
+        self.finish_removal(before, Some(self.command.event_id))?;
+        first.map(CommandOutcome::Preference).ok_or_else(not_listed)
+    }
+
+    /// Removes the data that undone imports left behind for one batch of identifiers. A record or
+    /// identifier link is removed if every import that added it has been undone. A batch that was
+    /// already processed is ignored.
+    pub fn clean_up_undone(&mut self, cleanup: &CleanUpUndone) -> Reply {
+        let id = self.state.namespaces.id(&cleanup.namespace)?;
+        let partition = self.state.namespaces.list(id, &cleanup.list);
+        let listed =
+            partition.and_then(|id| Some((id, self.state.namespaces.list_info(id)?.clone())));
+        let Some((partition, listed)) = listed else {
+            return Ok(self.done());
+        };
+        let Some(undo) = listed
+            .undo_progress
+            .filter(|undo| undo.scanned_to == cleanup.after)
+        else {
+            return Ok(self.done());
+        };
+        for subject in &cleanup.tokens {
+            if self.state.supports(Feature::Inheritance) {
+                self.remove_undone_rows((partition, &listed), undo.undone_by, subject)?;
+                continue;
+            }
+            self.clean_up_undone_subject(
+                &cleanup.namespace,
+                (partition, &listed),
+                undo.undone_by,
+                subject,
+            )?;
+        }
+        self.state.advance_undo(partition, cleanup.to);
+        Ok(self.done())
+    }
+
+    /// Removes the undone rows of a token and of the others that are connected to it.
+    fn remove_undone_rows(
+        &mut self,
+        (partition, list): (NamespaceId, &ListInfo),
+        undone_by: EventId,
+        subject: &SubjectToken,
+    ) -> Result<(), Rejection> {
+        let (state, key) = (&*self.state, Key::new(partition, subject.token));
+        let entries = state
+            .records
+            .get(&key)
+            .iter()
+            .filter(|record| record.kind() == RecordKind::OptOut);
+        let rows = state
+            .records
+            .contributions(&key)
+            .iter()
+            .map(|row| row.imports);
+        let mut imports = entries
+            .map(Record::import_range)
+            .chain(rows)
+            .chain(state.records.link_imports(&key));
+        if !imports.any(|imports| imports.are_all_undone(&list.undone)) {
+            return Ok(());
+        }
+        drop(imports);
+        let mut before = self.begin_removal(Graph::unshared(
+            state,
+            list.owner,
+            std::slice::from_ref(subject),
+            &[],
+        ))?;
+        for member in &before.graph.members {
+            for subject in member.subjects(self.state, list.owner) {
+                self.remove_undone_entries((partition, list), undone_by, &subject)?;
+            }
+        }
+        for rows in &mut before.rows {
+            rows.drop_undone(self.state, partition, &list.undone);
+        }
+        self.finish_removal(before, Some(undone_by))
+    }
+
+    fn remove_undone_entries(
+        &mut self,
+        (partition, list): (NamespaceId, &ListInfo),
+        undone_by: EventId,
+        subject: &SubjectToken,
+    ) -> Result<(), Rejection> {
+        let key = Key::new(partition, subject.token);
+        let mut entries: Vec<Record> = self.state.records.get(&key).iter().copied().collect();
+        entries.retain(|record| record.kind() == RecordKind::OptOut);
+        entries.sort_unstable_by_key(Record::purpose);
+        let (mut ended, mut redated) = (Vec::new(), Derived::default());
+        for entry in entries {
+            let purpose = entry.purpose();
+            let mut rows = self.state.records.entry_rows(&key, purpose);
+            if rows
+                .extract_if(.., |row| row.imports.are_all_undone(&list.undone))
+                .count()
+                == 0
+            {
+                continue;
+            }
+            self.state.records.set_entry_rows(key, purpose, &rows);
+            match entry_time(&rows) {
+                None => ended.push(purpose),
+                Some(at) if at == entry.stated_at() => {}
+                Some(at) => {
+                    let record = Record::new(purpose, entry.kind(), undone_by, 0, at);
+                    redated.set_always(list.owner, subject, &Source::new(self.state, key, record));
+                }
+            }
+        }
+        self.record_derived(redated, Some(Derivation::Redated), None)?;
+        for purposes in ended.chunks(limits::MAX_PURPOSES_PER_REQUEST) {
+            self.record_list_removal(&ListRemoval {
+                namespace: &self.state.namespace_name(partition)?,
+                partition,
+                subject,
+                purposes: purposes.to_vec(),
+                evidence: None,
+                service: &ServiceName::none(),
+                event_id: self.derived_id(),
+                derivation: None,
+                follows: Some(undone_by),
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Records a `Released` event that removes a subject's opt-outs from a list.
+    pub fn record_list_removal(
+        &mut self,
+        removal: &ListRemoval<'_>,
+    ) -> Result<Recorded, Rejection> {
+        let (partition, subject) = (removal.partition, removal.subject);
+        let event = Event {
+            id: removal.event_id,
+            namespace: Some(removal.namespace.clone()),
+            tokens: vec![EventToken {
+                subject: self.state.journaled(subject),
+                previous: self.state.last_revision_at(partition, &subject.token),
+            }],
+            purposes: self.state.names(&removal.purposes),
+            signal: Signal::Import,
+            evidence_sha256: removal.evidence.map(SealedEvidence::sha256),
+            service: removal.service.clone(),
+            follows: removal.follows,
+            derivation: removal.derivation,
+            list: self.state.namespaces.origin(partition),
+            ..self.event(EventKind::Released, Detail::None)
+        };
+        self.record_list_event(event, std::slice::from_ref(subject), removal.evidence)
+    }
+}

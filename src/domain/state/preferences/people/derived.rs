@@ -1,0 +1,186 @@
+//! Turns changes to inherited opt-outs into events.
+
+use std::collections::BTreeMap;
+
+use super::super::Key;
+use super::sources::Source;
+use crate::state::{State, apply::Apply, registry::NamespaceId};
+use crate::{
+    Derivation, Detail, Event, EventId, EventKind, EventToken, ListName, ListRef, Millis,
+    Rejection, ServiceName, Signal, SubjectToken, limits, registry::PurposeId,
+};
+
+/// The properties that the changes in one event have in common. Removals sort first.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Header {
+    /// The date of the opt-outs, or `None` if they are removed.
+    time: Option<Millis>,
+    namespace: NamespaceId,
+    list: Option<ListName>,
+    is_signal: bool,
+    is_revoked: bool,
+    from_parent: bool,
+    follows: EventId,
+}
+
+/// Changes that have yet to be recorded.
+#[derive(Default)]
+pub struct Derived(BTreeMap<Header, Vec<(SubjectToken, Vec<PurposeId>)>>);
+
+impl State {
+    /// Returns whether an identifier has opted in to the purpose of an opt-out since its date.
+    pub(super) fn has_revoked(
+        &self,
+        id: NamespaceId,
+        heir: &SubjectToken,
+        source: &Source,
+    ) -> bool {
+        let own = self
+            .records
+            .get(&Key::new(id, heir.token))
+            .at(source.topic.purpose);
+        own.is_some_and(|own| own.opts_in() && own.stated_at() > source.time())
+    }
+}
+
+impl Derived {
+    /// Gives an identifier an opt-out, unless that would bring back data from before its erasure.
+    pub fn set(&mut self, state: &State, id: NamespaceId, heir: &SubjectToken, source: &Source) {
+        if !state.is_forgotten_since(id, heir.token, source.time()) {
+            let header = Header {
+                is_revoked: state.has_revoked(id, heir, source),
+                ..Header::of(id, source)
+            };
+            self.push(header, heir, source);
+        }
+    }
+
+    /// Like [`Self::set`], but always records an `OPT_OUT` event.
+    pub fn set_always(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) {
+        self.push(Header::of(id, source), heir, source);
+    }
+
+    pub fn remove(
+        &mut self,
+        id: NamespaceId,
+        heir: &SubjectToken,
+        copy: &Source,
+        follows: EventId,
+    ) {
+        self.push(
+            Header {
+                time: None,
+                follows,
+                ..Header::of(id, copy)
+            },
+            heir,
+            copy,
+        );
+    }
+
+    fn push(&mut self, header: Header, heir: &SubjectToken, source: &Source) {
+        let heirs = self.0.entry(header).or_default();
+        match heirs.last_mut().filter(|(last, purposes)| {
+            last == heir && purposes.len() < limits::MAX_PURPOSES_PER_REQUEST
+        }) {
+            Some((_, purposes)) => purposes.push(source.topic.purpose),
+            None => heirs.push((heir.clone(), vec![source.topic.purpose])),
+        }
+    }
+}
+
+impl Header {
+    fn of(namespace: NamespaceId, source: &Source) -> Self {
+        Self {
+            time: Some(source.time()),
+            namespace,
+            list: source.topic.list.clone(),
+            is_signal: source.topic.is_signal,
+            is_revoked: false,
+            from_parent: source.from_parent,
+            follows: source.record.event_id(),
+        }
+    }
+}
+
+impl Apply<'_> {
+    /// Records the changes. `service` is the caller's name, with the namespace that may see it.
+    pub fn record_derived(
+        &mut self,
+        changes: Derived,
+        derivation: Option<Derivation>,
+        service: Option<(NamespaceId, &ServiceName)>,
+    ) -> Result<(), Rejection> {
+        for (header, heirs) in changes.0 {
+            let id = header.namespace;
+            // If a child has no slot for its parent's list, its checks still read that list.
+            let lacks_slot = |name| {
+                self.state.namespaces.list(id, name).is_none()
+                    && self.state.slot_for_list(id, name).is_err()
+            };
+            if header.list.as_ref().is_some_and(lacks_slot) {
+                continue;
+            }
+            let service = service.filter(|(origin, _)| self.state.is_within(id, *origin));
+            // The removals of one undo concern different people.
+            let (kind, size) = match header.time {
+                None => (EventKind::Released, 1),
+                Some(_) if header.is_revoked => (EventKind::Repeated, 1),
+                Some(_) => (EventKind::OptOut, limits::MAX_LINKED_TOKENS),
+            };
+            for batch in heirs
+                .chunk_by(|one, other| one.1 == other.1)
+                .flat_map(|same| same.chunks(size))
+            {
+                let tokens = batch.iter().map(|(heir, _)| EventToken {
+                    subject: heir.clone(),
+                    previous: self.state.last_revision_at(id, &heir.token),
+                });
+                self.record(Event {
+                    id: self.derived_id(),
+                    namespace: Some(self.state.namespace_name(id)?),
+                    tokens: tokens.collect(),
+                    purposes: self.state.names(&batch[0].1),
+                    signal: match (
+                        header.is_signal,
+                        header.from_parent && header.list.is_some(),
+                    ) {
+                        (true, _) => Signal::Gpc,
+                        (_, true) => Signal::Import,
+                        _ => Signal::Link,
+                    },
+                    service: service.map_or_else(ServiceName::none, |(_, name)| name.clone()),
+                    list: header.list.clone().map(|name| ListRef {
+                        name,
+                        import_id: None,
+                        number: 0,
+                    }),
+                    follows: Some(header.follows),
+                    expressed_at: header.time,
+                    from_parent: header.from_parent,
+                    derivation,
+                    ..self.event(kind, Detail::None)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Evaluates the decisions of the events from index `first` again, so that no watcher sees an
+    /// answer that held only in the middle of a change.
+    pub fn update_decisions(&mut self, first: usize) {
+        let earlier = self.events[first..].iter_mut().rev().skip(1);
+        for (event, _) in earlier.filter(|(event, _)| !event.tokens.is_empty()) {
+            if event.kind == EventKind::Released
+                || event.derivation == Some(Derivation::Redated)
+                || event
+                    .decisions
+                    .iter()
+                    .any(|(_, decision)| *decision == crate::Decision::Allow)
+            {
+                let tokens: Vec<_> = event.subjects().cloned().collect();
+                *event = self.state.with_decisions(event.clone(), &tokens);
+            }
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Keeps the stored inherited opt-outs equal to those that [`super::sources`] determines.
+//!
+//! They are stored so that checks, gates and watchers never follow links. Only a removal can end
+//! one. Every change first turns those that have lost their source in another way into statements.
+
+use hashbrown::{HashMap, HashSet};
+
+use super::super::store::record::{Key, Layer, Record, RecordKind};
+use super::super::write::change::SubjectChange;
+use super::derived::Derived;
+use super::graph::Graph;
+use super::person::Subject;
+use super::sources::{Inheritance, Source, newest};
+use crate::state::{State, apply::Apply, registry::NamespaceId};
+use crate::{Derivation, EventId, Rejection, SubjectToken};
+
+impl State {
+    /// Plans the changes to the inherited opt-outs of a graph. They end or become older only if
+    /// `removed_by` is given.
+    pub(super) fn derive(&mut self, graph: &Graph, removed_by: Option<EventId>) -> Derived {
+        let mut changes = Derived::default();
+        let removed_by = removed_by.filter(|_| !graph.is_truncated);
+        for Inheritance {
+            namespace: id,
+            heirs,
+            sources,
+        } in graph.inheritances(self)
+        {
+            let newest = newest(&sources);
+            for heir in &heirs {
+                let mut outdated = Vec::new();
+                if let Some(removed_by) = removed_by {
+                    outdated = self.copies(id, heir.token);
+                    outdated.retain(|copy| {
+                        newest
+                            .get(&copy.topic)
+                            .is_none_or(|source| source.time() < copy.time())
+                    });
+                    for copy in &outdated {
+                        let source = newest.get(&copy.topic);
+                        let ends = |source: &&Source| {
+                            self.has_revoked(id, heir, source)
+                                || self.is_forgotten_since(id, heir.token, source.time())
+                        };
+                        if source.is_none_or(ends) {
+                            changes.remove(id, heir, copy, removed_by);
+                        }
+                    }
+                }
+                for source in newest.values() {
+                    if outdated.iter().any(|copy| copy.topic == source.topic)
+                        || self.needs_event(id, heir, source)
+                    {
+                        changes.set(self, id, heir, source);
+                    }
+                }
+            }
+        }
+        changes
+    }
+
+    /// Returns whether an identifier lacks an opt-out. If it lacks only the time of a repeat that
+    /// changes no decision, stores that time instead, so that repeats do not fill the journal.
+    fn needs_event(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> bool {
+        let (own, purpose) = (
+            self.records.get(&Key::new(id, heir.token)),
+            source.topic.purpose,
+        );
+        // A copy has a later revision, so it would win a tie that its source has lost.
+        if own
+            .at(purpose)
+            .is_some_and(|own| own.outranks(&source.record) && own.stated_at() == source.time())
+        {
+            return false;
+        }
+        let mut repeated = None;
+        for held in self.held(id, heir.token, &source.topic) {
+            let is_between =
+                |opt_in: &Record| opt_in.revokes(&held.record) && !opt_in.outranks(&source.record);
+            if own.consents(&self.registry, purpose).any(is_between) {
+                continue;
+            }
+            if held.time() >= source.time() {
+                return false;
+            }
+            if held.record.layer() == Layer::Inherited
+                && held.record.stated_at() >= source.record.stated_at()
+            {
+                repeated = Some(held);
+            }
+        }
+        repeated.is_none_or(|copy| {
+            !self
+                .records
+                .repeat_selected(&copy.key, copy.record.selector(), source.time())
+        })
+    }
+
+    /// Makes an opt-out a statement of an identifier, unless it has a newer one that cannot be undone.
+    fn keep(&self, changes: &mut Derived, id: NamespaceId, heir: &SubjectToken, source: &Source) {
+        let is_permanent = |held: &Source| match held.record.layer() {
+            Layer::Kept => true,
+            Layer::Inherited => false,
+            _ => held.topic.list.is_none() && !held.record.kind().is_linked(),
+        };
+        if !self
+            .held(id, heir.token, &source.topic)
+            .any(|held| is_permanent(&held) && held.time() >= source.time())
+        {
+            changes.set(self, id, heir, source);
+        }
+    }
+}
+
+impl Apply<'_> {
+    /// Derives the inherited opt-outs after a write, whose events start at index `first`.
+    pub fn inherit(&mut self, subject: &Subject<'_>, first: usize) -> Result<(), Rejection> {
+        if !self.state.may_inherit(subject.partition, subject.tokens) {
+            return Ok(());
+        }
+        let id = self.state.namespaces.owner(subject.partition);
+        let changes = self.state.derive(&Graph::of(self.state, subject), None);
+        self.record_derived(
+            changes,
+            Some(Derivation::Inherited),
+            subject.service.map(|name| (id, name)),
+        )?;
+        self.record_pointers(id, subject.tokens)?;
+        for (name, tokens) in subject.children {
+            if let Some(child) = self.state.child(id, name) {
+                self.record_pointers(child, tokens)?;
+            }
+        }
+        self.update_decisions(first);
+        Ok(())
+    }
+
+    /// Journals the pointers that no other event has carried, in groups of one that link nothing.
+    fn record_pointers(
+        &mut self,
+        id: NamespaceId,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let new = tokens.iter().filter(|one| self.state.adds_pointer(id, one));
+        let groups: Vec<_> = new.map(|one| vec![one.clone()]).collect();
+        if !groups.is_empty() {
+            self.record_linked(&self.state.namespace_name(id)?, None, groups)?;
+        }
+        Ok(())
+    }
+
+    /// Gives a change's opt-outs to its [local subjects](State::local_subjects).
+    pub fn opt_out_local_numbers(
+        &mut self,
+        change: &SubjectChange<'_>,
+        event: EventId,
+    ) -> Result<(), Rejection> {
+        if change.children.is_empty() {
+            return Ok(());
+        }
+        let (state, mut changes) = (&*self.state, Derived::default());
+        for Subject {
+            partition: id,
+            tokens,
+            ..
+        } in state.local_subjects(&change.subject())
+        {
+            for heir in tokens {
+                for (purpose, kind) in change.record_kinds().filter(|(_, kind)| !kind.opts_in()) {
+                    let record = Record::new(
+                        purpose,
+                        kind,
+                        event,
+                        0,
+                        change.import_time().unwrap_or(state.log_time),
+                    );
+                    let source = Source {
+                        from_parent: true,
+                        ..Source::new(state, Key::new(id, heir.token), record)
+                    };
+                    if kind != RecordKind::SignalOptOut
+                        || state.held(id, heir.token, &source.topic).next().is_none()
+                    {
+                        state.keep(&mut changes, id, heir, &source);
+                    }
+                }
+            }
+        }
+        self.record_derived(
+            changes,
+            Some(Derivation::Kept),
+            Some((change.namespace_id, change.service)),
+        )
+    }
+
+    /// Keeps the inherited opt-outs that have no source, for example after a change of parent.
+    pub fn keep_orphans(&mut self, graph: &Graph) -> Result<(), Rejection> {
+        let (state, mut changes) = (&*self.state, Derived::default());
+        for Inheritance {
+            namespace: id,
+            heirs,
+            sources,
+        } in graph.inheritances(state)
+        {
+            let newest = newest(&sources);
+            for heir in &heirs {
+                for copy in state.copies(id, heir.token) {
+                    if newest
+                        .get(&copy.topic)
+                        .is_none_or(|source| source.time() < copy.time())
+                    {
+                        changes.set(state, id, heir, &copy);
+                    }
+                }
+            }
+        }
+        self.record_derived(changes, Some(Derivation::Kept), None)
+    }
+
+    /// Keeps the opt-outs that each identifier inherited `before` and does not inherit in `graph`.
+    pub(super) fn keep_lost(
+        &mut self,
+        before: &[Inheritance],
+        graph: &Graph,
+    ) -> Result<(), Rejection> {
+        let (state, mut changes) = (&*self.state, Derived::default());
+        let identity =
+            |source: &Source| (source.key, source.topic.purpose.0, source.record.revision());
+        let (mut remaining, mut persons) = (Vec::new(), HashMap::new());
+        for after in graph.inheritances(state) {
+            // A copy from before feature level 17 does not record its source, which may have left.
+            let sources = after
+                .sources
+                .iter()
+                .filter(|source| !source.record.kind().is_linked());
+            persons.extend(
+                after
+                    .heirs
+                    .iter()
+                    .map(|heir| (Key::new(after.namespace, heir.token), remaining.len())),
+            );
+            remaining.push(sources.map(identity).collect::<HashSet<_>>());
+        }
+        for Inheritance {
+            namespace: id,
+            heirs,
+            sources,
+        } in before
+        {
+            for heir in heirs {
+                let person = persons.get(&Key::new(*id, heir.token));
+                let is_lost = |source: &&Source| {
+                    person.is_none_or(|at| !remaining[*at].contains(&identity(source)))
+                };
+                for source in newest(sources.iter().filter(is_lost)).values() {
+                    state.keep(&mut changes, *id, heir, source);
+                }
+            }
+        }
+        self.record_derived(changes, Some(Derivation::Kept), None)
+    }
+}

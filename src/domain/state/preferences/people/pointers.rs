@@ -1,0 +1,211 @@
+//! Pointers between the tokens of one identifier.
+//!
+//! A token cannot be converted to another namespace, but a write in a child carries the parent's
+//! token, which is the identifier's *shared token* in the family. In the child's partition, the
+//! shared token starts a chain of the child's tokens, and each of those points back to it. The chain
+//! has several tokens only if callers have used those of siblings.
+//!
+//! Pointers are records, so gates receive them.
+
+use std::iter;
+
+use super::super::store::{
+    record::{Key, Record, RecordKind},
+    records::Number,
+};
+use crate::state::{State, fold::inconsistent, registry::NamespaceId};
+use crate::{Event, Feature, Namespace, Rejection, SubjectToken, Token, limits};
+
+impl State {
+    /// Returns whether a namespace shares links with a parent or a child.
+    pub fn is_in_family(&self, id: NamespaceId) -> bool {
+        (self.namespaces.parent(id).is_some() || self.namespaces.children(id).next().is_some())
+            && self.supports(Feature::Inheritance)
+    }
+
+    pub fn namespace_name(&self, id: NamespaceId) -> Result<Namespace, Rejection> {
+        let name = self.namespaces.name(id).cloned();
+        name.map_or(inconsistent("a record belongs to no namespace"), Ok)
+    }
+
+    /// Returns the form of a request's token that events store.
+    pub fn journaled(&self, subject: &SubjectToken) -> SubjectToken {
+        if self.supports(Feature::Inheritance) {
+            subject.clone()
+        } else {
+            subject.without_parent()
+        }
+    }
+
+    pub(super) fn pointer(&self, id: NamespaceId, from: Token, kind: RecordKind) -> Option<Token> {
+        let within = if kind == RecordKind::SuffixToken {
+            id
+        } else {
+            self.namespaces.parent(id)?
+        };
+        let mut records = self.records.get(&Key::new(id, from)).all();
+        records
+            .find(|record| record.kind() == kind)?
+            .target(from, within)
+    }
+
+    /// Returns a child's own tokens for a shared token.
+    pub fn child_tokens(&self, child: NamespaceId, shared: Token) -> impl Iterator<Item = Token> {
+        let next = move |from: &Token| self.pointer(child, *from, RecordKind::ChildToken);
+        iter::successors(next(&shared), next).take(limits::MAX_CHILD_NAMESPACES)
+    }
+
+    /// Returns the shared token for a token in a child, if it is known.
+    pub fn shared_token(&self, child: NamespaceId, subject: &SubjectToken) -> Option<Token> {
+        let (parent, token) = (self.namespaces.parent(child)?, subject.token);
+        let is_shared = || {
+            let is_parent = |id| self.namespaces.owner(id) == parent;
+            let starts_chain = |id| {
+                self.namespaces.parent(id) == Some(parent)
+                    && self
+                        .child_tokens(id, token)
+                        .any(|own| self.pointer(id, own, RecordKind::ParentToken) == Some(token))
+            };
+            self.records.linked_in(token).any(is_parent)
+                || self
+                    .records
+                    .of_token(token)
+                    .any(|(id, _)| is_parent(id) || starts_chain(id))
+        };
+        self.pointer(child, token, RecordKind::ParentToken)
+            .or_else(|| Some(subject.in_parent(parent.0)?.token))
+            .or_else(|| is_shared().then_some(token))
+    }
+
+    /// Adds the shared token to a token in a child, if it is known.
+    pub fn extended(&self, id: NamespaceId, subject: SubjectToken) -> SubjectToken {
+        let parent = self
+            .namespaces
+            .parent(id)
+            .filter(|_| self.supports(Feature::Inheritance));
+        match parent.zip(self.shared_token(id, &subject)) {
+            Some((parent, shared)) => subject.with_parent(parent.0, shared),
+            None => subject,
+        }
+    }
+
+    /// Returns the given tokens, and the others under which a child has records of their identifiers.
+    pub fn stored_tokens(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Token> {
+        let mut all: Vec<Token> = tokens.iter().map(|subject| subject.token).collect();
+        let parent = self
+            .namespaces
+            .parent(id)
+            .filter(|_| self.supports(Feature::Inheritance));
+        for shared in tokens
+            .iter()
+            .filter_map(|subject| Some(subject.in_parent(parent?.0)?.token))
+        {
+            for other in self.child_tokens(id, shared).chain([shared]) {
+                if !all.contains(&other) && self.last_revision_at(id, &other) > 0 {
+                    all.push(other);
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the parent and the shared token, if the child has yet to store them. A pointer is never
+    /// replaced while the child has the same parent.
+    fn new_pair(&self, child: NamespaceId, subject: &SubjectToken) -> Option<(NamespaceId, Token)> {
+        let parent = self.namespaces.parent(child)?;
+        let shared = subject.in_parent(parent.0)?.token;
+        let is_new = self
+            .pointer(child, subject.token, RecordKind::ParentToken)
+            .is_none()
+            && self.child_tokens(child, shared).count() < limits::MAX_CHILD_NAMESPACES;
+        is_new.then_some((parent, shared))
+    }
+
+    /// Returns the entries that a phone number adds to the index of numbers.
+    fn new_numbers(
+        &self,
+        id: NamespaceId,
+        subject: &SubjectToken,
+    ) -> Vec<(NamespaceId, Key, Number)> {
+        let Some(suffix) = &subject.suffix else {
+            return Vec::new();
+        };
+        let parent = self.namespaces.parent(id);
+        let in_parent =
+            parent.and_then(|id| Some((id, subject.in_parent(id.0)?.token, suffix.above?)));
+        let both = iter::once((id, subject.token, suffix.token)).chain(in_parent);
+        let new = both.filter_map(|(id, token, bytes)| {
+            let number = Number {
+                token: token.bytes,
+                calling_code: suffix.calling_code,
+            };
+            Some((
+                id,
+                self.records
+                    .key_for_number(Token { bytes, ..token }, number)?,
+                number,
+            ))
+        });
+        new.collect()
+    }
+
+    /// Returns whether an event with this token would store a pointer.
+    pub fn adds_pointer(&self, id: NamespaceId, subject: &SubjectToken) -> bool {
+        self.new_pair(id, subject).is_some() || !self.new_numbers(id, subject).is_empty()
+    }
+
+    /// Stores the pointers that follow from the tokens of an applied event.
+    pub fn fold_pointers(&mut self, event: &Event) {
+        for subject in event.named_tokens() {
+            if subject.above.is_none()
+                && subject.suffix.is_none()
+                && self.records.numbers(subject.token).next().is_none()
+            {
+                continue;
+            }
+            let Some(Ok(id)) = event
+                .namespace
+                .as_ref()
+                .map(|name| self.namespaces.id(name))
+            else {
+                return;
+            };
+            if let Some((parent, shared)) = self.new_pair(id, subject) {
+                let chain: Vec<Token> = iter::once(shared)
+                    .chain(self.child_tokens(id, shared))
+                    .collect();
+                let mut point = |from, kind, to| {
+                    self.records
+                        .put(Key::new(id, from), Record::pointer(kind, to, parent))
+                };
+                point(subject.token, RecordKind::ParentToken, shared);
+                if let Some(last) = chain.last().filter(|_| !chain.contains(&subject.token)) {
+                    point(*last, RecordKind::ChildToken, subject.token);
+                }
+                self.point_to_suffix(parent, shared);
+            }
+            for (id, key, number) in self.new_numbers(id, subject) {
+                self.records.set_number(key, number);
+                self.point_to_suffix(id, key.token());
+            }
+            self.point_to_suffix(id, subject.token);
+        }
+    }
+
+    /// Points from each number to its ten digits. To save memory, this waits until they have a record.
+    fn point_to_suffix(&mut self, id: NamespaceId, suffix: Token) {
+        if self.records.of_token(suffix).next().is_some() {
+            for number in self.records.numbers(suffix).collect::<Vec<_>>() {
+                let key = Key::new(
+                    id,
+                    Token {
+                        bytes: number.token,
+                        ..suffix
+                    },
+                );
+                self.records
+                    .put(key, Record::pointer(RecordKind::SuffixToken, suffix, id));
+            }
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Determines the opt-outs that each identifier inherits. See "Inherited opt-outs" in
+//! `docs/design/decisions.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::store::{
+    record::{Key, Layer, Record, RecordKind},
+    records::SubjectRecords,
+};
+use super::graph::Graph;
+use crate::state::{State, registry::NamespaceId};
+use crate::{ListName, Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
+
+/// The opt-outs of which an identifier needs only the newest.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Topic {
+    pub list: Option<ListName>,
+    pub is_signal: bool,
+    pub(crate) purpose: PurposeId,
+}
+
+/// An opt-out that can be inherited.
+#[derive(Clone)]
+pub struct Source {
+    pub topic: Topic,
+    pub key: Key,
+    pub record: Record,
+    pub from_parent: bool,
+}
+
+/// The tokens of one person in one namespace, and the statements that apply to all of them.
+pub struct Inheritance {
+    pub namespace: NamespaceId,
+    pub heirs: Vec<SubjectToken>,
+    pub sources: Vec<Source>,
+}
+
+impl Source {
+    pub fn new(state: &State, key: Key, mut record: Record) -> Self {
+        let list = state
+            .namespaces
+            .list_info(key.namespace())
+            .map(|list| list.name.clone());
+        if list.is_some() {
+            // In a list, the field holds a range of imports instead of the time of a repeat.
+            record.set_extra_time(Millis(0));
+        }
+        let topic = Topic {
+            list,
+            is_signal: record.is_signal(),
+            purpose: record.purpose(),
+        };
+        Self {
+            topic,
+            key,
+            record,
+            from_parent: false,
+        }
+    }
+
+    pub fn time(&self) -> Millis {
+        self.record.last_stated()
+    }
+
+    fn in_child(&self, state: &State) -> Self {
+        let mut source = Self {
+            from_parent: true,
+            ..self.clone()
+        };
+        if let Some(list) = source
+            .topic
+            .list
+            .as_mut()
+            .filter(|list| !list.is_qualified())
+            && let Some(parent) = state.namespaces.name(self.key.namespace())
+        {
+            *list = list.qualified(parent);
+        }
+        source
+    }
+}
+
+/// Returns the newest source of each topic.
+pub fn newest<'a>(
+    sources: impl IntoIterator<Item = &'a Source>,
+) -> BTreeMap<&'a Topic, &'a Source> {
+    let rank = |source: &Source| (source.time(), source.record.revision());
+    let mut newest = BTreeMap::new();
+    for source in sources {
+        let found = newest.entry(&source.topic).or_insert(source);
+        if rank(found) < rank(source) {
+            *found = source;
+        }
+    }
+    newest
+}
+
+impl State {
+    /// Returns `false` if the tokens have nothing to inherit and no heirs, which is the common case.
+    pub fn may_inherit(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        let inherits = |(id, records): (NamespaceId, SubjectRecords<'_>)| {
+            records.all().any(|record| {
+                // A backdated opt-in can fall between an opt-out and its repeat.
+                let is_repeated = id == partition && record.repeated_at() > Millis(0);
+                record.layer() == Layer::Inherited
+                    || record.kind() == RecordKind::SuffixToken
+                    || is_repeated && records.iter().any(Record::opts_in)
+            })
+        };
+        self.may_have_links(partition, tokens)
+            || tokens.iter().any(|one| {
+                self.records.numbers(one.token).next().is_some()
+                    || self.records.of_token(one.token).any(inherits)
+            })
+    }
+
+    /// Returns the opt-ins of everyone who could inherit from the tokens, in arbitrary order.
+    pub fn opt_ins_of_person(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Record> {
+        if !self.may_inherit(id, tokens) {
+            let own = tokens
+                .iter()
+                .flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
+            return own.copied().filter(Record::opts_in).collect();
+        }
+        let members = Graph::new(self, id, tokens, &[]).members;
+        let records = members.iter().flat_map(|member| member.records(self));
+        let opt_ins =
+            records.filter(|(key, record)| record.opts_in() && self.is_within(key.namespace(), id));
+        opt_ins.map(|(_, record)| record).collect()
+    }
+
+    /// Returns whether a record is an opt-out that no erasure wrote.
+    pub fn is_inheritable(&self, key: &Key, record: &Record) -> bool {
+        record.opts_out() && record.layer() != Layer::Erasure && !self.erasures.wrote(key, record)
+    }
+
+    /// Returns a token's opt-outs of one topic, in all layers.
+    pub fn held(
+        &self,
+        id: NamespaceId,
+        token: Token,
+        topic: &Topic,
+    ) -> impl Iterator<Item = Source> {
+        let partition = topic
+            .list
+            .as_ref()
+            .map_or(Some(id), |name| self.namespaces.list(id, name));
+        partition.into_iter().flat_map(move |partition| {
+            let key = Key::new(partition, token);
+            let all = self
+                .records
+                .get(&key)
+                .opt_outs(topic.purpose, topic.is_signal);
+            all.filter(move |record| self.is_inheritable(&key, record))
+                .map(move |record| Source::new(self, key, *record))
+        })
+    }
+
+    /// Returns a token's inherited opt-outs in a namespace and its lists, sorted by topic.
+    pub fn copies(&self, id: NamespaceId, token: Token) -> Vec<Source> {
+        let mut copies = Vec::new();
+        for (partition, records) in self.records_by_partition(id, token) {
+            let inherited = records
+                .iter()
+                .filter(|record| record.layer() == Layer::Inherited);
+            copies.extend(
+                inherited.map(|record| Source::new(self, Key::new(partition, token), *record)),
+            );
+        }
+        copies.sort_unstable_by(|one, other| one.topic.cmp(&other.topic));
+        copies
+    }
+}
+
+impl Graph {
+    /// Returns the inheritance of each person in each namespace, starting with the parent. Omits
+    /// namespaces in which no opt-out applies.
+    pub fn inheritances(&self, state: &State) -> Vec<Inheritance> {
+        let mut stated: BTreeMap<NamespaceId, Vec<(usize, Source)>> = BTreeMap::new();
+        for (at, member) in self.members.iter().enumerate() {
+            for (key, record) in member.records(state) {
+                if state.is_inheritable(&key, &record) {
+                    let sources = stated
+                        .entry(state.namespaces.owner(key.namespace()))
+                        .or_default();
+                    if record.layer() != Layer::Inherited {
+                        sources.push((at, Source::new(state, key, record)));
+                    }
+                }
+            }
+        }
+        let root = self.namespaces[0];
+        let stated_in = |id| stated.get(&id).into_iter().flatten();
+        let (mut all, mut in_parent): (Vec<Inheritance>, Vec<usize>) = Default::default();
+        for &id in self
+            .namespaces
+            .iter()
+            .filter(|id| stated.contains_key(id) || stated.contains_key(&root))
+        {
+            let persons = self.persons(state, Some(id));
+            let empty = |_| Inheritance {
+                namespace: id,
+                heirs: Vec::new(),
+                sources: Vec::new(),
+            };
+            let mut found: Vec<Inheritance> = persons.iter().map(empty).collect();
+            for (member, person) in self.members.iter().zip(&persons) {
+                found[*person].heirs.extend(member.subjects(state, id));
+            }
+            for (at, source) in stated_in(id) {
+                found[persons[*at]].sources.push(source.clone());
+            }
+            for (person, above) in persons.iter().zip(&in_parent).collect::<BTreeSet<_>>() {
+                found[*person].sources.extend(
+                    all[*above]
+                        .sources
+                        .iter()
+                        .map(|source| source.in_child(state)),
+                );
+            }
+            for edge in &self.suffixes {
+                let code = state
+                    .namespaces
+                    .phone_country(id)
+                    .map_or(Some(1), calling_codes::of_country);
+                if edge.calling_code == 0 || Some(edge.calling_code) == code {
+                    let of_suffix = |id| {
+                        stated_in(id)
+                            .filter(|(at, _)| *at == edge.suffix)
+                            .map(|(_, source)| source)
+                    };
+                    let above = of_suffix(root)
+                        .filter(|_| id != root)
+                        .map(|source| source.in_child(state));
+                    found[persons[edge.number]]
+                        .sources
+                        .extend(of_suffix(id).cloned().chain(above));
+                }
+            }
+            if id == root {
+                in_parent = persons;
+            }
+            all.extend(found);
+        }
+        all.retain(|person| !person.heirs.is_empty());
+        all
+    }
+}

@@ -1,0 +1,206 @@
+//! Removes links, and settles the inherited opt-outs after any removal of links or statements.
+
+use super::super::Key;
+use super::super::legacy::copies::LegacyCopy;
+use super::super::lists::link_rows::LinkRows;
+use super::graph::Graph;
+use super::links::{Identifier, Person};
+use super::person::Subject;
+use super::sources::Inheritance;
+use crate::state::{State, apply::Apply, registry::NamespaceId};
+use crate::{
+    Derivation, Detail, Event, EventId, EventKind, Feature, Rejection, Reply, SubjectToken, Unlink,
+};
+
+/// The situation before links or statements are removed.
+pub struct BeforeRemoval {
+    pub graph: Graph,
+    /// The rows behind the links in lists. The links of those that the caller drops are removed.
+    pub rows: Vec<LinkRows>,
+    inheritances: Vec<Inheritance>,
+    legacy_copies: Vec<LegacyCopy>,
+    first_event: usize,
+}
+
+impl State {
+    /// Applies an `Unlinked` event. If the event belongs to a list, only that list's links are
+    /// removed. Otherwise, the links are removed from the namespace and from all of its lists.
+    pub fn fold_unlinked(
+        &mut self,
+        event: &Event,
+        tokens: &[SubjectToken],
+    ) -> Result<(), Rejection> {
+        let partition = self.namespaces.partition_of(event)?;
+        for subject in tokens {
+            let partitions = match &event.list {
+                Some(_) => vec![partition],
+                None => self.link_partitions(partition, subject.token),
+            };
+            for partition in &partitions {
+                if let Some(one) = self.identifier(*partition, subject) {
+                    if event.derivation == Some(Derivation::Split) {
+                        let (named, others) = split(self.records.person(one), tokens);
+                        self.records.set_ring(&named);
+                        self.records.set_ring(&others);
+                    } else {
+                        self.records.unlink(one);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether any of the identifiers is linked to another one.
+    pub fn are_linked(&self, unlink: &Unlink) -> Result<bool, Rejection> {
+        let id = self.namespaces.id(&unlink.namespace)?;
+        let persons = self.persons(id, &unlink.tokens);
+        let are_linked = persons.iter().any(|person| person.len() > 1);
+        if !self.supports(Feature::Inheritance) {
+            return Ok(are_linked);
+        }
+        let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
+        let has_own_link = graph.rings.iter().any(|ring| {
+            self.is_within(ring.identifiers[0].key.namespace(), id)
+                && ring.members.iter().any(|at| graph.named.contains(at))
+        });
+        let person = graph.linked_to(self, None, &graph.named[..1]);
+        let mut named = unlink.tokens.iter().zip(&graph.named);
+        let why = if are_linked && !has_own_link {
+            "the identifiers were linked in a related namespace; unlink them in the parent"
+        } else if unlink.together
+            && named.any(|(one, at)| one.role == crate::TokenRole::Primary && !person.contains(at))
+        {
+            "only identifiers that are linked to each other can stay together"
+        } else {
+            return Ok(has_own_link);
+        };
+        Err(Rejection::LinkInvalid { why })
+    }
+}
+
+/// Divides a ring into the given tokens and the others.
+fn split(ring: Person, tokens: &[SubjectToken]) -> (Vec<Identifier>, Vec<Identifier>) {
+    ring.into_iter()
+        .partition(|one| tokens.iter().any(|named| named.token == one.key.token()))
+}
+
+impl Apply<'_> {
+    pub fn unlinked_event(&self, unlink: &Unlink) -> Event {
+        Event {
+            namespace: Some(unlink.namespace.clone()),
+            derivation: unlink.together.then_some(Derivation::Split),
+            ..self.event(EventKind::Unlinked, Detail::Unlinked(unlink.tokens.clone()))
+        }
+    }
+
+    /// Applies an approved unlink.
+    pub fn unlink(&mut self, unlink: &Unlink, event: Event) -> Reply {
+        if !self.state.supports(Feature::Inheritance) {
+            return self.unlink_and_release(unlink, event);
+        }
+        let id = self.state.namespaces.id(&unlink.namespace)?;
+        let removal = self.begin_removal(Graph::unshared(self.state, id, &unlink.tokens, &[]))?;
+        let (event_id, derivation) = (event.id, event.derivation);
+        let reply = self.record_and_reply(Some(Event {
+            revision: self.state.revision + 1,
+            ..event
+        }))?;
+        self.unlink_members(&removal.graph, id, &removal.graph.named, derivation)?;
+        if unlink.together {
+            // They may have been linked only through the others.
+            let tokens: Vec<_> = unlink
+                .tokens
+                .iter()
+                .map(SubjectToken::without_parent)
+                .collect();
+            self.record_links(&Subject::new(id, &tokens))?;
+        }
+        self.finish_removal(removal, (!unlink.keep_opt_outs).then_some(event_id))?;
+        Ok(reply)
+    }
+
+    /// Removes the links of members in a namespace and its children.
+    pub(super) fn unlink_members(
+        &mut self,
+        graph: &Graph,
+        within: NamespaceId,
+        members: &[usize],
+        derivation: Option<Derivation>,
+    ) -> Result<(), Rejection> {
+        for &id in &graph.namespaces {
+            let state = &*self.state;
+            let subjects = members
+                .iter()
+                .flat_map(|at| graph.members[*at].subjects(state, id));
+            let mut tokens: Vec<_> = subjects.map(|one| one.without_parent()).collect();
+            tokens.retain(|one| !state.link_partitions(id, one.token).is_empty());
+            let keys = tokens.iter().flat_map(|one| {
+                state
+                    .link_partitions(id, one.token)
+                    .into_iter()
+                    .map(|id| Key::new(id, one.token))
+            });
+            let changes = |ring| derivation.is_none() || !split(ring, &tokens).1.is_empty();
+            if state.is_within(id, within) && state.records.rings(keys).into_iter().any(changes) {
+                self.record_unlinked(id, tokens, derivation, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn record_unlinked(
+        &mut self,
+        partition: NamespaceId,
+        tokens: Vec<SubjectToken>,
+        derivation: Option<Derivation>,
+        follows: Option<EventId>,
+    ) -> Result<EventId, Rejection> {
+        self.record(Event {
+            id: self.derived_id(),
+            namespace: Some(self.state.namespace_name(partition)?),
+            list: self.state.namespaces.origin(partition),
+            derivation,
+            follows,
+            ..self.event(EventKind::Unlinked, Detail::Unlinked(tokens))
+        })
+    }
+
+    /// Runs before links or statements of a graph's members are removed.
+    pub fn begin_removal(&mut self, graph: Graph) -> Result<BeforeRemoval, Rejection> {
+        self.keep_orphans(&graph)?;
+        let state = &*self.state;
+        Ok(BeforeRemoval {
+            rows: graph
+                .rings
+                .iter()
+                .filter_map(|ring| state.link_rows(&ring.identifiers))
+                .collect(),
+            inheritances: graph.inheritances(state),
+            legacy_copies: state.legacy_copies(&graph),
+            first_event: self.events.len(),
+            graph,
+        })
+    }
+
+    /// Ends the opt-outs that have lost their source with the event `removed_by`, or keeps them if
+    /// there is no such event.
+    pub fn finish_removal(
+        &mut self,
+        before: BeforeRemoval,
+        removed_by: Option<EventId>,
+    ) -> Result<(), Rejection> {
+        for rows in before.rows {
+            self.regroup(&rows, removed_by)?;
+        }
+        let graph = before.graph.again(self.state);
+        match removed_by {
+            Some(event) => self.release_legacy_copies(&before.legacy_copies, event)?,
+            None => self.keep_lost(&before.inheritances, &graph)?,
+        }
+        let changes = self.state.derive(&graph, removed_by);
+        self.record_derived(changes, Some(Derivation::Inherited), None)?;
+        self.update_decisions(before.first_event);
+        Ok(())
+    }
+}
