@@ -3,6 +3,7 @@
 mod contributions;
 mod numbers;
 mod snapshot;
+mod subject;
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -11,21 +12,17 @@ use std::sync::Arc;
 use refrain_sha256::Sha256;
 
 use super::link_row::Link;
-use super::record::{ImportRange, Key, Layer, Record, RecordKind, Selector, row};
+use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
 use super::region_row::region_hash;
 use super::table::CompactMap;
 use crate::state::hash::Sum;
 use crate::state::registry::NamespaceId;
-use crate::{
-    ids::{Millis, Revision},
-    region::Region,
-    registry::PurposeId,
-    token::Token,
-};
+use crate::{ids::Millis, region::Region, registry::PurposeId, token::Token};
 
 pub use contributions::{Contribution, ContributionKind};
 pub use numbers::Number;
 pub use snapshot::RecordPosition;
+pub use subject::SubjectRecords;
 
 /// The number of shards. Must be a power of two.
 const SHARDS: usize = 1_024;
@@ -59,7 +56,10 @@ pub type Counts = [u64; 5];
 #[derive(Debug, Clone, Default)]
 struct Shard {
     first: CompactMap<FirstRecord>,
-    /// The second and later records of each subject.
+    /// The subjects with exactly two records, such as an opt-in and an inherited opt-out. They are not
+    /// in `first`.
+    pairs: CompactMap<[Record; 2]>,
+    /// The second and later records of the subjects that have more.
     more: CompactMap<Vec<Record>>,
     /// Maps each linked identifier to the next identifier in the person's ring.
     links: CompactMap<Link>,
@@ -80,13 +80,6 @@ struct FirstRecord {
     record: Record,
     /// Whether the subject has further records in `Shard::more`.
     more: bool,
-}
-
-/// The records of one subject, with at most one per [`Selector`].
-#[derive(Debug, Clone, Copy, Default)]
-pub struct SubjectRecords<'a> {
-    first: Option<&'a Record>,
-    more: &'a [Record],
 }
 
 impl Default for Records {
@@ -133,9 +126,7 @@ impl Records {
 
     /// Returns the records of a subject, which may be empty.
     pub fn get(&self, key: &Key) -> SubjectRecords<'_> {
-        let shard = &self.shards[self.shard_of(key)];
-        let first = shard.first.get(key);
-        first.map_or_else(SubjectRecords::default, |first| shard.records(key, first))
+        self.shards[self.shard_of(key)].get(key)
     }
 
     /// Returns a token's records in each partition that has any, in arbitrary order.
@@ -145,7 +136,14 @@ impl Records {
     ) -> impl Iterator<Item = (NamespaceId, SubjectRecords<'_>)> {
         let shard = self.token_shard(token);
         let entries = shard.first.of_token(token);
-        entries.map(|(key, first)| (key.namespace(), shard.records(key, first)))
+        let pairs = (shard.pairs.len() > 0).then(|| shard.pairs.of_token(token));
+        let pairs = pairs
+            .into_iter()
+            .flatten()
+            .map(|(key, pair)| (key.namespace(), SubjectRecords::of(pair)));
+        entries
+            .map(|(key, first)| (key.namespace(), shard.records(key, first)))
+            .chain(pairs)
     }
 
     /// Returns the partitions in which a token is linked, in arbitrary order.
@@ -173,6 +171,7 @@ impl Records {
         let records: Vec<Record> = self.get(&key).all().copied().collect();
         let shard = self.shard_mut(&key);
         shard.first.remove(&key);
+        shard.pairs.remove(&key);
         shard.more.remove(&key);
         shard.records -= records.len() as u64;
         shard.extra_count -= records.iter().filter(|record| has_extra(record)).count() as u64;
@@ -280,7 +279,7 @@ impl Records {
 
     /// Returns the key of every subject that has a record or a tombstone.
     pub fn keys(&self) -> impl Iterator<Item = Key> + '_ {
-        let entries = self.shards.iter().flat_map(|shard| shard.first.iter());
+        let entries = self.shards.iter().flat_map(|shard| shard.subjects());
         entries.map(|(key, _)| *key)
     }
 
@@ -298,15 +297,11 @@ impl Records {
     fn select(&self, wanted: fn(&Record) -> bool) -> impl Iterator<Item = (Key, Record)> + '_ {
         self.shards.iter().flat_map(move |shard| {
             let mut selected = Vec::new();
-            for (key, first) in shard.first.iter() {
-                let start = selected.len();
-                let records = shard
-                    .records(key, first)
-                    .all()
-                    .filter(|record| wanted(record));
+            for (key, records) in shard.subjects() {
+                let records = records.all().filter(|record| wanted(record));
                 selected.extend(records.map(|record| (*key, *record)));
-                selected[start..].sort_unstable_by_key(|(_, record)| record.selector());
             }
+            selected.sort_by_key(|(key, record)| (*key, record.selector()));
             selected
         })
     }
@@ -319,7 +314,10 @@ impl Records {
 
     /// Returns the number of subjects that have a record.
     pub fn subjects(&self) -> usize {
-        self.shards.iter().map(|shard| shard.first.len()).sum()
+        self.shards
+            .iter()
+            .map(|shard| shard.first.len() + shard.pairs.len())
+            .sum()
     }
 
     pub fn len(&self) -> u64 {
@@ -437,9 +435,9 @@ impl Records {
         let record_bytes = |shard: &Arc<Shard>| {
             let more = shard.more.iter().map(|(_, more)| more.capacity());
             let more = more.sum::<usize>() * size_of::<Record>();
-            shard.first.bytes() + shard.more.bytes() + more
+            shard.first.bytes() + shard.pairs.bytes() + shard.more.bytes() + more
         };
-        let links = |shard: &Arc<Shard>| shard.links.bytes();
+        let links = |shard: &Arc<Shard>| shard.links.bytes() + shard.numbers.bytes();
         let shards = || self.shards.iter();
         (shards().map(record_bytes).sum(), shards().map(links).sum())
     }
@@ -475,6 +473,24 @@ fn hash(key: &Key, record: &Record) -> [u8; 32] {
 }
 
 impl Shard {
+    fn get(&self, key: &Key) -> SubjectRecords<'_> {
+        match self.first.get(key) {
+            Some(first) => self.records(key, first),
+            None => SubjectRecords::of(self.pairs.get(key).map_or(&[], |pair| pair)),
+        }
+    }
+
+    fn subjects(&self) -> impl Iterator<Item = (&Key, SubjectRecords<'_>)> {
+        let pairs = self
+            .pairs
+            .iter()
+            .map(|(key, pair)| (key, SubjectRecords::of(pair)));
+        self.first
+            .iter()
+            .map(|(key, first)| (key, self.records(key, first)))
+            .chain(pairs)
+    }
+
     fn records<'a>(&'a self, key: &Key, first: &'a FirstRecord) -> SubjectRecords<'a> {
         let more = first.more.then(|| self.more.get(key)).flatten();
         SubjectRecords {
@@ -484,7 +500,13 @@ impl Shard {
     }
 
     fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
-        let first = self.first.get_mut(key)?;
+        let Some(first) = self.first.get_mut(key) else {
+            return self
+                .pairs
+                .get_mut(key)?
+                .iter_mut()
+                .find(|record| record.selector() == selector);
+        };
         let more = first.more.then(|| self.more.get_mut(key)).flatten();
         iter::once(&mut first.record)
             .chain(more.into_iter().flatten())
@@ -497,15 +519,20 @@ impl Shard {
             return Some(std::mem::replace(existing, record));
         }
         self.records += 1;
-        if let Some(first) = self.first.get_mut(&key) {
-            first.more = true;
-            match self.more.get_mut(&key) {
-                Some(more) => {
-                    more.reserve_exact(1);
-                    more.push(record);
-                }
-                None => drop(self.more.insert(key, vec![record])),
-            }
+        if let Some(more) = self.more.get_mut(&key) {
+            more.reserve_exact(1);
+            more.push(record);
+        } else if let Some(first) = self.first.remove(&key) {
+            self.pairs.insert(key, [first.record, record]);
+        } else if let Some([first, second]) = self.pairs.remove(&key) {
+            self.first.insert(
+                key,
+                FirstRecord {
+                    record: first,
+                    more: true,
+                },
+            );
+            self.more.insert(key, vec![second, record]);
         } else {
             let more = false;
             self.first.insert(key, FirstRecord { record, more });
@@ -514,108 +541,13 @@ impl Shard {
     }
 }
 
-impl<'a> SubjectRecords<'a> {
-    pub fn of(records: &'a [Record]) -> Self {
-        Self {
-            first: None,
-            more: records,
-        }
-    }
-
-    /// Returns the active records in arbitrary order.
-    pub fn iter(self) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(|record| record.is_active())
-    }
-
-    pub fn is_empty(self) -> bool {
-        self.first.is_none() && self.more.is_empty()
-    }
-
-    /// Returns all records, including tombstones.
-    pub fn all(self) -> impl Iterator<Item = &'a Record> {
-        self.first.into_iter().chain(self.more)
-    }
-
-    /// Returns the person's latest statement for exactly this purpose.
-    pub(crate) fn at(self, purpose: PurposeId) -> Option<&'a Record> {
-        let stated = self
-            .of_purpose(purpose)
-            .filter(|record| !record.is_signal() && record.layer() <= Layer::Separate);
-        stated.max_by_key(|record| record.recency())
-    }
-
-    /// Returns the person's last opt-out or unconfirmed opt-in, even if an opt-in has revoked it.
-    pub(crate) fn repeatable(self, purpose: PurposeId) -> Option<&'a Record> {
-        let separate = Selector {
-            layer: Layer::Separate,
-            ..Selector::stated(purpose)
-        };
-        self.at(purpose)
-            .filter(|record| !record.opts_in())
-            .or_else(|| self.selected(separate))
-    }
-
-    /// Returns the active records of exactly this purpose, in all layers.
-    pub(crate) fn of_purpose(self, purpose: PurposeId) -> impl Iterator<Item = &'a Record> {
-        self.all()
-            .filter(move |record| record.purpose() == purpose && record.is_active())
-    }
-
-    /// Returns the opt-outs or signals of exactly this purpose, in all layers.
-    pub(crate) fn opt_outs(
-        self,
-        purpose: PurposeId,
-        is_signal: bool,
-    ) -> impl Iterator<Item = &'a Record> {
-        self.of_purpose(purpose)
-            .filter(move |record| record.opts_out() && record.is_signal() == is_signal)
-    }
-
-    /// Returns whether a record takes precedence over those in the other layers.
-    pub fn is_visible(self, record: &Record) -> bool {
-        let rank = |one: &Record| {
-            (
-                one.kind() != RecordKind::Unconfirmed,
-                one.recency(),
-                one.layer(),
-            )
-        };
-        let hides =
-            |other: &Record| other.is_signal() == record.is_signal() && rank(other) > rank(record);
-        record.is_active() && !self.of_purpose(record.purpose()).any(hides)
-    }
-
-    /// Returns the preference and the signal that take precedence for each purpose.
-    pub fn visible(self) -> impl Iterator<Item = &'a Record> {
-        self.all().filter(move |record| self.is_visible(record))
-    }
-
-    /// Returns the signal record for exactly this purpose.
-    pub(crate) fn signal_at(self, purpose: PurposeId) -> Option<&'a Record> {
-        self.selected(Selector {
-            is_signal: true,
-            ..Selector::stated(purpose)
-        })
-    }
-
-    /// Returns the selected record, unless it is a tombstone.
-    pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
-        self.of_purpose(selector.purpose)
-            .find(|record| record.selector() == selector)
-    }
-
-    /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
-    /// highest revision among the subject's records, because every event writes a record, and a
-    /// record is only ever replaced by a later event.
-    pub fn last_revision(self) -> Revision {
-        self.all().map(Record::revision).max().unwrap_or(0)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ids::EventId, token::Token};
+    use crate::{
+        ids::{EventId, Revision},
+        token::Token,
+    };
 
     fn key(n: u8) -> Key {
         let token = Token {
