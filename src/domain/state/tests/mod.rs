@@ -13,6 +13,7 @@ mod evidence;
 mod floors;
 mod identifier_types;
 mod imports;
+mod inheritance;
 mod journal_keys;
 mod lists;
 mod members;

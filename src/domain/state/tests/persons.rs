@@ -73,7 +73,7 @@ fn opt_in_covers_named_identifiers_until_next_opt_out() {
     let before = harness.events.len();
     assert!(!preference_outcome(&harness.opt_out(&[1], &["sale"])).2);
     let kinds = harness.events[before..].iter().map(|event| event.kind);
-    assert_eq!(kinds.collect::<Vec<_>>(), [EventKind::Repeated; 2]);
+    assert_eq!(kinds.collect::<Vec<_>>(), [EventKind::Repeated]);
 }
 
 #[test]

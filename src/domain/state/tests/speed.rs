@@ -122,45 +122,56 @@ fn speed_and_memory() {
     drop(restored);
 }
 
-/// Measures memory use for 10 million people with three identifiers each. Set `PEOPLE` to change
-/// the count.
+/// Measures the memory of people with an address, an account and a phone number, after each of
+/// several writes. `PEOPLE` sets their count, and `LEVEL` the feature level.
 #[test]
 #[ignore = "measures"]
 fn memory_of_links() {
-    let people = std::env::var("PEOPLE")
-        .ok()
-        .and_then(|value| value.parse().ok());
-    let people: u64 = people.unwrap_or(10_000_000);
-    let mut harness = StateHarness::new();
-    let set = harness.preference(Change::OptOut, &[0], &["marketing.email"]);
-    let types = ["email", "phone", "account"].map(|text| IdentifierType::parse(text).unwrap());
-    let (before, started) = (resident_kib(), Instant::now());
-    for person in 0..people {
-        harness.now += person % 2;
-        let named = types.iter().zip(3 * person..);
-        let tokens = named.map(|(kind, n)| SubjectToken {
-            identifier_type: kind.clone(),
-            ..spread(n)
-        });
-        let set = SetPreference {
-            request_id: harness.next_request_id(),
-            tokens: tokens.collect(),
-            ..set.clone()
-        };
-        let command = harness.command(Body::SetPreference(set));
-        harness.state.apply(&command).reply.unwrap();
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let people = u64::from(number("PEOPLE", 10_000_000));
+    let mut harness = StateHarness::at_level(number("LEVEL", FEATURE_LEVEL));
+    harness.state.set_table_capacities(64, 64);
+    let types =
+        ["email", "account", "phone", "phone"].map(|text| IdentifierType::parse(text).unwrap());
+    let before = resident_kib();
+    for stage in ["link", "opt-in", "opt-out by address"] {
+        for person in 0..people {
+            harness.now += 60_000;
+            let named = types.iter().zip(5 * person..);
+            let mut tokens: Vec<_> = named
+                .map(|(kind, n)| SubjectToken::new(kind.clone(), spread(n).token))
+                .collect();
+            tokens[2].suffix = Some(Box::new(Suffix {
+                calling_code: 1,
+                token: spread(5 * person + 4).token.bytes,
+                above: None,
+            }));
+            tokens[3].role = TokenRole::Alternate;
+            let body = match stage {
+                "link" => Body::LinkIdentifiers(LinkIdentifiers {
+                    request_id: harness.next_request_id(),
+                    namespace: Namespace::default_namespace(),
+                    tokens,
+                    children: Vec::new(),
+                }),
+                "opt-in" => Body::SetPreference(SetPreference {
+                    tokens,
+                    ..harness.preference(Change::OptIn, &[], &["sale"])
+                }),
+                _ => Body::SetPreference(SetPreference {
+                    tokens: tokens[..1].to_vec(),
+                    ..harness.preference(Change::OptOut, &[], &["sale"])
+                }),
+            };
+            let command = harness.command(body);
+            harness.state.apply(&command).reply.unwrap();
+        }
+        let (records, links) = harness.state.records.bytes();
+        println!(
+            "{stage}: {} resident bytes per person, with {} in records and {} in links",
+            (resident_kib() - before) * 1_024 / people,
+            records as u64 / people,
+            links as u64 / people
+        );
     }
-    print_rate("people", people, started);
-    let grown = resident_kib() - before;
-    println!(
-        "memory: {} MiB including the idempotency table",
-        grown / 1_024
-    );
-    let (records, links) = harness.state.records.bytes();
-    let each = |bytes: usize| bytes as f64 / (3 * people) as f64;
-    println!(
-        "tables: {:.0} bytes per identifier, plus {:.0} per link",
-        each(records),
-        each(links)
-    );
 }

@@ -1,0 +1,421 @@
+//! Stories about one person in a family of namespaces, with real tokens.
+
+use refrain_proto::v1::{Identifier, identifier::Form};
+
+use crate::{fixtures::*, *};
+
+/// The parent `co` with the children `a` and `b`, and the unrelated `solo`.
+struct Family(StateHarness);
+
+fn ns(text: &str) -> Namespace {
+    Namespace::parse(text).unwrap()
+}
+
+/// Parses `+number`, `#digits` for a phone hash, `d:device`, `name@` or an account ID.
+fn identifier(word: &str) -> Identifier {
+    let (kind, form) = match word.as_bytes() {
+        [b'+', ..] => ("phone", Form::Value(word.into())),
+        [b'#', ..] => (
+            "phone",
+            Form::Sha256(token::value_sha256(&word[1..]).to_vec()),
+        ),
+        [b'd', b':', ..] => ("device", Form::Value(word[2..].into())),
+        [.., b'@'] => ("email", Form::Value(format!("{word}example.com"))),
+        _ => ("account", Form::Value(word.into())),
+    };
+    Identifier {
+        r#type: kind.into(),
+        form: Some(form),
+    }
+}
+
+impl Family {
+    fn new() -> Self {
+        let mut family = Self(StateHarness::new());
+        for name in ["co", "a", "b", "solo"] {
+            family.0.add_namespace(name).unwrap();
+        }
+        family.attach("a", "co");
+        family.attach("b", "co");
+        family
+    }
+
+    fn configure(&mut self, name: &str, edit: impl Fn(&mut ConfigureNamespace)) {
+        let mut configure = ConfigureNamespace {
+            request_id: self.0.next_request_id(),
+            namespace: ns(name),
+            gpc_purposes: Vec::new(),
+            linked_types: Vec::new(),
+            ask_again_after_days: None,
+            parent: None,
+            phone_country: None,
+            types: TypeSettings::default(),
+        };
+        edit(&mut configure);
+        let change = ProposedChange::Settings(configure.settings());
+        if self.0.state.widens(&change).unwrap() {
+            self.approve(change);
+        } else {
+            self.send(Body::ConfigureNamespace(configure)).unwrap();
+        }
+    }
+
+    fn attach(&mut self, name: &str, parent: &str) {
+        self.configure(name, |settings| {
+            settings.parent = Some(Parent::parse(parent).unwrap())
+        });
+    }
+
+    fn link_devices(&mut self, name: &str) {
+        let types = ["email", "phone", "account", "device"].map(|name| name.parse().unwrap());
+        self.configure(name, |settings| settings.linked_types = types.to_vec());
+    }
+
+    fn tokens(&self, name: &str, who: &str) -> Vec<SubjectToken> {
+        let (key, settings) = (
+            TokenKey::new([7; 32]),
+            self.0.state.token_settings(&ns(name)),
+        );
+        let identifiers: Vec<_> = who.split(' ').map(identifier).collect();
+        let mut tokens = settings.tokenizer(&key).tokens(&identifiers).unwrap();
+        settings
+            .tokenizer(&key)
+            .add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+        tokens.retain(|one| one.role != TokenRole::PhoneSuffix);
+        tokens
+    }
+
+    fn send(&mut self, body: Body) -> Reply {
+        let reply = self.0.send(body);
+        self.0.now += 1_000;
+        reply
+    }
+
+    fn approve(&mut self, change: ProposedChange) {
+        let kind = change.kind();
+        let id = registry_event_id(&self.0.propose("ada", change));
+        self.0.approve("grace", id, kind).unwrap();
+    }
+
+    fn request(&mut self, change: Change, name: &str, who: &str) -> SetPreference {
+        SetPreference {
+            namespace: ns(name),
+            tokens: self.tokens(name, who),
+            ..self.0.preference(change, &[], &["marketing.email"])
+        }
+    }
+
+    fn out(&mut self, name: &str, who: &str) {
+        let set = self.request(Change::OptOut, name, who);
+        self.send(Body::SetPreference(set)).unwrap();
+    }
+
+    fn opt_in(&mut self, name: &str, who: &str, valid_for_days: u32) {
+        let set = self.request(Change::OptIn, name, who);
+        self.send(Body::SetPreference(SetPreference {
+            valid_for_days,
+            ..set
+        }))
+        .unwrap();
+    }
+
+    fn link(&mut self, name: &str, who: &str) -> bool {
+        let link = LinkIdentifiers {
+            request_id: self.0.next_request_id(),
+            namespace: ns(name),
+            tokens: self.tokens(name, who),
+            children: Vec::new(),
+        };
+        self.send(Body::LinkIdentifiers(link)).is_ok()
+    }
+
+    fn unlink(&mut self, name: &str, who: &str, keep_opt_outs: bool) {
+        self.approve(ProposedChange::Unlink(Unlink {
+            keep_opt_outs,
+            ..Unlink::new(ns(name), self.tokens(name, who))
+        }));
+    }
+
+    fn import(&mut self, name: &str, who: &str, purpose: &str) -> UndoImport {
+        let import_id = self.0.next_request_id();
+        let row = ImportRow::OptOut {
+            tokens: self.tokens(name, who),
+            purposes: names(&[purpose]),
+            expressed_at: Some(Millis(self.0.now)),
+            children: Vec::new(),
+        };
+        self.send(Body::ImportChunk(ImportChunk {
+            import_id,
+            namespace: ns(name),
+            schema_version: 0,
+            first_row: 0,
+            rows: vec![row],
+            list: Some(ListName::parse("crm").unwrap()),
+        }))
+        .unwrap();
+        UndoImport {
+            namespace: ns(name),
+            import_id,
+        }
+    }
+
+    fn undo(&mut self, import: UndoImport) {
+        self.0.state = restored(&self.0.state);
+        self.approve(ProposedChange::UndoImport(import));
+        for (namespace, list, after, to) in self.0.state.undo_progress() {
+            let rows = self
+                .0
+                .events
+                .iter()
+                .filter(|event| event.list.is_some() && event.follows.is_none());
+            let tokens = rows.flat_map(Event::named_tokens).cloned().collect();
+            self.send(Body::CleanUpUndone(CleanUpUndone {
+                namespace,
+                list,
+                tokens,
+                after,
+                to,
+            }))
+            .unwrap();
+        }
+    }
+
+    fn reason(&self, name: &str, who: &str, purpose: &str) -> Reason {
+        let query = DecisionQuery {
+            namespace: &ns(name),
+            tokens: &self.tokens(name, who),
+            purpose: &fixtures::name(purpose),
+            service: &service("shop"),
+            schema_version: 0,
+            min_revision: 0,
+            at: Millis(self.0.now),
+            region: None,
+        };
+        self.0.state.decide(&query).unwrap().reason
+    }
+
+    /// Returns the namespaces in which an opt-out denies email.
+    fn denied(&self, who: &str) -> String {
+        let mut all = vec!["co", "a", "b", "solo"];
+        all.retain(|name| self.reason(name, who, "marketing.email") == Reason::OptedOut);
+        all.join(" ")
+    }
+
+    fn has_opt_out_event(&self, name: &str, who: &str) -> bool {
+        let token = self.tokens(name, who)[0].token;
+        let mut events = self
+            .0
+            .events
+            .iter()
+            .filter(|event| event.kind == EventKind::OptOut);
+        events.any(|event| event.subjects().any(|one| one.token == token))
+    }
+}
+
+#[test]
+fn opt_out_follows_links_of_siblings_and_parent_within_its_brand() {
+    let mut family = Family::new();
+    family.link("a", "old@ 1");
+    family.link("co", "old@ new@");
+    family.attach("solo", "co");
+    family.out("b", "1");
+    assert_eq!(family.denied("new@"), "b");
+    family.out("solo", "new@");
+    assert_eq!(family.denied("1"), "b solo");
+}
+
+#[test]
+fn opt_out_by_token_in_parent_has_event_for_type_that_only_child_links() {
+    let mut family = Family::new();
+    family.link_devices("a");
+    family.link("a", "1 d:tablet");
+    family.out("co", "1");
+    assert_eq!(family.denied("d:tablet"), "a");
+    assert!(family.has_opt_out_event("a", "d:tablet"));
+    family.opt_in("co", "1", 0);
+    assert_eq!(family.denied("1"), "a b");
+}
+
+#[test]
+fn token_of_sibling_means_the_same_person() {
+    let mut family = Family::new();
+    let set = family.request(Change::OptOut, "a", "ada@");
+    family
+        .send(Body::SetPreference(SetPreference {
+            namespace: ns("b"),
+            ..set
+        }))
+        .unwrap();
+    assert_eq!(family.denied("ada@"), "b");
+    family.out("b", "bob@");
+    let verdict = decide(
+        &family.0.state,
+        "b",
+        &family.tokens("a", "bob@"),
+        "marketing",
+    );
+    assert_eq!(verdict.unwrap().reason, Reason::OptedOut);
+}
+
+#[test]
+fn erasure_follows_links_of_family() {
+    for related in [&[][..], &["a", "b"]] {
+        let mut family = Family::new();
+        family.link("b", "ada@ 1");
+        family.opt_in("a", "1", 0);
+        let erase = ErasePerson {
+            namespace: ns("co"),
+            tokens: family.tokens("co", "ada@"),
+            linked: true,
+            related: related
+                .iter()
+                .map(|name| (ns(name), family.tokens(name, "ada@")))
+                .collect(),
+            ..family.0.erasure(&[])
+        };
+        family.send(Body::ErasePerson(erase)).unwrap();
+        assert!(family.has_opt_out_event("a", "1"));
+        let has_opt_in = family
+            .0
+            .state
+            .active_records()
+            .any(|one| one.change == Change::OptIn);
+        assert_eq!(has_opt_in, related.is_empty());
+    }
+}
+
+#[test]
+fn brand_unlinks_only_its_own_links() {
+    let mut family = Family::new();
+    family.link("a", "ada@ 1");
+    family.link("b", "ada@ 1");
+    family.out("co", "1");
+    family.unlink("a", "1", false);
+    assert_eq!(family.denied("ada@"), "co a b");
+    family.unlink("co", "1", false);
+    assert_eq!(family.denied("ada@"), "");
+}
+
+#[test]
+fn opt_out_without_source_survives_later_wrong_link() {
+    for detaches in [false, true] {
+        let mut family = Family::new();
+        family.link("a", "old@ new@");
+        family.out("b", "old@");
+        if detaches {
+            family.attach("a", "-");
+        } else {
+            family.unlink("a", "old@", true);
+        }
+        family.out("b", "bob@");
+        family.link("co", "new@ bob@");
+        family.unlink("co", "bob@", false);
+        assert_eq!(family.denied("new@"), "b");
+    }
+}
+
+#[test]
+fn link_over_the_limit_changes_nothing_and_sign_up_is_still_linked() {
+    let mut family = Family::new();
+    for n in 0..7 {
+        assert!(family.link("a", &format!("+12025550100 c{n}@ c{n}")));
+    }
+    let before = family.0.state.hash();
+    assert!(!family.link("b", "+12025550100 ada@ 1"));
+    assert_eq!(family.0.state.hash(), before);
+    family.opt_in("b", "+12025550100 ada@ 1", 0);
+    family.out("b", "1");
+    assert_eq!([family.denied("ada@"), family.denied("c0@")], ["b", ""]);
+}
+
+#[test]
+fn least_recent_device_makes_room_and_leaves_its_opt_out() {
+    let mut family = Family::new();
+    family.link_devices("solo");
+    let device = |n: u32| format!("d:38400000-8cf0-11bd-b23e-10b96e4000{n:02}");
+    family.import("solo", &device(0), "sale");
+    for n in 0..30 {
+        assert!(family.link("solo", &format!("1 {}", device(n))));
+        family.opt_in("solo", "1 d:laptop", 30);
+    }
+    assert!(family.link("solo", "1 new@"));
+    family.out("solo", "1");
+    for who in ["new@", "d:laptop", &device(29), &device(20)] {
+        assert_eq!(family.denied(who), "solo", "{who}");
+    }
+    assert_eq!(family.denied(&device(0)), "");
+    for who in ["new@", &device(1)] {
+        assert_eq!(family.reason("solo", who, "sale"), Reason::OptedOut);
+    }
+}
+
+#[test]
+fn statements_survive_each_other() {
+    let mut family = Family::new();
+    family.out("solo", "ada@");
+    family.opt_in("solo", "ada@", 1);
+    family.opt_in("solo", "bob@", 1);
+    family.out("solo", "bob@");
+    family.opt_in("solo", "1 2", 0);
+    family.out("solo", "2");
+    family.unlink("solo", "2", false);
+    assert_eq!(
+        family.reason("solo", "1", "marketing.email"),
+        Reason::OptedIn
+    );
+    family.0.now += 86_400_000;
+    assert_eq!(family.reason("solo", "ada@", "marketing"), Reason::OptedOut);
+    family.approve(ProposedChange::Override(OverrideTerms {
+        namespace: ns("solo"),
+        ..terms(family.0.now, 10, &["marketing"])
+    }));
+    assert_eq!(
+        family.reason("solo", "bob@", "marketing.email"),
+        Reason::ConsentEnded
+    );
+}
+
+#[test]
+fn undo_restores_earlier_date_and_removes_only_its_link() {
+    let mut family = Family::new();
+    family.import("a", "ada@ 1", "marketing");
+    family.import("a", "bob@ 2", "sale");
+    family.opt_in("a", "ada@", 0);
+    let wrong = family.import("a", "ada@ 2", "marketing");
+    assert_eq!(["ada@", "bob@"].map(|who| family.denied(who)), ["a", "a"]);
+    family.undo(wrong);
+    family.out("b", "2");
+    assert_eq!(
+        ["ada@", "1", "bob@"].map(|who| family.denied(who)),
+        ["", "a", "b"]
+    );
+}
+
+#[test]
+fn ten_digit_hash_reaches_links_of_the_countrys_number() {
+    for links_first in [false, true] {
+        let mut family = Family::new();
+        family.configure("b", |settings| {
+            settings.phone_country = Some(Region::parse("GB").unwrap())
+        });
+        let link = |family: &mut Family| {
+            assert!(family.link("a", "+12079460958 1") && family.link("a", "+442079460958 2"))
+        };
+        if links_first {
+            link(&mut family);
+        }
+        let imports = ["co", "b"].map(|name| family.import(name, "#2079460958", "marketing"));
+        if !links_first {
+            link(&mut family);
+        }
+        assert_eq!(["1", "2"].map(|who| family.denied(who)), ["co a b", "b"]);
+        for import in imports {
+            family.undo(import);
+        }
+        family.out("a", "1");
+        assert_eq!(
+            ["1", "2", "#2079460958"].map(|who| family.denied(who)),
+            ["a", "", ""]
+        );
+    }
+}
