@@ -52,6 +52,8 @@ type ErasePersonRequest struct {
 	Linked bool `json:"linked,omitempty"`
 	// RelatedNamespaces also covers the namespace's parent, siblings and children.
 	RelatedNamespaces bool `json:"related_namespaces,omitempty"`
+	// SeveralAccounts confirms that all accounts that share the identifiers are meant.
+	SeveralAccounts bool `json:"several_accounts,omitempty"`
 	// Preview describes the erasure without performing it.
 	Preview bool `json:"preview,omitempty"`
 	// Scope, from a preview, fails the call unless it would erase the same identifiers.
@@ -72,6 +74,10 @@ type Erasure struct {
 	OtherNamespaces int `json:"other_namespaces"`
 	// IncompleteNamespaces lack a link, so they retain any data about some linked identifiers.
 	IncompleteNamespaces []string `json:"incomplete_namespaces"`
+	// NeedsSeveralAccounts is set in a preview if the erasure would fail with SEVERAL_ACCOUNTS.
+	NeedsSeveralAccounts bool `json:"needs_several_accounts"`
+	// OptedOutDevices counts, in a preview, the devices that lose events and stay opted out.
+	OptedOutDevices int `json:"opted_out_devices"`
 	// Events is nil while the node is indexing its journal.
 	Events *ErasedEvents `json:"events"`
 	Scope  string        `json:"scope"`

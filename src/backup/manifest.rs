@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use refrain_cli_support::Failure;
+use refrain_domain::{Detail, Event};
 use refrain_proof::merkle::{Hash, Peaks};
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +77,34 @@ pub struct JournalInfo {
     /// index is saved less often.
     #[serde(default)]
     pub tail: BTreeMap<String, ObjectInfo>,
+    #[serde(default)]
+    pub erased: ErasedInfo,
+}
+
+/// Tracks whether a backup contains events of erased people.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErasedInfo {
+    /// Time of the latest erasure, until the removal of its events is authorized.
+    pending_at_ms: Option<u64>,
+    /// Whether the cluster has removed an event that the backup had already copied.
+    has_removed_events: bool,
+}
+
+impl ErasedInfo {
+    /// Processes a new event. Earlier passes have copied the revisions up to `copied`.
+    pub fn observe(&mut self, event: &Event, copied: u64) {
+        if let Detail::Removal(removal) = &event.detail {
+            self.has_removed_events |= removal.revisions.iter().any(|revision| *revision <= copied);
+            self.pending_at_ms
+                .take_if(|at| removal.completes > 0 && *at <= removal.scanned_at.0);
+        } else if event.is_erasure() {
+            self.pending_at_ms = Some(event.received_at.0);
+        }
+    }
+
+    pub fn holds_people(self) -> bool {
+        self.has_removed_events || self.pending_at_ms.is_some()
+    }
 }
 
 /// Index entry for one encrypted object.

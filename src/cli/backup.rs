@@ -126,6 +126,11 @@ fn show_progress(progress: Progress, output: &Output) -> Result<(), Failure> {
             "note: the events of erased people were removed before they were copied, so the \
              earliest restore point of this backup is revision {revision}"
         )),
+        Progress::HoldsErasedPeople => output.note(
+            "warning: this destination still holds the events of erased people\n  once `refrain \
+             cluster status` shows no pending erasure, back up to a new destination and delete \
+             this one",
+        ),
         Progress::KeysMissing(missing) => {
             output.note(format!(
                 "{}\n  {}",

@@ -27,6 +27,16 @@ pub struct ErasePerson {
     pub counts: Option<EventCounts>,
     /// The number of linked identifiers that are not covered.
     pub other_identifiers: u32,
+    /// Whether the erasure may reach accounts that it does not name.
+    pub several_accounts: bool,
+}
+
+/// Records the opt-outs of devices again, so that a watcher that replays the journal still finds
+/// them after the removal of their events.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestateOptOuts {
+    pub namespace: Namespace,
+    pub tokens: Vec<SubjectToken>,
 }
 
 /// The numbers of a person's earlier events.

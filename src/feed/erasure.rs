@@ -1,13 +1,14 @@
 //! Finds the events of erased people. See `docs/design/erasure.md`.
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     mem,
     sync::{Arc, OnceLock},
 };
 
 use refrain_domain::{
-    Detail, ErasedSubjects, Event, EventCounts, Millis, Removal, Revision, State, Tally, Token,
+    Detail, ErasedSubjects, Event, EventCounts, Millis, Namespace, Removal, RestateOptOuts,
+    Revision, State, SubjectToken, Tally, Token, TokenRole,
 };
 use refrain_proof::path::WIDTH;
 use refrain_storage::journal::Journal;
@@ -84,6 +85,9 @@ pub struct RemovalScan {
     started_at: Millis,
     /// The entries that do not fill an event yet, and the size of their tallies.
     pending: (Removal, usize),
+    /// The devices that lose events, and the commands for them that have not been returned yet.
+    devices: BTreeSet<(Namespace, Token)>,
+    restatements: Vec<RestateOptOuts>,
 }
 
 impl RemovalScan {
@@ -96,6 +100,8 @@ impl RemovalScan {
             erasures: state.removal_progress().erasures,
             started_at: state.log_time(),
             pending: Default::default(),
+            devices: BTreeSet::new(),
+            restatements: Vec::new(),
         }
     }
 
@@ -103,9 +109,12 @@ impl RemovalScan {
         self.next > self.last
     }
 
-    /// Scans one batch of events, and returns the authorizations to commit next. After an error,
-    /// the scan must start over.
-    pub async fn step(&mut self, feed: &Feed) -> Result<Vec<Removal>, FeedError> {
+    /// Scans one batch of events, and returns the commands to commit next, in that order. After an
+    /// error, the scan must start over.
+    pub async fn step(
+        &mut self,
+        feed: &Feed,
+    ) -> Result<(Vec<RestateOptOuts>, Vec<Removal>), FeedError> {
         let (erased, next, last) = (self.erased.clone(), self.next, self.last);
         let search = Arc::clone(&self.search);
         let found = feed.read(move |journal| {
@@ -136,12 +145,24 @@ impl RemovalScan {
                 ..last
             });
         }
-        Ok(complete)
+        Ok((mem::take(&mut self.restatements), complete))
     }
 
     /// Adds an event that names an erased person. Returns the earlier entries if it does not fit.
     fn add(&mut self, event: &Event, tally: Option<Tally>) -> Option<Removal> {
-        let revision = self.erased.is_removable(event).then_some(event.revision);
+        let devices = self.erased.remaining_devices(event, &[]);
+        let revision = devices.is_some().then_some(event.revision);
+        for device in devices.into_iter().flatten() {
+            if let Some(namespace) = event.namespace.clone()
+                && self.devices.insert((namespace.clone(), device.token))
+            {
+                let tokens = vec![SubjectToken {
+                    role: TokenRole::Primary,
+                    ..device.clone()
+                }];
+                self.restatements.push(RestateOptOuts { namespace, tokens });
+            }
+        }
         // A request that stays may be traceable from its violation only through removed events.
         let tally =
             tally.filter(|tally| revision == Some(tally.revision) || tally.violated_id.is_some());
@@ -200,14 +221,15 @@ impl Feed {
     }
 
     /// Counts the events that an erasure of `scope` would remove and keep, given the heads in each
-    /// namespace. Events from before an earlier erasure are not counted again.
+    /// namespace. Events from before an earlier erasure are not counted again. Also returns the
+    /// devices that would lose events.
     pub async fn count_events(
         &self,
         scope: Vec<Vec<Head>>,
         erased: &ErasedSubjects,
         deadline: Instant,
-    ) -> Result<EventCounts, FeedError> {
-        let mut is_removed = BTreeMap::new();
+    ) -> Result<(EventCounts, BTreeSet<(Namespace, Token)>), FeedError> {
+        let (mut is_removed, mut devices) = (BTreeMap::new(), BTreeSet::new());
         for heads in scope {
             let tokens: Vec<Token> = heads.iter().map(|head| head.token).collect();
             let history = self
@@ -224,11 +246,14 @@ impl Feed {
                 if event.is_erasure() || !named.is_empty() && named.iter().all(is_counted) {
                     continue;
                 }
-                let is_erased =
-                    |token: &Token| tokens.contains(token) || erased.hides(event, *token);
-                is_removed.insert(
-                    event.revision,
-                    event.is_personal() && named.iter().all(is_erased),
+                let remaining = erased.remaining_devices(event, &tokens);
+                is_removed.insert(event.revision, remaining.is_some());
+                let primary = remaining
+                    .into_iter()
+                    .flatten()
+                    .filter(|device| device.role == TokenRole::Primary);
+                devices.extend(
+                    primary.filter_map(|device| Some((event.namespace.clone()?, device.token))),
                 );
             }
         }
@@ -236,10 +261,8 @@ impl Feed {
             .values()
             .filter(|is_removed| **is_removed)
             .count() as u64;
-        Ok(EventCounts {
-            removed,
-            kept: is_removed.len() as u64 - removed,
-        })
+        let kept = is_removed.len() as u64 - removed;
+        Ok((EventCounts { removed, kept }, devices))
     }
 
     /// Returns the events of the erasure that starts at `revision`, which must have been applied.

@@ -32,8 +32,15 @@ async fn scan(consensus: &Consensus, feed: &Feed) -> anyhow::Result<()> {
     let mut scan = consensus.with_state(RemovalScan::new);
     while !scan.is_finished() && consensus.is_leader() {
         let started_at = Instant::now();
-        let removals = scan.step(feed).await?;
+        let (restatements, removals) = scan.step(feed).await?;
         sleep(started_at.elapsed() * REMOVAL_SCAN_PAUSE_FACTOR).await;
+        for restate in restatements {
+            consensus.restate_opt_outs(restate).await?;
+            // An undo that has already begun finds the device only through the earlier events.
+            while consensus.with_state(|state| !state.undo_progress().is_empty()) {
+                sleep(REMOVAL_INTERVAL).await;
+            }
+        }
         for removal in removals {
             consensus.authorize_removal(removal).await?;
         }

@@ -449,6 +449,8 @@ async fn namespace_without_the_link_is_reported_as_incomplete() {
     for name in ["company", "brand"] {
         node.add_namespace(name).await;
     }
+    let unshared = json!({ "identifiers": [email(BOB), account()] });
+    post(&node, "brand/identifiers:link", &unshared).await;
     post(
         &node,
         "company/identifiers:link",
@@ -516,6 +518,28 @@ async fn preview_warns_about_several_accounts() {
         .post("/console/person/erasure", &form)
         .await;
     preview.assert_contains("these 2 accounts may belong to different people");
+    preview.assert_contains("name=\"linked\" value=\"yes\" checked");
+    assert!(!preview.body.contains("Erase permanently"));
+
+    let mut request = json!({ "identifiers": [email(ADA)], "linked": true });
+    let response = call(&node, "POST", "/v1/default/people:erase", &request).await;
+    assert_eq!(response.json()["reason"], "SEVERAL_ACCOUNTS");
+    request["several_accounts"] = json!(true);
+    post(&node, "default/people:erase", &request).await;
+}
+
+#[tokio::test]
+async fn preview_counts_the_devices_that_stay_opted_out() {
+    let node = Node::start().await;
+    let mut opt_out = builders::opt_out(ADA, "sale");
+    opt_out
+        .identifiers
+        .push(builders::value("device", "tablet-1"));
+    node.preferences().set_opt_out(opt_out).await.unwrap();
+    let request = json!({ "identifiers": [email(ADA)], "preview": true });
+    let preview = post(&node, "default/people:erase", &request).await;
+    assert_eq!(preview["events"], json!({ "removed": 1, "kept": 0 }));
+    assert_eq!(preview["opted_out_devices"], 1);
 }
 
 #[tokio::test]

@@ -53,5 +53,5 @@ export const LINK: Names<api.PageLinkOptions> = { ...CALL, minutes: true };
 export const WATCH: Names<api.WatchOptions> = { ...CALL, ...names("fromRevision", "purposes") };
 export const ERASE: Names<api.EraseOptions> = {
   ...WRITE,
-  ...names("linked", "relatedNamespaces", "preview", "scope"),
+  ...names("linked", "relatedNamespaces", "severalAccounts", "preview", "scope"),
 };

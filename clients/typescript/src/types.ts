@@ -77,6 +77,8 @@ export interface EraseOptions extends WriteOptions {
   linked?: boolean;
   /** Also covers the namespace's parent, siblings and children. */
   relatedNamespaces?: boolean;
+  /** Confirms that all accounts that share the identifiers are meant. */
+  severalAccounts?: boolean;
   /** Describes the erasure without performing it. */
   preview?: boolean;
   /** A preview's `scope`. The call fails unless it would erase the same identifiers. */
@@ -152,6 +154,10 @@ export interface Erasure {
   otherNamespaces: number;
   /** The namespaces that lack a link, and so retain any data about some linked identifiers. */
   incompleteNamespaces: string[];
+  /** In a preview, whether the erasure would fail with `SEVERAL_ACCOUNTS`. */
+  needsSeveralAccounts?: boolean;
+  /** In a preview, the number of devices that lose events and stay opted out. */
+  optedOutDevices?: number;
   /** The numbers of earlier events. Absent while the node is indexing its journal. */
   events?: { removed: number; kept: number };
   scope: string;

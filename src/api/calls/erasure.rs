@@ -1,10 +1,14 @@
 //! `ErasePerson`: previews or performs the erasure of a person.
 
+use std::sync::Arc;
+
 use maud::{DOCTYPE, html};
 use refrain_auth::{AccessScope, Permission, Requirement};
+use refrain_base::off_thread;
 use refrain_domain::{
-    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Millis, Namespace,
-    Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings, TokensByNamespace, escaped,
+    Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature, Millis,
+    Namespace, Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings,
+    TokensByNamespace, escaped,
 };
 use refrain_feed::{FeedError, Head};
 use refrain_formats::labels;
@@ -67,7 +71,12 @@ fn types<'a>(tokens: impl IntoIterator<Item = &'a SubjectToken>) -> Vec<String> 
 }
 
 /// Sets the fields that describe the covered tokens. The request's namespace comes first.
-fn with_scope(response: ErasePersonResponse, scope: &TokensByNamespace) -> ErasePersonResponse {
+fn with_scope(
+    response: ErasePersonResponse,
+    scope: &TokensByNamespace,
+    state: &State,
+) -> ErasePersonResponse {
+    let unshared = state.incompletely_erased(scope);
     let found: Vec<_> = scope
         .iter()
         .map(|(name, tokens)| (name.to_string(), types(tokens)))
@@ -79,9 +88,10 @@ fn with_scope(response: ErasePersonResponse, scope: &TokensByNamespace) -> Erase
             .iter()
             .any(|kind| occurrences(own, kind) < occurrences(other, kind))
     };
-    let incomplete = found
-        .iter()
-        .filter(|(_, own)| found.iter().any(|(_, other)| lacks(own, other)));
+    let incomplete = found.iter().filter(|(name, own)| {
+        unshared.iter().any(|one| one.as_str() == name)
+            || found.iter().any(|(_, other)| lacks(own, other))
+    });
     let mut identifier_types = Vec::new();
     for (_, types) in &found {
         for kind in types {
@@ -150,11 +160,13 @@ impl Api {
             scope_digest,
             counts: None,
             other_identifiers: 0,
+            several_accounts: request.several_accounts
+                && self.authority().supports(Feature::Inheritance),
         };
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;
         }
-        let preview = self.preview_erasure(&call, &mut erase, deadline).await?;
+        let (preview, state) = self.preview_erasure(&call, &mut erase, deadline).await?;
         let preview = ErasePersonResponse {
             other_namespaces: count(others.len()),
             request_id: request_id.to_string(),
@@ -170,12 +182,14 @@ impl Api {
         let response = ErasePersonResponse {
             event_id: recorded.event_id.to_string(),
             revision: recorded.revision,
+            needs_several_accounts: false,
+            opted_out_devices: 0,
             removed_by: Some(responses::timestamp(
                 self.removal_due_at(recorded.received_at),
             )),
             ..preview
         };
-        self.confirm_erasure(response, &identifiers, deadline)
+        self.confirm_erasure(response, state, &identifiers, deadline)
             .await
             .map_err(|cause| {
                 Failure::Partial(
@@ -215,13 +229,13 @@ impl Api {
         tokens.collect()
     }
 
-    /// Describes an erasure, and sets its counts.
+    /// Describes an erasure, and sets its counts. Also returns the state that it has read.
     async fn preview_erasure(
         &self,
         call: &Call,
         erase: &mut ErasePerson,
         deadline: Instant,
-    ) -> Result<ErasePersonResponse, Failure> {
+    ) -> Result<(ErasePersonResponse, Arc<State>), Failure> {
         let read = self.read_with_deadline(call, deadline, need(&erase.namespace), |state, at| {
             let scope = state.erasure_scope(erase)?;
             let whole = state.erasure_scope(&ErasePerson {
@@ -232,7 +246,9 @@ impl Api {
                 .0
                 .iter()
                 .zip(&whole.0)
-                .map(|((_, covered), (_, all))| types(all).len() - types(covered).len());
+                .map(|((_, covered), (_, all))| {
+                    types(all).len().saturating_sub(types(covered).len())
+                });
             let heads = scope.0.iter().map(|(namespace, tokens)| {
                 let heads = tokens.iter().map(|subject| Head {
                     token: subject.token,
@@ -244,16 +260,25 @@ impl Api {
                 other_identifiers: count(others.max().unwrap_or(0)),
                 scope: format!("{:016x}", scope.digest()),
                 removed_by: Some(responses::timestamp(self.removal_due_at(at))),
-                ..with_scope(ErasePersonResponse::default(), &scope.0)
+                needs_several_accounts: state.evidence_of_others(erase, &scope)
+                    == Err(Rejection::SeveralAccounts),
+                ..ErasePersonResponse::default()
             };
-            Ok((preview, heads.collect(), state.erased_subjects()))
+            Ok((preview, heads.collect(), scope.0, Arc::new(state.clone())))
         });
-        let (preview, heads, erased) = read.await?;
+        let (preview, heads, scope, state) = read.await?;
+        let (erased, scanned) = (state.erased_subjects(), Arc::clone(&state));
+        let described = off_thread(move || with_scope(preview, &scope, &scanned));
+        let mut preview = described.await.map_err(|_| Failure::Panicked)?;
         erase.other_identifiers = preview.other_identifiers;
         // The counts are informative, so they must leave time for the erasure.
         let until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
         erase.counts = match self.parts().feed.count_events(heads, &erased, until).await {
-            Ok(counts) => Some(counts),
+            Ok((counts, mut devices)) => {
+                devices.retain(|(name, token)| state.has_opt_outs_to_restate(name, *token));
+                preview.opted_out_devices = count(devices.len());
+                Some(counts)
+            }
             Err(
                 FeedError::StatisticsNotReady { .. }
                 | FeedError::Compacted { .. }
@@ -261,16 +286,15 @@ impl Api {
             ) => None,
             Err(error) => return Err(error.into()),
         };
-        Ok(ErasePersonResponse {
-            events: erase.counts.map(event_counts),
-            ..preview
-        })
+        preview.events = erase.counts.map(event_counts);
+        Ok((preview, state))
     }
 
     /// Completes a response from the recorded events, so that a retry describes the same erasure.
     async fn confirm_erasure(
         &self,
         mut response: ErasePersonResponse,
+        state: Arc<State>,
         identifiers: &[Identifier],
         deadline: Instant,
     ) -> Result<ErasePersonResponse, Failure> {
@@ -292,7 +316,9 @@ impl Api {
                 let tokens = events.iter().flat_map(|event| event.subjects()).cloned();
                 Some((events.first()?.namespace.clone()?, tokens.collect()))
             });
-        response = with_scope(response, &scope.collect());
+        let scope = scope.collect();
+        let described = off_thread(move || with_scope(response, &scope, &state));
+        response = described.await.map_err(|_| Failure::Panicked)?;
         response.events = erasure.counts.map(event_counts);
         response.other_identifiers = erasure.other_identifiers;
         let pages = self.parts().pages.current();
@@ -390,7 +416,7 @@ fn confirmation(
                          remains with an opt-out of all non-essential purposes, so that the \
                          identifier is not used again. Other systems and earlier backups are not \
                          covered, nor is evidence that an erased device shares with an identifier \
-                         that was not erased."
+                         that was not erased, or evidence of another account."
                     }
                     dl { @for (name, value) in summary[1..].iter().chain(&details) { dt { (name) } dd { (value) } } }
                 }

@@ -24,7 +24,7 @@ use super::{
     journal::JournalWriter,
     keys::{EvidenceKeyWriter, MissingKeys},
     location::BackupLocation,
-    manifest::{JOURNAL, JournalInfo, Manifest, StateInfo, segment},
+    manifest::{ErasedInfo, JOURNAL, JournalInfo, Manifest, StateInfo, segment},
     state::StateWriter,
 };
 
@@ -69,6 +69,8 @@ pub enum Progress {
     },
     /// Events were removed before they were copied, so earlier revisions cannot be restored.
     EarliestRestorePoint(u64),
+    /// The destination contains events of erased people. Reported once.
+    HoldsErasedPeople,
     /// A continuous backup rewrote these missing or damaged objects.
     Repaired(Vec<String>),
     /// A continuous backup could not export some evidence keys. Reported when keys first go
@@ -117,6 +119,7 @@ struct BackupWriter<'a> {
     base: Option<StateInfo>,
     /// Whether a marker has been received since the export of `base`.
     needs_base: bool,
+    erased: ErasedInfo,
     /// Missing or damaged objects that have not been reported yet.
     damaged: Vec<String>,
 }
@@ -156,6 +159,10 @@ impl<'a> BackupWriter<'a> {
             archive: Archive::new(location, recipients, index),
             base: existing.as_ref().and_then(|existing| existing.base.clone()),
             needs_base: false,
+            erased: existing
+                .as_ref()
+                .map(|existing| existing.journal.erased)
+                .unwrap_or_default(),
             existing,
             attempted: None,
             journal,
@@ -184,15 +191,19 @@ impl<'a> BackupWriter<'a> {
             repaired: mem::take(&mut self.damaged),
             missing_keys: self.keys.missing.clone(),
         })?;
-        let mut report_base =
+        let mut warned = false;
+        let mut report_erasures =
             |backup: &Self, report: &mut dyn FnMut(Progress) -> Result<(), Failure>| {
+                if backup.erased.holds_people() && !mem::replace(&mut warned, true) {
+                    report(Progress::HoldsErasedPeople)?;
+                }
                 let revision = backup.base.as_ref().map(|base| base.revision);
                 let changed = revision.filter(|_| mem::replace(&mut base, revision) != revision);
                 changed.map_or(Ok(()), |revision| {
                     report(Progress::EarliestRestorePoint(revision))
                 })
             };
-        report_base(&self, &mut report)?;
+        report_erasures(&self, &mut report)?;
         let mut success = Reporter::default();
         success.report(&self).await.map_or(Ok(()), &mut report)?;
         if !follow {
@@ -230,7 +241,7 @@ impl<'a> BackupWriter<'a> {
                     if !self.damaged.is_empty() && self.has_state(&state) {
                         report(Progress::Repaired(mem::take(&mut self.damaged)))?;
                     }
-                    report_base(&self, &mut report)?;
+                    report_erasures(&self, &mut report)?;
                     let missing = self.keys.missing.clone();
                     let before = mem::replace(
                         &mut reported,
@@ -417,6 +428,7 @@ impl<'a> BackupWriter<'a> {
             .advise("run the backup with the same version of refrain as the nodes")
         })?;
         if revision > self.backed_up_revision() {
+            self.erased.observe(&event, self.backed_up_revision());
             self.save_index |= self.keys.observe(&event, &mut self.archive);
         }
         if revision > state.revision {
@@ -439,6 +451,7 @@ impl<'a> BackupWriter<'a> {
             .map(|(first, object)| (segment(JOURNAL, first), object));
         let journal = JournalInfo {
             tail: tail.collect(),
+            erased: self.erased,
             revision: self.journal.revision,
             root: hex::encode(self.journal.tree.root()),
             checkpoint,

@@ -27,6 +27,12 @@ pub struct EraseArgs {
     #[arg(long)]
     related_namespaces: bool,
 
+    /// Confirm that all accounts that share the identifiers are meant
+    ///
+    /// Without this flag, other accounts keep their consents and evidence.
+    #[arg(long)]
+    several_accounts: bool,
+
     /// Only show what the erasure would cover
     #[arg(long, conflicts_with_all = ["yes", "confirmation"])]
     dry_run: bool,
@@ -46,6 +52,9 @@ pub struct EraseArgs {
     subject: SubjectArgs,
 }
 
+const SEVERAL_ACCOUNTS: &str = "this erasure requires --several-accounts; to erase only one \
+    account, name it and its identifiers without --linked";
+
 fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();
     let mut lines: Vec<_> = fields
@@ -58,6 +67,9 @@ fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
             "the linked identifiers were not erased; name them in a separate erasure"
         };
         lines.push(advice.to_owned());
+    }
+    if erasure.needs_several_accounts {
+        lines.push(SEVERAL_ACCOUNTS.to_owned());
     }
     if erasure.other_namespaces > 0 {
         lines.push("--related-namespaces also covers the related namespaces".to_owned());
@@ -87,6 +99,7 @@ impl EraseArgs {
             identifiers: self.subject.identifiers()?,
             linked: self.linked,
             related_namespaces: self.related_namespaces,
+            several_accounts: self.several_accounts,
             ..Default::default()
         };
         let path = self.confirmation.as_deref();
@@ -107,6 +120,9 @@ impl EraseArgs {
             let text = format!("the erasure would cover:\n{}", describe(&preview, true));
             if self.dry_run {
                 return output.show(text, json(&preview));
+            }
+            if preview.needs_several_accounts {
+                return Err(Failure::rejected(format!("nothing was erased; {text}")));
             }
             if !output.is_interactive() {
                 return Err(Failure::usage(

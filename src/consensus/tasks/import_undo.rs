@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use refrain_base::off_thread;
 use refrain_domain::{
-    Body, CleanUpUndone, Event, ListName, Namespace, Proposal, Revision, State, SubjectToken,
+    Body, CleanUpUndone, Derivation, Event, ListName, Namespace, Proposal, Revision, State,
+    SubjectToken,
 };
 use refrain_proof::tiles::is_marker;
 use refrain_storage::journal::Journal;
@@ -109,7 +110,9 @@ fn read(
                 .list
                 .as_ref()
                 .is_some_and(|source| source.name == *list);
-            if of_list && event.follows.is_none() && event.namespace.as_ref() == Some(namespace) {
+            // A restated entry replaces a row that an erasure has removed.
+            let is_row = event.follows.is_none() || event.derivation == Some(Derivation::Restated);
+            if of_list && is_row && event.namespace.as_ref() == Some(namespace) {
                 tokens.extend(event.named_tokens().cloned());
                 work += named * (named + event.purposes.len());
             }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use refrain_base::off_thread;
-use refrain_domain::{Body, Removal, Revision, State};
+use refrain_domain::{Body, Removal, RestateOptOuts, Revision, State};
 use refrain_storage::{envelope::Envelope, files::Files};
 use tokio::{
     sync::oneshot,
@@ -46,6 +46,12 @@ pub fn load_progress(files: &dyn Files) -> Revision {
 }
 
 impl Core {
+    /// Records the opt-outs of devices again, which must precede the removal of their events.
+    pub async fn restate_opt_outs(&self, restate: RestateOptOuts) -> Result<(), WriteError> {
+        let written = self.write_internal(Body::RestateOptOuts(restate), REMOVAL_TIMEOUT);
+        written.await.map(drop)
+    }
+
     /// Commits the authorization to remove events.
     pub async fn authorize_removal(&self, removal: Removal) -> Result<(), WriteError> {
         let written = self.write_internal(Body::RemoveEvents(removal), REMOVAL_TIMEOUT);

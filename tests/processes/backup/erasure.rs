@@ -47,7 +47,16 @@ async fn old_and_new_backups_restore_the_erasure() {
     for people in [300..310, 310..320] {
         others.extend(drill.opt_out(people).await.0);
         for destination in ["backup", "new"] {
-            drill.back_up(0, destination);
+            let to = drill.path(destination);
+            let output = node.run(&[
+                "backup",
+                to.to_str().unwrap(),
+                "--recipient",
+                &drill.recipient,
+            ]);
+            expect(&output, 0);
+            let warns = String::from_utf8_lossy(&output.stderr).contains("still holds");
+            assert_eq!(warns, destination == "backup");
             drill.verify(destination, &[], 0);
         }
     }

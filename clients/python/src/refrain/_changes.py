@@ -62,6 +62,7 @@ class EraseOptions(TypedDict, total=False):
     request_id: str
     linked: bool
     related_namespaces: bool
+    several_accounts: bool
     preview: bool
     scope: str
 

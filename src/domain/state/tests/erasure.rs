@@ -200,3 +200,131 @@ fn unsupported_erasure_names_its_feature_level() {
         Err(crate::Rejection::FeatureLevelNeeded { needed: 15 })
     );
 }
+
+/// Parses identifiers such as `email:1 account:2`.
+fn typed(text: &str) -> Vec<SubjectToken> {
+    let parse = |one: &str| {
+        let (name, number) = one.split_once(':').unwrap();
+        SubjectToken::new(
+            IdentifierType::parse(name).unwrap(),
+            subject(number.parse().unwrap()).token,
+        )
+    };
+    text.split(' ').map(parse).collect()
+}
+
+fn choose(driven: &mut StateHarness, change: Change, who: &str, purpose: &str) -> Revision {
+    driven.now += 10;
+    let mut set = driven.preference(change, &[], &[purpose]);
+    set.tokens = typed(who);
+    preference_outcome(&driven.send(Body::SetPreference(set))).1
+}
+
+#[test]
+fn other_account_keeps_its_evidence_unless_it_is_meant() {
+    const ADA: &str = "email:1 account:2 phone:3";
+    const BOB: &str = "email:4 account:5 phone:3";
+    let (only_ada, both) = (Some([false, true]), Some([false, false]));
+    for (people, named, linked, several_accounts, kept) in [
+        ([ADA, BOB], "email:1", true, false, None),
+        ([ADA, BOB], "email:1 account:2", true, false, None),
+        ([ADA, BOB], "phone:3", false, false, None),
+        ([ADA, "email:1 account:5"], "email:1", false, false, None),
+        ([ADA, "email:1 account:5"], ADA, false, false, only_ada),
+        ([ADA, BOB], ADA, false, false, only_ada),
+        ([ADA, BOB], "email:1", false, false, only_ada),
+        ([ADA, BOB], "email:1 phone:3", false, false, only_ada),
+        (
+            ["email:1 phone:3", BOB],
+            "email:1 phone:3",
+            false,
+            false,
+            only_ada,
+        ),
+        (
+            [ADA, "email:4 account:5"],
+            "phone:3",
+            false,
+            false,
+            only_ada,
+        ),
+        ([ADA, "email:4 account:5"], "email:1", true, false, only_ada),
+        ([ADA, BOB], "account:2 account:5", true, false, both),
+        ([ADA, BOB], "email:1", true, true, both),
+        ([ADA, BOB], ADA, false, true, both),
+    ] {
+        let mut driven = StateHarness::new();
+        let revisions = people.map(|who| choose(&mut driven, Change::OptIn, who, "profiling"));
+        for _repeat in 0..2 {
+            let before = driven.state.revision();
+            let erase = ErasePerson {
+                tokens: typed(named),
+                linked,
+                several_accounts,
+                ..driven.erasure(&[])
+            };
+            let rejection = driven.send(Body::ErasePerson(erase)).err();
+            assert_eq!(
+                rejection,
+                kept.is_none().then_some(Rejection::SeveralAccounts),
+                "{named} of {people:?}"
+            );
+            assert_eq!(driven.state.revision() == before, kept.is_none());
+            let found = revisions.map(|revision| driven.state.evidence_key(revision).is_some());
+            assert_eq!(found, kept.unwrap_or([true; 2]), "{named} of {people:?}");
+        }
+    }
+}
+
+#[test]
+fn device_does_not_keep_the_events_of_an_erased_person() {
+    for (who, named, is_removable) in [
+        ("email:1 device:8 ctv:9", "email:1", true),
+        ("email:1 account:2 device:8", "email:1", false),
+        ("email:1 device:8", "device:8", false),
+        ("device:8 device:9", "device:8", false),
+        ("device:8", "email:1", false),
+    ] {
+        let mut driven = StateHarness::new();
+        choose(&mut driven, Change::OptOut, who, "sale");
+        let event = driven.events.last().unwrap().clone();
+        let erase = ErasePerson {
+            tokens: typed(named),
+            ..driven.erasure(&[])
+        };
+        driven.send(Body::ErasePerson(erase)).unwrap();
+        assert_eq!(
+            driven.state.erased_subjects().is_removable(&event),
+            is_removable,
+            "{who}"
+        );
+    }
+}
+
+#[test]
+fn restated_opt_outs_keep_their_dates_and_decisions() {
+    let mut driven = StateHarness::new();
+    choose(&mut driven, Change::OptOut, "email:1 device:9", "marketing");
+    let stated_at = Millis(driven.now);
+    choose(&mut driven, Change::OptOut, "email:1 device:9", "sale");
+    for purpose in ["sale", "marketing.sms"] {
+        choose(&mut driven, Change::OptIn, "device:9", purpose);
+    }
+    driven.erase(&[1]).unwrap();
+    let start = driven.events.len();
+    let restate = RestateOptOuts {
+        namespace: Namespace::default_namespace(),
+        tokens: vec![device(9)],
+    };
+    driven.send(Body::RestateOptOuts(restate)).unwrap();
+    let [event] = &driven.events[start..] else {
+        panic!("expected one event")
+    };
+    assert_eq!(event.changes(), [(&name("marketing"), Change::OptOut)]);
+    assert_eq!(event.expressed_at, Some(stated_at));
+    assert!(!driven.state.erased_subjects().is_removable(event));
+    assert_eq!(
+        ["marketing.email", "marketing.sms", "sale"].map(|purpose| driven.reason(&[9], purpose)),
+        [Reason::OptedOut, Reason::OptedIn, Reason::OptedIn]
+    );
+}

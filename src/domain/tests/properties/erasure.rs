@@ -80,18 +80,28 @@ fn erase_command(
         scope_digest: 0,
         counts: None,
         other_identifiers: 0,
+        several_accounts: true,
     }
 }
 
-/// Returns whether a check names one of the tokens, in its namespace or in the parent.
-fn names_any(state: &State, (name, person, ..): Check, tokens: &BTreeSet<Token>) -> bool {
-    let parent = state.parent(&namespace(name)).map(|(_, parent)| parent);
-    let mut names = parent.into_iter().chain([namespace(name)]);
-    names.any(|name| tokens.contains(&token(&name, person).token))
+/// Tokens with their namespaces, because a child can also have records under the parent's tokens.
+type Tokens = BTreeSet<(Namespace, Token)>;
+
+/// Returns whether a check reads the records of one of the tokens.
+fn names_any(state: &State, (name, person, ..): Check, tokens: &Tokens) -> bool {
+    let name = namespace(name);
+    let parent = state
+        .parent(&name)
+        .map_or(name.clone(), |(_, parent)| parent);
+    [(&name, &name), (&name, &parent), (&parent, &parent)]
+        .into_iter()
+        .any(|(owner, issuer)| tokens.contains(&(owner.clone(), token(issuer, person).token)))
 }
 
 /// Returns the latest change for each token and purpose, as a simple watcher tracks it.
-fn watch<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<(Token, &'static str), Change> {
+fn watch<'a>(
+    events: impl Iterator<Item = &'a Event>,
+) -> BTreeMap<(Option<&'a Namespace>, Token, &'static str), Change> {
     let mut latest = BTreeMap::new();
     for event in events {
         for ((changed, change), own) in event
@@ -102,7 +112,12 @@ fn watch<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeMap<(Token, &'stat
             let covered = PURPOSES
                 .into_iter()
                 .filter(|purpose| name(purpose).is_within(changed));
-            latest.extend(covered.map(|purpose| ((own.subject.token, purpose), change)));
+            latest.extend(covered.map(|purpose| {
+                (
+                    (event.namespace.as_ref(), own.subject.token, purpose),
+                    change,
+                )
+            }));
         }
     }
     latest
@@ -172,12 +187,11 @@ impl Follower {
 }
 
 /// Erases a person, checks the immediate effects, and returns the erased tokens.
-fn erase(driven: &mut StateHarness, command: ErasePerson) -> BTreeSet<Token> {
+fn erase(driven: &mut StateHarness, command: ErasePerson) -> Tokens {
     let scope = driven.state.erasure_scope(&command).unwrap().0;
     let tokens = scope
         .iter()
-        .flat_map(|(_, tokens)| tokens)
-        .map(|subject| subject.token)
+        .flat_map(|(name, tokens)| tokens.iter().map(|one| (name.clone(), one.token)))
         .collect();
     let before = verdicts(&driven.state, driven.now);
     let (start, linked) = (driven.events.len(), command.linked);
@@ -188,8 +202,12 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> BTreeSet<Token> {
         .iter()
         .filter(|event| linked && event.is_erasure());
     let denied = written
-        .flat_map(Event::subjects)
-        .map(|subject| subject.token)
+        .map(|event| {
+            (
+                event.namespace.clone().unwrap(),
+                event.tokens[0].subject.token,
+            )
+        })
         .collect();
     for (check, verdict) in verdicts(state, driven.now) {
         if names_any(state, check, &tokens) || names_any(state, check, &denied) {
@@ -202,7 +220,12 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> BTreeSet<Token> {
             assert_eq!(verdict.reason, before[&check].reason, "{check:?}");
         }
     }
-    for (name, subjects) in &scope {
+    // A namespace still follows the links of relatives that the erasure does not cover.
+    let is_alone = |name| state.parent(name).is_none() && state.children(name).is_empty();
+    for (name, subjects) in scope
+        .iter()
+        .filter(|(name, _)| scope.len() > 1 || is_alone(name))
+    {
         assert!(
             state
                 .identifiers(name, subjects)
@@ -211,14 +234,18 @@ fn erase(driven: &mut StateHarness, command: ErasePerson) -> BTreeSet<Token> {
                 .all(|person| person.len() == 1)
         );
     }
-    let records = state
-        .active_records()
-        .filter(|record| tokens.contains(&record.token));
-    assert_eq!(records.count(), tokens.len());
+    for record in state.active_records() {
+        if tokens.contains(&(record.namespace.clone(), record.token)) {
+            assert!(
+                record.purpose.is_root() && record.change == Change::OptOut,
+                "{record:?}"
+            );
+        }
+    }
     tokens
 }
 
-fn play(company: &mut Company, action: &Action, unrevoked: &mut BTreeSet<Token>) {
+fn play(company: &mut Company, action: &Action, unrevoked: &mut Tokens) {
     company.driven.now += 10;
     let driven = &mut company.driven;
     match action {
@@ -229,7 +256,7 @@ fn play(company: &mut Company, action: &Action, unrevoked: &mut BTreeSet<Token>)
                     .iter()
                     .flat_map(|person| NAMESPACES.map(|name| token(&namespace(name), *person)));
                 for subject in own {
-                    unrevoked.remove(&subject.token);
+                    unrevoked.retain(|(_, token)| *token != subject.token);
                 }
             }
             company.play(step);
@@ -296,7 +323,7 @@ proptest! {
             prop_assert!(!(is_denied && is_allowed), "{:?}", check);
         }
         let mut records = rewound.active_records();
-        let is_consent = |record: &StoredPreference| unrevoked.contains(&record.token) && record.change == Change::OptIn;
+        let is_consent = |record: &StoredPreference| unrevoked.contains(&(record.namespace.clone(), record.token)) && record.change == Change::OptIn;
         prop_assert!(!records.any(|record| is_consent(&record)));
     }
 }

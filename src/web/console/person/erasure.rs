@@ -17,11 +17,15 @@ pub const PATH: &str = "/console/person/erasure";
 const ERASE: CallPolicy = CallPolicy::of("PreferenceService/ErasePerson");
 
 /// The names and labels of the checkboxes that widen an erasure.
-const OPTIONS: [(&str, &str); 2] = [
+const OPTIONS: [(&str, &str); 3] = [
     ("linked", "Include linked identifiers"),
     (
         "related",
         "Include related namespaces (parent, siblings and children)",
+    ),
+    (
+        "accounts",
+        "Include all accounts that share these identifiers",
     ),
 ];
 
@@ -34,7 +38,7 @@ pub fn form(person: &PersonQuery) -> Markup {
             form method="post" action=(PATH) {
                 (person.hidden_inputs())
                 @for (name, label) in OPTIONS {
-                    label.tick { input type="checkbox" name=(name) value="yes"; (label) }
+                    label.tick { input type="checkbox" name=(name) value="yes" checked[name == "linked"]; (label) }
                 }
                 button.quiet type="submit" { "Preview erasure" }
             }
@@ -47,7 +51,11 @@ fn details(erasure: &ErasePersonResponse) -> Markup {
 }
 
 fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse) -> Markup {
-    let others = [erasure.other_identifiers, erasure.other_namespaces];
+    let others = [
+        erasure.other_identifiers,
+        erasure.other_namespaces,
+        erasure.needs_several_accounts.into(),
+    ];
     let chosen = html! {
         (person.hidden_inputs())
         @for (name, _) in OPTIONS {
@@ -57,13 +65,19 @@ fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse)
     html! {
         p { strong { "Nothing has been erased yet." } " The erasure cannot be undone. It would cover:" }
         (details(erasure))
+        @if erasure.needs_several_accounts {
+            p { "To erase only one account, look up that account and its own identifiers, and clear \
+                \"Include linked identifiers\"." }
+        }
         form.acts method="post" action=(PATH) {
             (chosen)
             input type="hidden" name="request" value=(erasure.request_id);
             @for ((name, label), others) in OPTIONS.into_iter().zip(others) {
                 @if others > 0 { button.quiet type="submit" name=(name) value="yes" { (label) } }
             }
-            button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
+            @if !erasure.needs_several_accounts {
+                button.stop type="submit" name="scope" value=(erasure.scope) { "Erase permanently" }
+            }
         }
     }
 }
@@ -82,6 +96,7 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
         identifiers: person.identifiers(),
         linked: fields.has("linked"),
         related_namespaces: fields.has("related"),
+        several_accounts: fields.has("accounts"),
         preview: is_preview,
         scope: fields.get("scope").to_owned(),
     };

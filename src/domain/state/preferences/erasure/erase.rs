@@ -1,7 +1,8 @@
 //! Erases people, and tracks the removal of their events. See `docs/design/erasure.md`.
 
-use super::super::people::graph::Graph;
+use std::collections::BTreeSet;
 
+use super::super::people::graph::Graph;
 use super::super::store::record::{Key, Layer, Record, RecordKind};
 use super::erased::{Erased, RemovalProgress};
 use crate::{
@@ -184,6 +185,7 @@ impl Apply<'_> {
         if ![0, scope.digest()].contains(&erase.scope_digest) {
             return Err(Rejection::ErasureScopeChanged);
         }
+        let kept = self.state.evidence_of_others(erase, &scope)?;
         let id = self.state.namespaces.id(&erase.namespace)?;
         let (children, before) = if self.state.supports(Feature::Inheritance) {
             let children = self.state.denied_in_children(id, erase);
@@ -197,7 +199,7 @@ impl Apply<'_> {
         for (namespace, tokens) in &scope.0 {
             tokens
                 .iter()
-                .try_for_each(|subject| self.destroy_evidence(namespace, subject, tokens))?;
+                .try_for_each(|subject| self.destroy_evidence(namespace, subject, tokens, &kept))?;
         }
         let mut first = None;
         for ((namespace, tokens), from_parent) in scope
@@ -251,11 +253,13 @@ impl Apply<'_> {
         namespace: &Namespace,
         subject: &SubjectToken,
         covered: &[SubjectToken],
+        kept: &BTreeSet<Revision>,
     ) -> Result<(), Rejection> {
         let (id, tokens) = (self.state.namespaces.id(namespace)?, vec![subject.clone()]);
         let mut revisions = self.state.evidence.revisions_of(id, &tokens);
+        revisions.retain(|revision| !kept.contains(revision));
         // People share devices, so evidence that names another identifier may be someone else's.
-        if matches!(subject.identifier_type.as_str(), "device" | "ctv") {
+        if subject.identifier_type.is_device() {
             revisions.retain(|revision| {
                 let is_covered = |token: &Token| {
                     let erased = self.state.erasures.get(&Key::new(id, *token));

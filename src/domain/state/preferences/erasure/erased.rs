@@ -6,8 +6,8 @@ use refrain_proto::persisted::{ErasedToken, StateHeader, UsageSection};
 
 use super::super::store::record::{Key, Record};
 use crate::{
-    Body, Command, Event, ImportRow, Millis, Namespace, Revision, SubjectToken, Token, TokenRole,
-    TokensByNamespace,
+    Body, Command, Event, Feature, ImportRow, Millis, Namespace, Revision, SubjectToken, Token,
+    TokenRole, TokensByNamespace,
     encoding::{DecodeError, Stored},
     state::{
         State,
@@ -132,6 +132,8 @@ impl Erasures {
 pub struct ErasedSubjects {
     erasures: Erasures,
     namespaces: Arc<Namespaces>,
+    /// Whether an event can be removed although it names a device that is not erased.
+    ignores_devices: bool,
 }
 
 impl ErasedSubjects {
@@ -154,12 +156,29 @@ impl ErasedSubjects {
         erased.is_some_and(|erased| erased.revision > event.revision)
     }
 
-    /// Returns whether every subject of a personal event was erased after it.
+    /// Returns whether every subject of a personal event was erased after it, except for the devices
+    /// that accompany another identifier.
     pub fn is_removable(&self, event: &Event) -> bool {
-        event.is_personal()
-            && event
-                .subjects()
-                .all(|subject| self.hides(event, subject.token))
+        self.remaining_devices(event, &[]).is_some()
+    }
+
+    /// Returns the devices that would lose an event if `also` were erased too, or `None` if the event
+    /// would stay.
+    pub fn remaining_devices<'a>(
+        &self,
+        event: &'a Event,
+        also: &[Token],
+    ) -> Option<Vec<&'a SubjectToken>> {
+        let is_device = |subject: &SubjectToken| subject.identifier_type.is_device();
+        let remains = |subject: &&SubjectToken| {
+            !also.contains(&subject.token) && !self.hides(event, subject.token)
+        };
+        let remaining: Vec<_> = event.subjects().filter(remains).collect();
+        let ignores_devices = self.ignores_devices && !event.subjects().all(is_device);
+        let is_removable = remaining
+            .iter()
+            .all(|one| ignores_devices && is_device(one));
+        (event.is_personal() && is_removable).then_some(remaining)
     }
 }
 
@@ -168,6 +187,7 @@ impl State {
         ErasedSubjects {
             erasures: self.erasures.clone(),
             namespaces: Arc::clone(&self.namespaces),
+            ignores_devices: self.supports(Feature::Inheritance),
         }
     }
 }

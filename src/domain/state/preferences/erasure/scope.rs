@@ -1,11 +1,16 @@
 //! Determines the tokens that an erasure covers.
 
+use std::collections::BTreeMap;
+
 use sha2::{Digest as _, Sha256};
 
-use super::super::Key;
 use super::super::people::{graph::Graph, links::Identifier};
+use super::super::store::record::{Key, Layer, Record};
 use crate::state::{State, registry::NamespaceId};
-use crate::{ErasePerson, Rejection, SubjectToken, Token, TokenRole, TokensByNamespace};
+use crate::{
+    ErasePerson, IdentifierType, Millis, Namespace, Rejection, SubjectToken, Token, TokenRole,
+    TokensByNamespace,
+};
 
 /// The tokens that an erasure covers, by namespace.
 pub struct ErasureScope(pub TokensByNamespace);
@@ -43,6 +48,52 @@ impl State {
             self.add_family(erase, &mut scope)?;
         }
         Ok(ErasureScope(scope))
+    }
+
+    /// Returns the children in which an erasure covers an identifier only by the parent's token, and
+    /// which have unshared data that could be about it. This is a full scan, so call it on a clone.
+    pub fn incompletely_erased(&self, scope: &TokensByNamespace) -> Vec<Namespace> {
+        let mut open = BTreeMap::new();
+        for (name, tokens) in scope {
+            if let Ok(id) = self.namespaces.id(name)
+                && self.is_in_family(id)
+                && tokens.iter().any(|one| self.is_borrowed(id, one))
+            {
+                open.insert(id, (name, tokens));
+            }
+        }
+        let is_statement =
+            |record: &Record| !matches!(record.layer(), Layer::Inherited | Layer::Erasure);
+        let mut keys = self
+            .records
+            .keys()
+            .chain(self.records.links().map(|(key, _)| key));
+        let mut found = Vec::new();
+        while !open.is_empty()
+            && let Some(key) = keys.next()
+        {
+            let (id, token) = (self.namespaces.owner(key.namespace()), key.token());
+            // The type does not affect the lookup of the shared token.
+            if let Some(&(name, covered)) = open.get(&id)
+                && self
+                    .shared_token(id, &SubjectToken::new(IdentifierType::PHONE, token))
+                    .is_none()
+                && (self.records.link(&key).is_some()
+                    || self.records.get(&key).iter().any(is_statement))
+                && !self.is_forgotten_since(id, token, Millis(0))
+                && covered.iter().all(|one| one.token != token)
+            {
+                found.push(name.clone());
+                open.remove(&id);
+            }
+        }
+        found
+    }
+
+    /// Returns whether the parent's token represents an identifier in a child's part of a scope.
+    fn is_borrowed(&self, child: NamespaceId, subject: &SubjectToken) -> bool {
+        subject.role == TokenRole::Primary
+            && self.shared_token(child, subject) == Some(subject.token)
     }
 
     /// Returns the tokens that get only the opt-out of an erasure in the parent.
@@ -84,6 +135,20 @@ impl State {
         for (name, tokens) in scope {
             let id = self.namespaces.id(name)?;
             self.add_members(id, &graph, &members, tokens);
+            // An unshared link is usually in the parent too, so count its identifiers only once.
+            for member in members.iter().map(|at| &graph.members[*at]) {
+                let is_twin = |one: &&mut SubjectToken| {
+                    one.identifier_type == member.subject.identifier_type
+                        && self.is_borrowed(id, one)
+                };
+                if member.shared.is_none()
+                    && member.subject.role == TokenRole::Primary
+                    && member.own.iter().any(|key| key.namespace() == id)
+                    && let Some(twin) = tokens.iter_mut().find(is_twin)
+                {
+                    twin.role = TokenRole::Alternate;
+                }
+            }
             // A child would otherwise inherit the person's opt-outs again under the shared token.
             for member in members.iter().map(|at| &graph.members[*at]) {
                 if let Some(token) = member.shared.map(|key| key.token())
