@@ -6,9 +6,22 @@ use std::ops::ControlFlow;
 use refrain_auth::Requirements;
 use refrain_base::Pacer;
 use refrain_domain::{Millis, Rejection, State};
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{Api, Call, limits, status::Failure};
+
+/// Runs a slow query on the blocking pool. Only two run at a time, even if their callers give up.
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    query: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    static RUNNING: Semaphore = Semaphore::const_new(2);
+    let permit = RUNNING.acquire().await;
+    let task = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        query()
+    });
+    task.await.map_err(|_| Failure::Panicked)
+}
 
 impl Api {
     /// Like [`Self::read_with_deadline`], for a query that can be suspended. `step` returns

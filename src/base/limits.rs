@@ -224,6 +224,8 @@ pub const MAX_SLOTS: usize = 65_536;
 pub const MAX_SIGNAL_PURPOSES: usize = 16;
 /// Maximum number of proposals awaiting approval. Error: `TOO_MANY_CHANGES`.
 pub const MAX_PENDING_CHANGES: usize = 64;
+/// Maximum number of ending opt-outs that are listed for a proposed unlink.
+pub const MAX_PREVIEWED_OPT_OUTS: usize = 400;
 /// Time after which an unapproved proposal expires, in milliseconds.
 pub const PENDING_CHANGE_TTL_MS: u64 = 24 * 60 * 60 * 1_000;
 

@@ -140,6 +140,12 @@ impl Client {
         self.call(Effect::Read, v1::ListServicesRequest {}).await
     }
 
+    /// Counts the linked identifiers that each child namespace has not shared with its family.
+    pub async fn unshared_links(&self) -> Result<v1::CountUnsharedLinksResponse, Error> {
+        self.call(Effect::Read, v1::CountUnsharedLinksRequest {})
+            .await
+    }
+
     /// Proposes a change that could permit more processing. It has no effect until another
     /// principal approves it.
     pub async fn propose_change(
@@ -153,6 +159,7 @@ impl Client {
         match change {
             Some(Change::Settings(settings)) => self.set_namespace(&mut settings.namespace),
             Some(Change::Unlink(unlink)) => self.set_namespace(&mut unlink.namespace),
+            Some(Change::UnlinkWithOptions(unlink)) => self.set_namespace(&mut unlink.namespace),
             Some(Change::UndoImport(undo)) => self.set_namespace(&mut undo.namespace),
             _ => {}
         }

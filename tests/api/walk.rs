@@ -20,7 +20,7 @@ use super::{
 /// Methods grouped by the permissions that authorize them; any one of the listed permissions is
 /// enough, and an empty list means that the method is public. The test fails if a method is missing
 /// from this table.
-const CALLS: [(&[Permission], &[&str]); 20] = [
+const CALLS: [(&[Permission], &[&str]); 21] = [
     (&[Permission::Report], &["MonitorService/ReportProcessing"]),
     (
         &[],
@@ -83,6 +83,10 @@ const CALLS: [(&[Permission], &[&str]); 20] = [
     (
         &[Permission::Check, Permission::Import],
         &["RegistryService/GetPhoneCountry"],
+    ),
+    (
+        &[Permission::Registry, Permission::Audit],
+        &["RegistryService/CountUnsharedLinks"],
     ),
     (&[Permission::Erase], &["PreferenceService/EraseEvidence"]),
     (

@@ -3,8 +3,8 @@
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::AckLevel;
 use refrain_domain::{
-    Approve, Body, ChangeKind, EventId, Pending, Propose, ProposedChange, Rejection, RequestId,
-    State, SubjectToken, UndoImport, Unlink, Withdraw,
+    Approve, Body, ChangeKind, EventId, Namespace, Pending, Propose, ProposedChange, Rejection,
+    RequestId, State, SubjectToken, UndoImport, Unlink, Withdraw,
 };
 use refrain_proto::v1::{
     self, ApproveChangeRequest, ApproveChangeResponse, ListPendingChangesRequest,
@@ -16,6 +16,7 @@ use super::registry::RegistryOutcome;
 use crate::{
     Api, Call,
     convert::{self, RawIdentifiers, responses},
+    long_reads::run_blocking,
     status::{Failure, Input},
 };
 
@@ -29,10 +30,17 @@ impl Api {
         let change = request.change.and_then(|change| change.change);
         let change = self.convert_change(&call, change.ok_or(Input::ChangeRequired)?);
         let (change, digest) = change.await?;
+        let is_unlink = matches!(change, ProposedChange::Unlink(_));
         let done = self
             .propose(&call, &request.request_id, change, digest, request.reason)
             .await?;
+        // The proposal is committed, so a failed read must not fail the call.
+        let mut unlink_effect = None;
+        if is_unlink && let Ok(mut listed) = self.pending_changes(&call, done.event_id).await {
+            unlink_effect = listed.changes.pop().and_then(|own| own.unlink_effect);
+        }
         Ok(ProposeChangeResponse {
+            unlink_effect,
             change_id: responses::event_id(done.event_id),
             revision: done.revision,
             request_id: done.request_id.to_string(),
@@ -54,6 +62,10 @@ impl Api {
         change: Change,
     ) -> Result<(ProposedChange, Option<u64>), Failure> {
         let mut digest = None;
+        let (keep_opt_outs, together) = match &change {
+            Change::UnlinkWithOptions(unlink) => (unlink.keep_opt_outs, unlink.together),
+            _ => (false, false),
+        };
         let change = match change {
             Change::Purpose(purpose) => {
                 let purpose = convert::purpose(purpose)?;
@@ -71,16 +83,29 @@ impl Api {
                 namespace: convert::namespace(&undo.namespace)?,
                 import_id: RequestId::parse(&undo.import_id)?,
             }),
-            Change::Unlink(unlink) => {
-                let identifiers = RawIdentifiers(unlink.identifiers);
-                let namespace = convert::namespace(&unlink.namespace)?;
+            Change::Unlink(UnlinkIdentifiers {
+                namespace,
+                identifiers,
+            })
+            | Change::UnlinkWithOptions(v1::UnlinkWithOptions {
+                namespace,
+                identifiers,
+                ..
+            }) => {
+                let identifiers = RawIdentifiers(identifiers);
+                let namespace = convert::namespace(&namespace)?;
                 let (permission, deadline) = (Permission::Registry, call.deadline.step());
                 let converter = self.authorized_converter(call, permission, &namespace, deadline);
                 let converter = converter.await?;
                 digest = converter.digest();
                 let tokens = converter.write_tokens(&identifiers)?;
                 let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                ProposedChange::Unlink(Unlink::new(namespace, tokens))
+                ProposedChange::Unlink(Unlink {
+                    namespace,
+                    tokens,
+                    keep_opt_outs,
+                    together,
+                })
             }
         };
         Ok((change, digest))
@@ -113,19 +138,46 @@ impl Api {
         call: Call,
         _: ListPendingChangesRequest,
     ) -> Result<ListPendingChangesResponse, Failure> {
-        self.read(
-            &call,
-            Requirement::anywhere(Permission::Registry),
-            |state, at| {
-                let changes = state.pending_changes(at);
-                let changes = changes.filter(|pending| may_propose(&call, &pending.change, state));
-                Ok(ListPendingChangesResponse {
-                    changes: changes.filter_map(pending).collect(),
-                    revision: state.revision(),
-                })
-            },
-        )
-        .await
+        self.pending_changes(&call, None).await
+    }
+
+    async fn pending_changes(
+        &self,
+        call: &Call,
+        only: Option<EventId>,
+    ) -> Result<ListPendingChangesResponse, Failure> {
+        let need = Requirement::anywhere(Permission::Registry);
+        let read = self.read(call, need, |state, at| {
+            let mut changes: Vec<_> = state.pending_changes(at).cloned().collect();
+            changes.retain(|one| {
+                only.is_none_or(|id| id == one.id) && may_propose(call, &one.change, state)
+            });
+            let is_unlink = |one: &Pending| matches!(one.change, ProposedChange::Unlink(_));
+            let copy = changes
+                .iter()
+                .any(is_unlink)
+                .then(|| Box::new(state.clone()));
+            Ok((changes, copy, at, state.revision()))
+        });
+        let (changes, copy, at, revision) = read.await?;
+        let changes = if let Some(state) = copy {
+            let caller = call.caller.clone();
+            run_blocking(move || {
+                let is_visible = |name: &Namespace| {
+                    let need = Requirement::over(Permission::Registry, Some(name)).into();
+                    caller.authorize(&need, Some(state.registry())).is_ok()
+                };
+                let convert = |one| pending(one, state.preview_unlink(one, at, &is_visible));
+                changes.iter().filter_map(convert).collect()
+            })
+            .await?
+        } else {
+            changes
+                .iter()
+                .filter_map(|one| pending(one, None))
+                .collect()
+        };
+        Ok(ListPendingChangesResponse { changes, revision })
     }
 
     pub async fn propose(
@@ -246,7 +298,7 @@ fn may_propose(call: &Call, change: &ProposedChange, state: &State) -> bool {
 
 /// Converts a pending registry change to its API message. Returns `None` for overrides, which are
 /// listed separately.
-fn pending(pending: &Pending) -> Option<v1::Pending> {
+fn pending(pending: &Pending, unlink_effect: Option<v1::UnlinkEffect>) -> Option<v1::Pending> {
     let change = match &pending.change {
         ProposedChange::Purpose(purpose) => Change::Purpose(responses::purpose(purpose, 0)),
         ProposedChange::SchemaFloor(floor) => Change::Floor(responses::floor(floor)),
@@ -254,6 +306,14 @@ fn pending(pending: &Pending) -> Option<v1::Pending> {
             namespace: settings.namespace.to_string(),
             settings: Some(responses::settings(settings)),
         }),
+        ProposedChange::Unlink(unlink) if unlink.keep_opt_outs || unlink.together => {
+            Change::UnlinkWithOptions(v1::UnlinkWithOptions {
+                namespace: unlink.namespace.to_string(),
+                identifiers: unlink.tokens.iter().map(responses::identifier).collect(),
+                keep_opt_outs: unlink.keep_opt_outs,
+                together: unlink.together,
+            })
+        }
         ProposedChange::Unlink(unlink) => Change::Unlink(UnlinkIdentifiers {
             namespace: unlink.namespace.to_string(),
             identifiers: unlink.tokens.iter().map(responses::identifier).collect(),
@@ -265,6 +325,7 @@ fn pending(pending: &Pending) -> Option<v1::Pending> {
         ProposedChange::Override(_) => return None,
     };
     Some(v1::Pending {
+        unlink_effect,
         change_id: pending.id.to_string(),
         change: Some(PendingChange {
             change: Some(change),

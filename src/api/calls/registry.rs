@@ -3,9 +3,9 @@
 use prost::Message as _;
 use refrain_auth::{AccessScope, Permission, Requirement};
 use refrain_domain::{
-    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Namespace, NamespaceSettings,
-    Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace, RemovePurpose,
-    RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
+    AddNamespace, Body, CommandOutcome, ConfigureNamespace, EventId, Feature, Namespace,
+    NamespaceSettings, Purpose, PurposeName, PutPurpose, Registry, Rejection, RemoveNamespace,
+    RemovePurpose, RenamePurpose, RequestId, Revision, SchemaFloor, SetSchemaFloor,
 };
 use refrain_proto::v1::{
     self, AddNamespaceRequest, AddNamespaceResponse, ConfigureNamespaceRequest,
@@ -21,6 +21,7 @@ use crate::{
     Api, Call,
     convert::{self, responses},
     limits,
+    long_reads::run_blocking,
     status::{Failure, Input},
 };
 
@@ -238,12 +239,51 @@ impl Api {
                 .namespaces()
                 .map(|name| Ok(responses::settings(&state.namespace_settings(name)?)));
             Ok(ListNamespacesResponse {
+                shares_links: state.supports(Feature::Inheritance),
                 namespaces: state.namespaces().map(Namespace::to_string).collect(),
                 settings: settings.collect::<Result<_, Rejection>>()?,
                 revision: state.revision(),
             })
         })
         .await
+    }
+
+    pub async fn count_unshared_links(
+        &self,
+        call: Call,
+        _: v1::CountUnsharedLinksRequest,
+    ) -> Result<v1::CountUnsharedLinksResponse, Failure> {
+        let permissions = [Permission::Registry, Permission::Audit];
+        let may = |need: Requirement<'_>| call.caller.authorize(&need.into(), None).is_ok();
+        let need = Requirement::anywhere(if may(Requirement::anywhere(Permission::Audit)) {
+            Permission::Audit
+        } else {
+            Permission::Registry
+        });
+        let read = self.read(&call, need, |state, _| {
+            let is_visible = |name: &&Namespace| {
+                let within = |one| Requirement::within(one, name, AccessScope::Any);
+                state.parent(name).is_some() && permissions.into_iter().map(within).any(may)
+            };
+            let names: Vec<_> = state.namespaces().filter(is_visible).cloned().collect();
+            let is_needed = !names.is_empty() && state.supports(Feature::Inheritance);
+            Ok(is_needed.then(|| (Box::new(state.clone()), names)))
+        });
+        let Some((state, names)) = read.await? else {
+            return Ok(v1::CountUnsharedLinksResponse::default());
+        };
+        let children = run_blocking(move || {
+            let counts = state.count_unshared_links();
+            let count = |name: &Namespace| {
+                Some(v1::UnsharedLinks {
+                    namespace: name.to_string(),
+                    identifiers: *counts.get(name)?,
+                })
+            };
+            names.iter().filter_map(count).collect()
+        });
+        let children = children.await?;
+        Ok(v1::CountUnsharedLinksResponse { children })
     }
 
     pub async fn get_phone_country(

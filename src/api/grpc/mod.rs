@@ -128,6 +128,7 @@ handlers! {
     RemovePurposeRequest => api(remove_purpose),
     ListNamespacesRequest => api(list_namespaces),
     GetPhoneCountryRequest => api(get_phone_country),
+    CountUnsharedLinksRequest => api(count_unshared_links),
     AddNamespaceRequest => api(add_namespace),
     RemoveNamespaceRequest => api(remove_namespace),
     ConfigureNamespaceRequest => api(configure_namespace),

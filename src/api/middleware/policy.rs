@@ -198,6 +198,7 @@ policies! {
     b"PreferenceService/ReadEvidence"      Calls     Unary    Inline    &[Evidence];
     b"PreferenceService/ErasePerson"       Calls     Unary    Offloaded &[ErasePerson];
     b"PreferenceService/EraseEvidence"     Calls     Unary    Inline    &[Erase];
+    b"RegistryService/CountUnsharedLinks"  Calls     Unary    Offloaded &[Registry, Audit];
     b"RegistryService/GetPhoneCountry"     Calls     Unary    Inline    &[Check, Import];
     b"PreferenceService/ImportOptOuts"     Calls     Upload   Offloaded &[Import];
     b"PreferenceService/GetImport"         Calls     Unary    Inline    &[Import];

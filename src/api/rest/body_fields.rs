@@ -4,7 +4,7 @@ use prost_reflect::{FieldDescriptor, Kind};
 
 /// The messages used in request bodies. Each entry contains the message name, the `OpenAPI` schema
 /// name and the required fields. `*` means that all fields are required.
-pub(super) const BODIES: [(&str, &str, &str); 29] = [
+pub(super) const BODIES: [(&str, &str, &str); 30] = [
     ("AnomalySettings", "AnomalySettings", "*"),
     ("BatchCheckRequest", "Batch", "items"),
     ("CheckRequest", "Question", "identifiers purpose"),
@@ -48,6 +48,11 @@ pub(super) const BODIES: [(&str, &str, &str); 29] = [
     ("SchemaFloor", "SchemaFloor", "version"),
     ("SetPreferencesRequest", "Patch", "identifiers preferences"),
     ("UnlinkIdentifiers", "ToUnlink", "namespace identifiers"),
+    (
+        "UnlinkWithOptions",
+        "ToUnlinkWithOptions",
+        "namespace identifiers",
+    ),
     ("UndoImport", "ToUndo", "namespace import_id"),
     ("VerifyStampRequest", "Stamped", "stamp purpose"),
 ];
@@ -56,7 +61,10 @@ pub(super) const BODIES: [(&str, &str, &str); 29] = [
 /// body: those taken from the path or a header, and those that only the server sets.
 pub(super) fn json_name(field: &FieldDescriptor) -> Option<&str> {
     match (field.parent_message().name(), field.name()) {
-        ("OverrideScope" | "UndoImport" | "UnlinkIdentifiers", "namespace")
+        (
+            "OverrideScope" | "UndoImport" | "UnlinkIdentifiers" | "UnlinkWithOptions",
+            "namespace",
+        )
         | ("ConfigureAnomaliesRequest", "request_id") => Some(field.name()),
         (_, "namespace" | "request_id" | "if_last_revision")
         | (

@@ -20,6 +20,7 @@ pub(super) enum ChangeBody {
     Floor(NestedBody<v1::SchemaFloor>),
     Settings(NamedSettings),
     Unlink(NestedBody<v1::UnlinkIdentifiers>),
+    UnlinkWithOptions(NestedBody<v1::UnlinkWithOptions>),
     UndoImport(NestedBody<v1::UndoImport>),
 }
 
@@ -62,6 +63,10 @@ impl ChangeBody {
             Self::Unlink(unlink) => {
                 buffer.rejection = buffer.rejection.take().or(unlink.rejection);
                 Change::Unlink(unlink.message)
+            }
+            Self::UnlinkWithOptions(unlink) => {
+                buffer.rejection = buffer.rejection.take().or(unlink.rejection);
+                Change::UnlinkWithOptions(unlink.message)
             }
             Self::UndoImport(undo) => Change::UndoImport(undo.message),
             Self::Settings(named) => Change::Settings(v1::NamespaceChange {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::verified;
 use crate::cli::{
-    registry::identifier_types,
+    registry::{identifier_types, namespace::unshared_links},
     shared::{Bad, Bold, CommandResult, Failure, Good, Paint, Session, exit, pluralize},
 };
 
@@ -52,6 +52,9 @@ impl DoctorArgs {
                     ),
                 )),
             }
+            // The links of former customers cannot be sent again, so this must not fail every run.
+            let unshared = unshared_links(None, session).await.into_iter();
+            findings.extend(unshared.map(|text| (Severity::Note, text)));
             findings.sort_by_key(|finding| finding.0);
         }
         let json = json!({

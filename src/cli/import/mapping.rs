@@ -141,7 +141,7 @@ fn date_order(text: &str) -> Result<DateOrder, &'static str> {
     text.to_owned().try_into()
 }
 
-fn read_file(path: &Path) -> Result<Mapping, Failure> {
+pub fn read_file(path: &Path) -> Result<Mapping, Failure> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| {
         file.take(MAX_MAPPING_BYTES as u64 + 1)

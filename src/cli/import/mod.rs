@@ -1,6 +1,7 @@
 //! `refrain import`: imports a suppression list as opt-outs.
 
 mod dry_run;
+pub mod links;
 pub mod list;
 mod mapping;
 mod plan;

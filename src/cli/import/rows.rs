@@ -105,7 +105,7 @@ pub fn rejected_rows(step: &ImportStep) -> impl Iterator<Item = RejectedRow> + '
     })
 }
 
-enum Read {
+pub enum Read {
     /// A parsed line, and the hash state of the file up to the end of that line.
     Line(Line, Sha256),
     /// The last message, with any error and the question about unread dates.
@@ -113,7 +113,7 @@ enum Read {
 }
 
 /// Reads the table on a blocking thread, because reading from a disk or pipe can block.
-fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
+pub fn spawn_reader(mut table: Table) -> mpsc::Receiver<Read> {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     tokio::task::spawn_blocking(move || {
         let error = loop {

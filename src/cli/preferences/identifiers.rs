@@ -1,9 +1,12 @@
 //! `refrain identifiers`: links and unlinks identifiers that belong to the same person.
 
 use clap::Subcommand;
-use refrain::proto::v1::{LinkIdentifiersRequest, UnlinkIdentifiers, pending_change::Change};
+use refrain::proto::v1::{
+    LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
+};
 
 use crate::cli::{
+    import::links::LinkFileArgs,
     registry::changes::ProposeArgs,
     shared::{CommandResult, Good, RequestArgs, Session, SubjectArgs, group_digits, json},
 };
@@ -20,6 +23,9 @@ pub enum IdentifiersCommand {
     /// linked, because several people may share a device.
     Link {
         #[command(flatten)]
+        list: LinkFileArgs,
+
+        #[command(flatten)]
         request: RequestArgs,
 
         #[command(flatten)]
@@ -29,7 +35,16 @@ pub enum IdentifiersCommand {
     ///
     /// An unlinked identifier loses the opt-outs that it inherited through the link. This can turn
     /// a DENY into an ALLOW, so a second principal must approve the change; see `refrain changes`.
+    /// Prints the opt-outs that would end.
     Unlink {
+        /// Let all identifiers keep their inherited opt-outs, for an old address or recycled number
+        #[arg(long)]
+        keep_opt_outs: bool,
+
+        /// Keep the named identifiers linked to each other, to separate two people
+        #[arg(long)]
+        together: bool,
+
         /// Reason for the change, shown to the approver and auditors; must not contain personal
         /// data
         #[arg(long, value_name = "TEXT")]
@@ -46,7 +61,14 @@ pub enum IdentifiersCommand {
 impl IdentifiersCommand {
     pub async fn run(self, session: &Session) -> CommandResult {
         match self {
-            Self::Link { request, subject } => {
+            Self::Link {
+                list,
+                request,
+                subject,
+            } => {
+                if let Some(path) = &list.file {
+                    return list.run(path, session).await;
+                }
                 let identifiers = subject.identifiers()?;
                 let link = LinkIdentifiersRequest {
                     request_id: request.id(session),
@@ -72,13 +94,25 @@ impl IdentifiersCommand {
                 session.output.show(text, json(&response))
             }
             Self::Unlink {
+                keep_opt_outs,
+                together,
                 reason,
                 request,
                 subject,
             } => {
-                let unlink = UnlinkIdentifiers {
-                    namespace: String::new(),
-                    identifiers: subject.identifiers()?,
+                let (namespace, identifiers) = (String::new(), subject.identifiers()?);
+                let change = if keep_opt_outs || together {
+                    Change::UnlinkWithOptions(UnlinkWithOptions {
+                        namespace,
+                        identifiers,
+                        keep_opt_outs,
+                        together,
+                    })
+                } else {
+                    Change::Unlink(UnlinkIdentifiers {
+                        namespace,
+                        identifiers,
+                    })
                 };
                 let propose = true;
                 ProposeArgs {
@@ -86,7 +120,7 @@ impl IdentifiersCommand {
                     request,
                     reason,
                 }
-                .propose(Change::Unlink(unlink), session)
+                .propose(change, session)
                 .await
             }
         }

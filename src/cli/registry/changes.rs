@@ -9,7 +9,7 @@ use refrain_formats::labels::{self, describe_identifier};
 use serde_json::{Value, json};
 
 use crate::cli::shared::{
-    Bold, CommandResult, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
+    Bold, CommandResult, Failure, Plain, RequestArgs, Session, group_digits, json, rfc3339, with,
 };
 
 #[derive(Debug, Subcommand)]
@@ -56,15 +56,22 @@ impl ProposeArgs {
             request_id: self.request.id(session),
             reason: self.reason.unwrap_or_default(),
             change: Some(PendingChange {
-                change: Some(change),
+                change: Some(change.clone()),
             }),
         };
-        let response = session.client.propose_change(request).await?;
-        let text = format!(
+        let response = match session.client.propose_change(request).await {
+            Err(error) if error.reason() == "CHANGE_REQUIRED" => {
+                return Err(Failure::rejected("the node does not support this change")
+                    .advise("upgrade the cluster and try again"));
+            }
+            response => response?,
+        };
+        let mut lines = labels::unlink_effect(&change, response.unlink_effect.as_ref());
+        lines.push(format!(
             "proposed; another principal must approve the change:\n  refrain changes approve {}",
             response.change_id
-        );
-        session.output.show(text, json(&response))
+        ));
+        session.output.show(lines.join("\n"), json(&response))
     }
 }
 
@@ -123,7 +130,13 @@ async fn list(session: &Session) -> CommandResult {
             }),
         ],
     );
-    session.output.show(table, json)
+    let effects = response.changes.iter().filter_map(|pending| {
+        let change = pending.change.as_ref()?.change.as_ref()?;
+        let lines = labels::unlink_effect(change, pending.unlink_effect.as_ref());
+        (!lines.is_empty()).then(|| format!("\n\n{}:\n  {}", pending.change_id, lines.join("\n  ")))
+    });
+    let effects: String = effects.collect();
+    session.output.show(format!("{table}{effects}"), json)
 }
 
 fn as_json(pending: &Pending) -> Value {
@@ -141,6 +154,10 @@ fn as_json(pending: &Pending) -> Value {
             let identifiers: Vec<String> =
                 unlink.identifiers.iter().map(describe_identifier).collect();
             output["unlink"] = json!({ "namespace": unlink.namespace, "identifiers": identifiers });
+        }
+        Some(Change::UnlinkWithOptions(unlink)) => {
+            let tokens: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
+            output["unlink_with_options"] = with(json(&unlink), json!({ "identifiers": tokens }));
         }
         Some(Change::UndoImport(undo)) => output["undo_import"] = json(&undo),
         None => {}

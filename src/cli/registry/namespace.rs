@@ -159,9 +159,32 @@ async fn list(session: &Session) -> CommandResult {
     session.output.show(table, json)
 }
 
-/// Warns about identifier types that a child links but its parent does not. `only` limits the
-/// warnings to those that involve one namespace.
+/// Returns a warning for each child with unshared links, or only for the given one.
+pub async fn unshared_links(only: Option<&str>, session: &Session) -> Vec<String> {
+    let mut children = match session.client.unshared_links().await {
+        Ok(response) => response.children,
+        Err(error) if error.code() == tonic::Code::Unimplemented => Vec::new(),
+        Err(error) => return vec![format!("cannot count unshared links: {}", error.message())],
+    };
+    children.retain(|child| only.is_none_or(|only| only == child.namespace));
+    let warnings = children.iter().map(|child| {
+        format!(
+            "namespace {0} has {1} that it has not shared with its parent, so opt-outs in related \
+             namespaces can miss those people: export its customers and run `refrain identifiers \
+             link --namespace {0} --file FILE --column account=COLUMN`",
+            child.namespace,
+            labels::pluralize(child.identifiers, "linked identifier")
+        )
+    });
+    warnings.collect()
+}
+
+/// Below feature level 17, warns about identifier types that a child links but its parent does not.
+/// `only` limits the warnings to those that involve one namespace.
 fn note_unshared_types(listed: &ListNamespacesResponse, only: Option<&str>, session: &Session) {
+    if listed.shares_links {
+        return;
+    }
     let entries = || listed.namespaces.iter().zip(&listed.settings);
     for (child, settings) in entries().filter(|(_, settings)| !settings.parent.is_empty()) {
         let parent = entries().find(|(name, _)| **name == settings.parent);
@@ -208,6 +231,7 @@ impl ConfigureArgs {
         {
             session.output.note(format_args!("warning: {text}"));
         }
+        let sets_parent = !["", "-"].contains(&&*settings.parent);
         let sets_types = has_type_settings(&settings);
         let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
@@ -224,6 +248,11 @@ impl ConfigureArgs {
             settings,
         };
         let response = session.client.configure_namespace(request).await?;
+        if sets_parent {
+            for text in unshared_links(Some(&self.name), session).await {
+                session.output.note(format_args!("warning: {text}"));
+            }
+        }
         // Only a principal with access to all namespaces can compare their settings.
         if let Ok(listed) = session.client.namespaces().await {
             note_unshared_types(&listed, Some(&self.name), session);

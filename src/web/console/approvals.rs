@@ -168,7 +168,13 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
         }
         dl {
             @if let Some(change) = change {
-                dt { "Effect" } dd { (changes::effect(visitor, change, titles).await?) }
+                dt { "Effect" }
+                dd {
+                    (changes::effect(visitor, change, titles).await?)
+                    @for line in labels::unlink_effect(change, pending.unlink_effect.as_ref()) {
+                        p { (line) }
+                    }
+                }
             }
             // A new purpose can share its title with an existing one.
             @if let Some(Change::Purpose(purpose)) = change {

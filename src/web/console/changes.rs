@@ -131,15 +131,20 @@ pub async fn propose(
     let request = ProposeChangeRequest {
         request_id: String::new(),
         change: Some(PendingChange {
-            change: Some(change),
+            change: Some(change.clone()),
         }),
         reason: fields.get("reason").to_owned(),
     };
-    visitor
+    let response = visitor
         .web
         .propose_change(visitor.call(PROPOSE)?, request)
         .await?;
-    Ok(html! { p { "Approval requested. The change takes effect once someone else approves it." } })
+    Ok(html! {
+        p { "Approval requested. The change takes effect once someone else approves it." }
+        @for line in labels::unlink_effect(&change, response.unlink_effect.as_ref()) {
+            p { (line) }
+        }
+    })
 }
 
 /// Describes how a change would affect people and services.
@@ -158,8 +163,8 @@ pub async fn effect(
                 @if !floor.purpose.is_empty() { " to check " (titles.list([&floor.purpose])) } "."
             }
             Change::Settings(settings) => (settings_effect(visitor, settings, titles).await?),
-            Change::Unlink(_) => "These identifiers would no longer inherit opt-outs from the \
-                 person's other identifiers.",
+            Change::Unlink(_) | Change::UnlinkWithOptions(_) => "These identifiers would no longer \
+                 inherit opt-outs from the person's other identifiers.",
             Change::UndoImport(undo) => {
                 (import(visitor, undo).await?)
                 "The opt-outs added by this import would be removed. Opt-outs that people \

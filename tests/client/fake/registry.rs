@@ -25,6 +25,7 @@ impl RegistryService for Api {
     ) -> Reply<ListNamespacesResponse> {
         self.response_without_fault(|model| {
             Ok(ListNamespacesResponse {
+                shares_links: true,
                 namespaces: model.namespaces.clone(),
                 revision: model.revision(),
                 settings: vec![NamespaceSettings::default(); model.namespaces.len()],
@@ -78,6 +79,7 @@ impl RegistryService for Api {
     // Without `get_phone_country`, the CLI uses its fallback for older nodes.
     not_implemented! {
         get_phone_country(GetPhoneCountryRequest) -> GetPhoneCountryResponse;
+        count_unshared_links(CountUnsharedLinksRequest) -> CountUnsharedLinksResponse;
         put_purpose(PutPurposeRequest) -> PutPurposeResponse;
         rename_purpose(RenamePurposeRequest) -> RenamePurposeResponse;
         remove_purpose(RemovePurposeRequest) -> RemovePurposeResponse;

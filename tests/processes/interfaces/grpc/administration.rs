@@ -2,12 +2,12 @@
 
 use refrain::proto::v1::pending_change::Change;
 use refrain::proto::v1::{
-    ApproveOverrideRequest, ConfigureNamespaceRequest, GetPhoneCountryRequest,
-    ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest, ListPurposesRequest,
-    ListServicesRequest, NamespaceSettings, OverrideState, Purpose, Reason, RemoveNamespaceRequest,
-    RemovePurposeRequest, RenamePurposeRequest, RevokeOverrideRequest, SchemaFloor,
-    SetSchemaFloorRequest, WithdrawChangeRequest, override_service_client::OverrideServiceClient,
-    registry_service_client::RegistryServiceClient,
+    ApproveOverrideRequest, ConfigureNamespaceRequest, CountUnsharedLinksRequest,
+    GetPhoneCountryRequest, ListNamespacesRequest, ListOverridesRequest, ListPendingChangesRequest,
+    ListPurposesRequest, ListServicesRequest, NamespaceSettings, OverrideState, Purpose, Reason,
+    RemoveNamespaceRequest, RemovePurposeRequest, RenamePurposeRequest, RevokeOverrideRequest,
+    SchemaFloor, SetSchemaFloorRequest, WithdrawChangeRequest,
+    override_service_client::OverrideServiceClient, registry_service_client::RegistryServiceClient,
 };
 use test_support::{
     builders::{
@@ -53,6 +53,8 @@ pub async fn registry(fixture: &Fixture) {
         country.unwrap().get_ref().phone_country,
         all.settings[1].phone_country
     );
+    let unshared = far.count_unshared_links(CountUnsharedLinksRequest {}).await;
+    assert!(unshared.unwrap().get_ref().children.is_empty());
 
     let post = new_purpose("marketing.post", true);
     let put = purpose_request(post.clone());

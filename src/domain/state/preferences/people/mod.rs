@@ -7,5 +7,6 @@ pub mod limit;
 pub mod links;
 pub mod person;
 pub mod pointers;
+pub mod preview;
 pub mod sources;
 pub mod unlink;

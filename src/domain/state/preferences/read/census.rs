@@ -186,7 +186,7 @@ impl State {
     }
 
     /// Returns the reason for the person's decision on each purpose, ignoring overrides.
-    fn reasons(
+    pub(crate) fn reasons(
         &self,
         owner: NamespaceId,
         tokens: &[SubjectToken],

@@ -1,0 +1,183 @@
+//! Unlink options and previews, unshared links, and linking from a file.
+
+use refrain::node::auth::Permission;
+use serde_json::{Value, json};
+
+use super::{
+    cli::{command_for, run},
+    console::Browser,
+    principals::{grant, with_principals},
+    resubscription::{BOTH, EMAIL},
+    support::Node,
+};
+
+/// The namespace `default` with the children `brand` and `sibling`. `owner` manages only `brand`.
+struct Family(Node);
+
+impl Family {
+    async fn start() -> Self {
+        let users = [
+            ("root", None),
+            ("second", None),
+            ("owner", Some(&["brand"][..])),
+        ];
+        let users = users.map(|(name, scope)| {
+            let all = scope.map_or(&Permission::ALL[..], |_| &[Permission::Registry]);
+            (name.to_owned(), vec![grant(all, scope, None)])
+        });
+        let family = Self(with_principals(users).await);
+        for name in ["brand", "sibling"] {
+            family.cli(&format!("namespace add {name}")).await;
+            family
+                .cli(&format!("namespace configure {name} --parent default"))
+                .await;
+        }
+        family
+    }
+
+    async fn run(&self, user: &str, line: &str) -> (i32, String, String) {
+        run(command_for(&self.0, line).env("REFRAIN_TOKEN", user)).await
+    }
+
+    async fn json(&self, user: &str, line: &str) -> Value {
+        let (status, stdout, stderr) = self.run(user, &format!("{line} -o json")).await;
+        assert_eq!(status, 0, "{line}: {stderr}");
+        serde_json::from_str(&stdout).unwrap()
+    }
+
+    async fn cli(&self, line: &str) -> String {
+        let (status, stdout, stderr) = self.run("root", line).await;
+        assert_eq!(status, 0, "{line}: {stderr}");
+        stdout + &stderr
+    }
+
+    async fn link_and_opt_out(&self, linked_in: &str, opted_out_in: &[&str]) {
+        self.cli(&format!("identifiers link {BOTH} --namespace {linked_in}"))
+            .await;
+        for name in opted_out_in {
+            self.cli(&format!(
+                "opt-out {EMAIL} --purpose sale --namespace {name}"
+            ))
+            .await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn options_decide_which_opt_outs_end() {
+    for (flags, label, ends) in [
+        ("", "a remaining account identifier would lose", true),
+        ("--keep-opt-outs", "keeping opt-outs", false),
+        ("--id account:4711 --together", "together", false),
+    ] {
+        let family = Family::start().await;
+        family.link_and_opt_out("default", &["default"]).await;
+        family
+            .cli(&format!("identifiers link {BOTH} --id account:2"))
+            .await;
+        let line = format!("identifiers unlink {EMAIL} {flags}");
+        let proposed = family.json("root", line.trim()).await;
+        assert_eq!(proposed["unlink_effect"]["stays_linked"], false);
+        let listed = family.cli("changes list").await;
+        assert!(listed.contains(label), "{listed}");
+        let id = proposed["change_id"].as_str().unwrap();
+        family
+            .json("second", &format!("changes approve {id}"))
+            .await;
+        let check = family.run("root", "check --id account:4711 --purpose sale");
+        assert_eq!(check.await.0 == 0, ends, "{flags}");
+    }
+}
+
+#[tokio::test]
+async fn preview_hides_sibling_from_brand_principal() {
+    let family = Family::start().await;
+    family
+        .link_and_opt_out("brand", &["brand", "sibling"])
+        .await;
+    let line = format!("identifiers unlink {EMAIL} --namespace brand");
+    let ended = |name| {
+        json!({
+            "namespace": name, "identifier_type": "account", "named": false, "purposes": ["sale"],
+        })
+    };
+    let effect = &family.json("owner", &line).await["unlink_effect"];
+    assert_eq!(effect["ended"], json!([ended("brand")]));
+    assert_eq!(effect["omits_namespaces"], true);
+    let listed = &family.json("owner", "changes list").await["changes"][0];
+    assert_eq!(&listed["unlink_effect"], effect);
+    let listed = &family.json("second", "changes list").await["changes"][0];
+    assert_eq!(
+        listed["unlink_effect"]["ended"],
+        json!([ended("brand"), ended("sibling")])
+    );
+}
+
+#[tokio::test]
+async fn preview_reports_link_of_relative() {
+    let family = Family::start().await;
+    family.link_and_opt_out("brand", &["brand"]).await;
+    family.link_and_opt_out("sibling", &[]).await;
+    let text = family
+        .cli(&format!("identifiers unlink {EMAIL} --namespace brand"))
+        .await;
+    assert!(
+        text.contains("No opt-outs would end") && text.contains("in the parent"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn console_shows_effect_to_proposer_and_approver() {
+    let family = Family::start().await;
+    family.link_and_opt_out("default", &["default"]).await;
+    let proposer = Browser::signed_in(&family.0, "root").await;
+    let approver = Browser::signed_in(&family.0, "second").await;
+    for (extra, text) in [
+        ("", "No opt-outs would end"),
+        ("&wrong=yes", "would lose its opt-out of sale"),
+    ] {
+        let form = format!("who=ada%40example.com&namespace=default&reason=moved{extra}");
+        (proposer.post("/console/person/unlink", &form).await).assert_contains(text);
+        (approver.get("/console/approvals").await).assert_contains(text);
+    }
+}
+
+#[tokio::test]
+async fn file_shares_earlier_links_and_reports_bad_rows() {
+    const WARNING: &str = "bought has 2 linked identifiers";
+    let family = Family::start().await;
+    family.cli("namespace add bought").await;
+    family.link_and_opt_out("bought", &[]).await;
+    let text = family
+        .cli("namespace configure bought --parent default")
+        .await;
+    assert!(text.contains(WARNING), "{text}");
+    assert!(family.run("root", "doctor").await.1.contains(WARNING));
+
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("customers.csv");
+    let line = format!(
+        "identifiers link --namespace bought --column account=number --file {}",
+        path.display()
+    );
+    let good = "email,number,status\nada@example.com,4711,subscribed\n";
+    std::fs::write(
+        &path,
+        format!("{good}bob@example.com,,subscribed\nbroken,7,subscribed\n"),
+    )
+    .unwrap();
+    let (status, stdout, stderr) = family.run("root", &line).await;
+    assert_eq!(status, 65, "{stderr}");
+    assert!(stdout.contains("linked 1 row; 2 problems"), "{stdout}");
+    assert!(
+        stderr.contains("line 3:") && stderr.contains("line 4:"),
+        "{stderr}"
+    );
+    assert!(!family.run("root", "doctor").await.1.contains("not shared"));
+
+    std::fs::write(&path, good).unwrap();
+    assert_eq!(family.json("root", &line).await["linked"], 1);
+    assert_ne!(family.run("owner", &line).await.0, 0);
+    assert_eq!(family.run("root", &format!("{line} {EMAIL}")).await.0, 64);
+}
