@@ -182,6 +182,18 @@ impl SubjectToken {
         })
     }
 
+    /// Returns the token and, if it is extended, its second part. A child's events can have either.
+    pub fn parts(&self) -> impl Iterator<Item = Token> + use<> {
+        let own = self.token;
+        let shared = self.above.map(|[_, _, bytes @ ..]| Token { bytes, ..own });
+        [own].into_iter().chain(shared)
+    }
+
+    /// Returns whether two tokens in one namespace stand for the same spelling of an identifier.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        self.token == other.token || self.above.is_some() && self.above == other.above
+    }
+
     #[must_use]
     pub fn with_parent(self, parent_index: u16, token: Token) -> Self {
         Self {

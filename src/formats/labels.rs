@@ -3,9 +3,9 @@
 use prost_types::Timestamp;
 use refrain_base::clock::DAY_MS;
 use refrain_proto::v1::{
-    AnomalyKind, Channel, ErasePersonResponse, Event, EventKind, Identifier, MembershipAct,
-    NamespaceSettings, Pending, Purpose, PurposeRule, Reason, Signal, ViolationKind,
-    identifier::Form, pending_change::Change,
+    AnomalyKind, Channel, Derivation, ErasePersonResponse, Event, EventKind, Identifier,
+    MembershipAct, NamespaceSettings, Pending, Purpose, PurposeRule, Reason, Signal, UnlinkEffect,
+    ViolationKind, identifier::Form, pending_change::Change,
 };
 
 /// Formats a number with thousands separators: `12,345`.
@@ -104,19 +104,40 @@ pub fn event_kind(kind: EventKind) -> &'static str {
     }
 }
 
+/// Returns whether a `LINKED` event only stores pointers between the tokens of each identifier.
+pub fn links_nothing(event: &Event) -> bool {
+    let sizes = event.linked.iter().map(|person| person.tokens.len());
+    event.kind() == EventKind::Linked && sizes.max().is_some_and(|size| size < 2)
+}
+
 /// Like [`event_kind`], but distinguishes the causes of an event where the kind is ambiguous.
 pub fn event_label(event: &Event) -> &'static str {
+    let is = |derivation| event.derivation() == derivation;
     match (event.kind(), event.signal()) {
         _ if event.erasure.is_some() && event.from_parent => {
             "Erased in the parent namespace; opted out of"
         }
         _ if event.erasure.is_some() => "Person erased; opted out of",
+        _ if links_nothing(event) => "Identifiers registered for inherited opt-outs",
+        _ if is(Derivation::Redated) => "Import undone: opt-out date changed for",
+        _ if is(Derivation::Restated) => "Earlier opt-out recorded again for",
+        (EventKind::Repeated, _) if event.derivation.is_some() => {
+            "Newer opt-in outranks an inherited opt-out of"
+        }
+        (EventKind::OptOut, _) if is(Derivation::Kept) => "Inherited opt-out kept for",
+        (EventKind::Released, _) if is(Derivation::Inherited) => "Inherited opt-out removed for",
         (EventKind::Released, Signal::Import) if event.follows.is_empty() => {
             "Removed from a list for"
         }
         (EventKind::Released, Signal::Import) => "Import undone: opt-out removed for",
         (EventKind::Released, _) => "Inherited opt-out (from a linked identifier) removed for",
         (EventKind::OptOut, Signal::Unconfirmed) => "Asked to opt in to",
+        (EventKind::OptOut, _) if event.derivation() == Derivation::Kept => {
+            "Inherited opt-out kept for"
+        }
+        (EventKind::Unlinked, _) if event.derivation() == Derivation::Split => {
+            "Identifiers unlinked together"
+        }
         (kind, _) => event_kind(kind),
     }
 }
@@ -182,6 +203,10 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
         ("Events to remove", removed),
         ("Events that stay", kept),
     ];
+    if erasure.opted_out_devices > 0 {
+        let devices = pluralize(erasure.opted_out_devices.into(), "device");
+        fields.push(("Still opted out", format!("{devices} (not erased)")));
+    }
     if !erasure.incomplete_namespaces.is_empty() {
         let names = erasure.incomplete_namespaces.join(", ");
         fields.push((
@@ -194,6 +219,9 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
     if accounts > 1 && erasure.revision == 0 {
         let warning = format!("these {accounts} accounts may belong to different people");
         fields.push(("Warning", warning));
+    } else if erasure.needs_several_accounts {
+        let warning = "several accounts share these identifiers; also name the person's account";
+        fields.push(("Warning", warning.to_owned()));
     }
     fields
 }
@@ -399,6 +427,16 @@ pub fn describe_pending(pending: &Pending) -> String {
             let tokens = tokens.collect::<Vec<_>>().join(", ");
             format!("namespace {}: unlink {tokens}", unlink.namespace)
         }
+        Some(Change::UnlinkWithOptions(unlink)) => {
+            let mut parts: Vec<_> = unlink.identifiers.iter().map(describe_identifier).collect();
+            parts.extend(unlink.together.then(|| "together".to_owned()));
+            parts.extend(unlink.keep_opt_outs.then(|| "keeping opt-outs".to_owned()));
+            format!(
+                "namespace {}: unlink {}",
+                unlink.namespace,
+                parts.join(", ")
+            )
+        }
         Some(Change::UndoImport(undo)) => {
             format!(
                 "namespace {}: undo import {}",
@@ -409,6 +447,38 @@ pub fn describe_pending(pending: &Pending) -> String {
             you approve it"
             .to_owned(),
     }
+}
+
+/// Describes the effect of a proposed unlink in sentences. Returns none for other changes.
+pub fn unlink_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
+    if !matches!(change, Change::Unlink(_) | Change::UnlinkWithOptions(_)) {
+        return Vec::new();
+    }
+    let Some(effect) = effect else {
+        return vec!["Cannot determine which opt-outs would end.".to_owned()];
+    };
+    let ended = effect.ended.iter().map(|one| {
+        let which = if one.named { "named" } else { "remaining" };
+        format!(
+            "In {}, a {which} {} identifier would lose its opt-out of {}.",
+            one.namespace,
+            one.identifier_type,
+            one.purposes.join(", ")
+        )
+    });
+    let notes = [
+        effect.ended.is_empty().then_some("No opt-outs would end."),
+        effect.truncated.then_some("More opt-outs would end."),
+        effect
+            .omits_namespaces
+            .then_some("This excludes related namespaces that you do not manage."),
+        effect.stays_linked.then_some(
+            "A related namespace would still link the identifiers, so unlink them in the parent.",
+        ),
+    ];
+    ended
+        .chain(notes.into_iter().flatten().map(String::from))
+        .collect()
 }
 
 /// Returns the warning for an override's unseen services, or `None` if there are none.

@@ -4,12 +4,19 @@ use refrain_api::{Api, Call, convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_base::limits::{MAX_IDENTIFIERS, MAX_LINKED_TOKENS};
 use refrain_domain::{
-    Decision, DecisionQuery, PurposeName, Rejection, ServiceName, State, SubjectToken, TokenRole,
+    Decision, DecisionQuery, Namespace, PurposeName, Rejection, ServiceName, State, SubjectToken,
+    TokenRole,
 };
 use refrain_proto::v1::Identifier;
 
 /// Linked identifiers, each with the purposes that it denies. Only auditors may see the tokens.
 pub type Denials = Vec<(SubjectToken, Vec<String>)>;
+
+/// Returns whether a namespace has children, in which its opt-ins revoke nothing.
+pub fn opt_in_skips_children(api: &Api, namespace: &Namespace) -> bool {
+    let settings = api.authority().token_settings(namespace);
+    settings.shares_links && !settings.children.is_empty()
+}
 
 pub async fn denials(
     api: &Api,
@@ -39,7 +46,7 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
     let others = |namespace, own: &[SubjectToken]| {
         let mut all = state.identifiers(namespace, own)?.concat();
         all.retain(|one| one.role == TokenRole::Primary);
-        all.retain(|one| own.iter().all(|own| own.token != one.token));
+        all.retain(|one| own.iter().all(|own| !own.is_same_as(one)));
         all.truncate(MAX_IDENTIFIERS);
         Ok::<_, Rejection>(all)
     };
@@ -52,9 +59,9 @@ fn find(state: &State, query: &DecisionQuery<'_>) -> Result<Denials, Rejection> 
         }
     }
     let evaluate = |linked: SubjectToken| {
-        // Links do not store an identifier's token in the parent, so try each one of its type.
+        // If the child has not shared the identifier, try each of the parent's tokens of its type.
         let mut tokens = vec![linked.clone()];
-        for (kind, above) in &candidates {
+        for (kind, above) in candidates.iter().filter(|_| linked.above.is_none()) {
             let mut extended = linked.clone();
             extended.above = *above;
             tokens.extend((*kind == linked.identifier_type).then_some(extended));

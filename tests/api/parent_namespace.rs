@@ -198,21 +198,13 @@ async fn parent_accepts_opt_out_with_child_token() {
 }
 
 #[tokio::test]
-async fn cli_warns_about_type_that_only_the_child_links() {
+async fn type_that_only_the_child_links_causes_no_warning() {
     let node = Node::start().await;
     add_company_and_brand(&node).await;
-    for (namespace, is_unshared) in [("brand", true), ("company", false)] {
-        let configure =
-            format!("namespace configure {namespace} --linked-types email,phone,account,crm");
-        for line in [&configure, "namespace list"] {
-            let (status, _, stderr) = run(&mut command_for(&node, line)).await;
-            assert_eq!(status, 0, "{stderr}");
-            assert_eq!(
-                stderr.contains("links `crm`"),
-                is_unshared,
-                "{line}: {stderr}"
-            );
-        }
+    let configure = "namespace configure brand --linked-types email,phone,account,crm";
+    for line in [configure, "namespace list"] {
+        let (status, _, stderr) = run(&mut command_for(&node, line)).await;
+        assert!(status == 0 && !stderr.contains("links `crm`"), "{stderr}");
     }
 }
 

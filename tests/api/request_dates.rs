@@ -75,3 +75,16 @@ async fn earlier_request_in_parent_gives_upper_bound() {
             .contains("or earlier")
     );
 }
+
+#[tokio::test]
+async fn parent_request_counts_after_opt_in_in_parent() {
+    let shop = Shop::start("brand").await;
+    shop.unsubscribe_in_company().await;
+    shop.cli(&format!(
+        "opt-in {EMAIL} --purpose sale --evidence form --namespace company"
+    ))
+    .await;
+    complain(&shop, "sale").await;
+    let sale = row(&shop, "root", "Sale of data").await;
+    assert!(sale.contains("or earlier"), "{sale}");
+}

@@ -49,7 +49,7 @@ impl Shop {
         stdout
     }
 
-    async fn field(&self, arguments: &str, name: &str) -> String {
+    pub async fn field(&self, arguments: &str, name: &str) -> String {
         let output = self.cli(&format!("{arguments} -o json")).await;
         let json: Value = serde_json::from_str(&output).unwrap();
         json[name].as_str().expect(&output).to_owned()
@@ -65,7 +65,7 @@ impl Shop {
         assert_eq!(status, 0, "{stderr}");
     }
 
-    /// Opts out by subject token, which records no event in the brand.
+    /// Opts out by subject token, so the request lacks the brand's token.
     pub async fn unsubscribe_in_company(&self) {
         let path = self
             .field(&format!("page-link {EMAIL} --namespace company"), "path")
@@ -99,7 +99,7 @@ impl Shop {
         self.opt_in("sale", "").await
     }
 
-    async fn allows(&self, subject: &str) -> bool {
+    pub async fn allows(&self, subject: &str) -> bool {
         let check = format!("check {subject} --purpose sale");
         self.run_as("root", &check).await.0 == 0
     }
@@ -153,7 +153,7 @@ async fn preference_center_hints_in_every_language() {
 }
 
 #[tokio::test]
-async fn child_shows_and_revokes_opt_out_stored_only_in_parent() {
+async fn child_shows_and_revokes_opt_out_of_parent() {
     let shop = Shop::start("brand").await;
     shop.cli(&format!("identifiers link {BOTH}")).await;
     shop.unsubscribe_in_company().await;
@@ -188,4 +188,34 @@ async fn stale_form_neither_revokes_nor_links_again() {
     shop.unlink_account().await;
     (shop.post("root", "/opt-in", &form).await).assert_contains("not linked to this person");
     assert!(!shop.allows(BOTH).await);
+}
+
+#[tokio::test]
+async fn child_includes_identifier_that_only_a_sibling_knows() {
+    let shop = Shop::start("brand").await;
+    shop.cli("namespace add outlet").await;
+    shop.cli("namespace configure outlet --parent company")
+        .await;
+    shop.cli(&format!("identifiers link {BOTH} --namespace outlet"))
+        .await;
+    shop.cli(&format!("opt-out {EMAIL} --purpose sale")).await;
+    let page = shop.opt_in("sale", "").await;
+    page.assert_contains("Denied for a linked account ID");
+    assert!(!page.body.contains("another identifier (") && !shop.allows(BOTH).await);
+    shop.opt_in("sale", &input(&page, "linked:account")).await;
+    assert!(shop.allows(BOTH).await);
+}
+
+#[tokio::test]
+async fn only_parent_hints_that_opt_in_skips_brands() {
+    for (namespace, is_parent) in [("company", true), ("brand", false)] {
+        let (shop, hint) = (Shop::start(namespace).await, "each of our brands");
+        shop.cli(&format!("opt-out {EMAIL} --purpose sale")).await;
+        assert!(!shop.center(EMAIL, "en").await.contains(hint));
+        let page = shop.opt_in("sale", "").await.body;
+        assert_eq!(page.contains("not apply in child namespaces"), is_parent);
+        assert_eq!(shop.center(EMAIL, "en").await.contains(hint), is_parent);
+        let in_brand = shop.allows(&format!("{EMAIL} --namespace brand")).await;
+        assert_eq!(in_brand, !is_parent);
+    }
 }

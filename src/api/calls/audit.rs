@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::Unavailable;
-use refrain_domain::{Namespace, Rejection, Revision, SubjectToken};
+use refrain_domain::{Namespace, Rejection, Revision};
 use refrain_feed::ExportFilter;
 use refrain_proto::v1::{Event, ExportRequest, ExportResponse};
 
@@ -128,19 +128,17 @@ impl Api {
         let deadline = call.deadline.long_call_step();
         let newest = self.read_with_deadline(call, deadline, need, |state, _| {
             if let Some(namespace) = &namespace {
+                let mut named = Vec::new();
                 if !identifiers.is_empty() {
-                    tokens = self.tokens_at(state, namespace, &identifiers)?;
+                    named = self.tokens_at(state, namespace, &identifiers)?;
                 }
                 super::check_namespace(state, namespace)?;
-                (tokens, _) =
-                    resolve_tokens(state, namespace, &tokens, linked && !tokens.is_empty())?;
+                let (all, _) =
+                    resolve_tokens(state, namespace, &named, linked && !named.is_empty())?;
+                let stored = state.local_revisions(namespace, &all).into_iter();
+                tokens = stored.map(|(token, _)| token).collect();
                 let erasures = state.erased_subjects();
-                let erasure = |subject: &SubjectToken| {
-                    Some((
-                        subject.token,
-                        erasures.get(namespace, subject.token)?.revision,
-                    ))
-                };
+                let erasure = |&token| Some((token, erasures.get(namespace, token)?.revision));
                 erased = tokens.iter().filter_map(erasure).collect();
             }
             // A start revision of `reached + 1` is valid and produces an empty export.
@@ -165,7 +163,7 @@ impl Api {
         }
         let selection = ExportFilter {
             namespace,
-            tokens: tokens.iter().map(|subject| subject.token).collect(),
+            tokens,
             erased,
             service,
             since,

@@ -104,10 +104,8 @@ impl Api {
             super::check_namespace(state, &namespace)?;
             state.check_schema(request.schema_version, &[])?;
             let (resolved, persons) = resolve_tokens(state, &namespace, &tokens, request.linked)?;
-            let heads = resolved.iter().map(|subject| Head {
-                token: subject.token,
-                revision: state.last_revision(&namespace, &subject.token),
-            });
+            let heads = state.local_revisions(&namespace, &resolved).into_iter();
+            let heads = heads.map(|(token, revision)| Head { token, revision });
             Ok((heads.collect(), persons, state.revision()))
         });
         let found = found.await;
@@ -201,7 +199,7 @@ pub fn resolve_tokens(
         return Ok((named.to_vec(), Vec::new()));
     }
     let persons = state.identifiers(namespace, named)?;
-    let is_named = |subject: &&SubjectToken| named.iter().any(|named| named.token == subject.token);
+    let is_named = |subject: &&SubjectToken| named.iter().any(|named| named.is_same_as(subject));
     let others = persons
         .iter()
         .flatten()

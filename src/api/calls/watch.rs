@@ -35,7 +35,7 @@ impl Api {
         let mut filter = Filter {
             namespaces,
             purposes,
-            tokens: convert::token_filter(&request.tokens)?,
+            tokens: convert::token_filter(&request.tokens, !request.namespaces.is_empty())?,
         };
         let service = ServiceName::parse(&request.service)?;
         if request.snapshot && request.from_revision != 0 {

@@ -210,7 +210,10 @@ pub fn response_request_id(given: &str, id: RequestId) -> String {
 }
 
 /// Parses and deduplicates the subject tokens of a watch filter.
-pub fn token_filter(tokens: &[String]) -> Result<Vec<Token>, Failure> {
+///
+/// The second part of an extended token is the same in the whole family, so it counts only if the
+/// watch `is_scoped` to namespaces.
+pub fn token_filter(tokens: &[String], is_scoped: bool) -> Result<Vec<Token>, Failure> {
     let tokens: BTreeSet<&String> = tokens.iter().collect();
     if tokens.len() > limits::MAX_WATCH_FILTERS {
         return Err(Input::TooManyFilters.into());
@@ -221,7 +224,8 @@ pub fn token_filter(tokens: &[String]) -> Result<Vec<Token>, Failure> {
     for text in tokens {
         let subject = SubjectToken::parse(&identifier_type, text)?;
         parsed.insert(require_known_key(subject[0].token)?);
-        parsed.extend(subject.iter().map(|parsed_token| parsed_token.token));
+        let parts = if is_scoped { 2 } else { 1 };
+        parsed.extend(subject.iter().flat_map(|one| one.parts().take(parts)));
     }
     Ok(parsed.into_iter().collect())
 }

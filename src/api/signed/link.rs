@@ -5,7 +5,7 @@ use hmac::{Hmac, Mac as _};
 use prost::Message as _;
 use refrain_domain::{
     DerivedKey, IdentifierType, MAC_BYTES, Millis, Namespace, Proposal, PurposeName, SubjectToken,
-    Token,
+    Suffix, Token,
 };
 use refrain_proto::v1::GetTokensRequest;
 use sha2::Sha256;
@@ -150,7 +150,8 @@ impl LinkKey {
 /// Encodes the payload of an unsubscribe link.
 ///
 /// The layout is the format tag, the namespace, the token count, each token (type, generation and
-/// bytes), the purpose count and each purpose. Strings have a one-byte length prefix.
+/// bytes), the purpose count and each purpose. Strings have a one-byte length prefix. From feature
+/// level 17, each phone number's position and [`Suffix`] can follow.
 pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
     let within_limits = (1..=limits::MAX_IDENTIFIERS).contains(&link.tokens.len())
         && (1..=limits::MAX_LINK_PURPOSES).contains(&link.purposes.len());
@@ -175,6 +176,16 @@ pub fn encode(link: &UnsubscribeLink) -> Option<Vec<u8>> {
     for purpose in &link.purposes {
         put_str(&mut bytes, purpose.as_str())?;
     }
+    for (position, subject) in (0..).zip(&link.tokens) {
+        if let Some(suffix) = &subject.suffix {
+            bytes.push(position);
+            bytes.extend(suffix.calling_code.to_be_bytes());
+            bytes.extend(suffix.token);
+            if with_parent {
+                bytes.extend(suffix.above?);
+            }
+        }
+    }
     Some(bytes)
 }
 
@@ -190,7 +201,7 @@ pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
         .byte()
         .filter(|tag| [FORMAT_UNSUBSCRIBE, FORMAT_WITH_PARENT].contains(tag))?;
     let namespace = Namespace::parse(reader.text()?).ok()?;
-    let tokens = (0..reader.byte()?)
+    let mut tokens = (0..reader.byte()?)
         .map(|_| {
             let identifier_type = IdentifierType::parse(reader.text()?).ok()?;
             let mut subject =
@@ -204,6 +215,19 @@ pub fn decode(payload: &[u8]) -> Option<UnsubscribeLink> {
     let purposes = (0..reader.byte()?)
         .map(|_| PurposeName::parse(reader.text()?).ok())
         .collect::<Option<Vec<_>>>()?;
+    for (position, subject) in (0..=u8::MAX).zip(&mut tokens) {
+        if let Some(rest) = reader.0.strip_prefix(&[position]) {
+            reader.0 = rest;
+            subject.suffix = Some(Box::new(Suffix {
+                calling_code: u16::from_be_bytes(reader.array()?),
+                token: reader.array()?,
+                above: match tag {
+                    FORMAT_WITH_PARENT => Some(reader.array()?),
+                    _ => None,
+                },
+            }));
+        }
+    }
     let PayloadReader(remaining) = reader;
     remaining.is_empty().then_some(UnsubscribeLink {
         namespace,
@@ -265,6 +289,27 @@ mod tests {
             bWFya2V0aW5nLmVtYWlst72YcHJVKxfN0cidD5KPFA";
         assert_eq!(key().sign_unsubscribe(&link()).as_deref(), Some(golden));
         assert_eq!(key().verify_unsubscribe(golden), Some(link()));
+    }
+
+    #[test]
+    fn link_keeps_phone_suffix() {
+        for is_child in [false, true] {
+            let mut link = link();
+            link.tokens.push(SubjectToken {
+                suffix: Some(Box::new(Suffix {
+                    calling_code: 44,
+                    token: [2; 16],
+                    above: is_child.then_some([3; 16]),
+                })),
+                ..subject("phone", 1, [1; 16])
+            });
+            for subject in &mut link.tokens {
+                subject.above = is_child.then_some([4; 18]);
+            }
+            let payload = encode(&link).unwrap();
+            assert_eq!(decode(&payload), Some(link));
+            assert_eq!(decode(&payload[..payload.len() - 1]), None);
+        }
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl TypeRules {
             ),
             MistakeKind::TokenUnverified => format!(
                 "a subject token of the type `{name}` may belong to another namespace, and then \
-                 matches nobody here; get a new token for this namespace"
+                 may match nobody here; get a new token for this namespace"
             ),
         };
         IdentifierWarning {

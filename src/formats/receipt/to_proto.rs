@@ -31,16 +31,14 @@ pub fn event(event: Event) -> v1::Event {
         decision: i32::from(*decision),
         ..v1::PurposeDecision::default()
     });
+    let tokens = event.tokens.iter();
+    let tokens = tokens.map(|entry| token(&entry.subject, entry.previous));
     let mut message = v1::Event {
         id: event.id.to_string(),
         revision: event.revision,
         kind: event.kind.into(),
         namespace: text(event.namespace.as_ref()),
-        tokens: event
-            .tokens
-            .iter()
-            .map(|entry| token(&entry.subject, entry.previous))
-            .collect(),
+        tokens: tokens.collect(),
         purposes: texts(&event.purposes),
         signal: event.signal.into(),
         principal: event.principal.to_string(),
@@ -57,7 +55,7 @@ pub fn event(event: Event) -> v1::Event {
         decisions: decisions.collect(),
         from_parent: event.from_parent,
         channel: event.channel.map(i32::from),
-derivation: event.derivation.map(i32::from),
+        derivation: event.derivation.map(i32::from),
         list: text(event.list.as_ref().map(|list| &list.name)),
         import_id: text(event.list.as_ref().and_then(|list| list.import_id.as_ref())),
         ..v1::Event::default()

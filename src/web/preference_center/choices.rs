@@ -18,7 +18,7 @@ use refrain_proto::v1::{Evidence, SetOptInRequest};
 use super::{
     context::PageContext, holder::LinkHolder, mailer, one_click, receipts, site, switches::Switches,
 };
-use crate::linked::denials;
+use crate::linked::{denials, opt_in_skips_children};
 
 pub async fn visit(
     ctx: &mut PageContext,
@@ -31,8 +31,13 @@ pub async fn visit(
     let namespace = convert::namespace(&link.subject.namespace)?;
     // The link contains only tokens, whose conversion does not depend on any setting.
     let converter = ctx.web.local_converter(&namespace);
+    let (tokenizer, identifiers) = (converter.tokenizer(), &link.subject.identifiers);
+    let mut tokens = tokenizer.tokens(identifiers)?;
+    if converter.settings.shares_links && identifiers.len() > 1 {
+        tokenizer.add_suffixes(&mut tokens, std::iter::empty());
+    }
     let holder = LinkHolder {
-        tokens: converter.tokenizer().tokens(&link.subject.identifiers)?,
+        tokens,
         namespace,
         call: Call::new(
             Caller::link(page_link_permissions(link.for_site))?,
@@ -81,7 +86,8 @@ impl LinkHolder {
         let per_identifier: Option<Vec<_>> = per_identifier.into_iter().collect();
         let (call, subject) = (&self.call, &self.link.subject);
         let linked = denials(web, call, &subject.namespace, &subject.identifiers).await?;
-        Ok(per_identifier.map(|responses| Switches::new(ctx, &responses, &linked, request_id)))
+        let is_parent = opt_in_skips_children(web, &self.namespace);
+        Ok(per_identifier.map(|all| Switches::new(ctx, &all, &linked, is_parent, request_id)))
     }
 
     async fn show(

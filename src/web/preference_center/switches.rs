@@ -37,7 +37,7 @@ struct Switch {
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
     by_region: bool,
-    /// The name of the text that qualifies "On" if another identifier denies the purpose.
+    /// The name of the text that qualifies "On" if another identifier or a brand may deny.
     hint: Option<&'static str>,
 }
 
@@ -56,6 +56,7 @@ impl Switches {
         ctx: &PageContext,
         preferences: &[GetPreferencesResponse],
         linked: &Denials,
+        is_parent: bool,
         request_id: RequestId,
     ) -> Self {
         let mut decisions = BTreeMap::<&str, Vec<_>>::new();
@@ -78,9 +79,11 @@ impl Switches {
         });
         for switch in switches.items.iter_mut().filter(|switch| switch.allowed) {
             let mut own = decisions.get(switch.name.as_str()).into_iter().flatten();
+            let skips_brands = is_parent && own.clone().any(|own| own.reason() == Reason::OptedIn);
             let is_denied = own.any(|own| own.decision() != Decision::Allow)
                 || linked.iter().any(|(_, names)| names.contains(&switch.name));
-            switch.hint = is_denied.then_some("partly_on");
+            let in_brands = skips_brands.then_some("off_in_brands");
+            switch.hint = is_denied.then_some("partly_on").or(in_brands);
         }
         let revisions = preferences.iter().map(|response| response.last_revision);
         Self {

@@ -454,13 +454,13 @@ async fn link_that_crosses_the_identifier_limit_fails() {
     };
     link("default", 0..15).await.ok();
     let crossing = link("default", 14..17).await;
-    // The new child has room, but its parent does not.
+    // The limit also counts a sibling's links.
     link("brand", 0..16).await.ok();
     let settings = json!({ "parent": "company" });
     (json(&node, "PUT", "/admin/v1/namespaces/outlet", &settings).await).ok();
     for response in [crossing, link("outlet", 15..17).await] {
         let problem = response.json();
         assert_eq!(problem["reason"], "LINK_INVALID", "{problem}");
-        assert_eq!(problem["outcome"], "unknown");
+        assert_eq!(problem["outcome"], "not_applied");
     }
 }

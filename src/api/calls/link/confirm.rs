@@ -102,9 +102,10 @@ impl Api {
         };
         // If the link is too long, omit the other spellings. A check uses the newest record.
         let signed = sign(&confirmed).or_else(|| {
-            confirmed
-                .tokens
-                .retain(|subject| subject.role == TokenRole::Primary);
+            confirmed.tokens.retain_mut(|subject| {
+                subject.suffix = None;
+                subject.role == TokenRole::Primary
+            });
             sign(&confirmed)
         });
         let path = format!("/u/{}", signed.ok_or(Input::LinkTooLarge)?);

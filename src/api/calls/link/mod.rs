@@ -114,7 +114,10 @@ impl Api {
             let settings = state.read_settings(&namespace);
             let tokenizer = settings.tokenizer(&self.parts().token_key);
             let tokens = tokenizer.lasting_tokens(&identifiers, true, &|one| state.is_stored(one));
-            let tokens = settings.own_parts(tokens?)?;
+            let mut tokens = settings.own_parts(tokens?)?;
+            if settings.shares_links && identifiers.len() > 1 {
+                tokenizer.add_suffixes(&mut tokens, identifiers.iter().map(Into::into));
+            }
             Ok((
                 convert::writable_tokens(tokens, state.supports(Feature::AlternateTokens)),
                 state.supports(Feature::ChildLinks),
@@ -127,11 +130,14 @@ impl Api {
             tokens,
             purposes,
         };
-        // Include the subject's tokens for the parent namespace, so that unsubscribing also links
-        // the subject's identifiers in that namespace. Omit these tokens in two cases: when some
+        // Include the subject's tokens for the parent namespace, so that unsubscribing also shares
+        // the subject's identifiers with the family. Omit these tokens in two cases: when some
         // members run a version that cannot parse them, and when the link would be too long for an
         // email header.
         let key = &self.parts().link_key;
+        if key.sign_unsubscribe(&link).is_none() {
+            link.tokens.iter_mut().for_each(|one| one.suffix = None);
+        }
         let sign = |link: &UnsubscribeLink| {
             let signed = with_parent.then(|| key.sign_unsubscribe(link)).flatten();
             signed.or_else(|| {

@@ -1,10 +1,10 @@
 //! The rows of the audit log. The events of an import or of an undo share one expandable row, as do
-//! consecutive probes.
+//! consecutive probes and registrations of identifiers.
 
 use maud::{Markup, html};
 use refrain_auth::Permission::Audit;
 use refrain_formats::labels;
-use refrain_proto::v1::{Event, EventKind, Signal};
+use refrain_proto::v1::{Derivation, Event, EventKind, Signal};
 
 use super::NAV_ITEM;
 use crate::console::{
@@ -26,14 +26,16 @@ enum Bulk {
     Import,
     Undo,
     Probe,
+    Pointers,
 }
 
 impl Bulk {
     fn of(event: &Event) -> Option<Self> {
         match event.kind() {
             _ if event.signal() == Signal::Probe => Some(Self::Probe),
-            _ if event.list.is_empty() => None,
-            EventKind::OptOut | EventKind::Linked => Some(Self::Import),
+            _ if event.list.is_empty() => labels::links_nothing(event).then_some(Self::Pointers),
+            _ if event.derivation() == Derivation::Redated => Some(Self::Undo),
+            EventKind::OptOut | EventKind::Repeated | EventKind::Linked => Some(Self::Import),
             EventKind::ImportUndone => Some(Self::Undo),
             // Without a cause, the event is the removal of one person from the list.
             EventKind::Released | EventKind::Unlinked if !event.follows.is_empty() => {
@@ -73,6 +75,7 @@ impl Row {
         Bulk::of(&self.first) == Some(bulk)
             && list_name(&self.first) == list_name(event)
             && self.first.kind() != EventKind::ImportUndone
+            && (bulk != Bulk::Pointers || self.first.principal == event.principal)
             && (bulk != Bulk::Import || is_same_import && self.first.principal == event.principal)
     }
 
@@ -98,6 +101,10 @@ impl Row {
                     summary {
                         @match Bulk::of(first) {
                             Some(Bulk::Probe) => "Synthetic probes",
+                            Some(Bulk::Pointers) => (labels::event_label(first)),
+                            Some(Bulk::Undo) if first.derivation.is_some() => {
+                                "Opt-outs removed from " (names([list]))
+                            }
                             Some(Bulk::Undo) => { "Import undone in " (names([list])) }
                             _ if self.import_id.is_empty() => {
                                 "Opt-outs added to " (names([list]))
@@ -147,7 +154,7 @@ impl Rows {
     pub fn push(&mut self, event: Event) -> bool {
         let bulk = Bulk::of(&event).filter(|_| self.fold);
         // Probes never stop, so a row that took all of them would have to read the whole log.
-        let candidates = if bulk == Some(Bulk::Probe) {
+        let candidates = if matches!(bulk, Some(Bulk::Probe | Bulk::Pointers)) {
             1
         } else {
             PAGE_SIZE
@@ -181,5 +188,51 @@ impl Rows {
             .iter()
             .map(|row| row.cells(visitor, &titles))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use refrain_proto::v1::{EventToken, LinkedIdentifiers};
+
+    use super::*;
+
+    #[test]
+    fn derived_events_are_labeled_and_join_their_operation() {
+        let event = |kind: EventKind, derivation: Option<Derivation>| Event {
+            kind: kind.into(),
+            list: "crm".to_owned(),
+            follows: derivation.map_or("", |_| "cause").to_owned(),
+            derivation: derivation.map(i32::from),
+            ..Event::default()
+        };
+        let linked = |size| Event {
+            kind: EventKind::Linked.into(),
+            linked: vec![LinkedIdentifiers {
+                tokens: vec![EventToken::default(); size],
+            }],
+            ..Event::default()
+        };
+        let mut rows = Rows::new(true);
+        for (event, label) in [
+            (
+                event(EventKind::OptOut, Some(Derivation::Redated)),
+                "date changed",
+            ),
+            (event(EventKind::ImportUndone, None), "Import undone"),
+            (
+                event(EventKind::Repeated, Some(Derivation::Inherited)),
+                "outranks",
+            ),
+            (event(EventKind::OptOut, None), "Opted out"),
+            (linked(1), "registered"),
+            (linked(1), "registered"),
+            (linked(2), "linked"),
+        ] {
+            assert!(labels::event_label(&event).contains(label), "{label}");
+            rows.push(event);
+        }
+        let counts: Vec<_> = rows.rows.iter().map(|row| row.count).collect();
+        assert_eq!(counts, [2, 2, 2, 1]);
     }
 }

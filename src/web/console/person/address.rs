@@ -1,7 +1,6 @@
 //! Adding or replacing an address: a preview, and then an identifier link.
 //!
-//! A replaced address stays linked, because unlinking it would remove the opt-outs that the new
-//! address inherited from it.
+//! A replaced address stays linked, because [unlinking](super::unlink) needs a second approver.
 
 use std::collections::HashSet;
 
@@ -172,15 +171,15 @@ impl AddressChange<'_> {
                         (Titles::new(self.visitor).list(opted_out)) ". "
                     }
                     "A future opt-out recorded in " (names([&self.old.namespace]))
-                    " for either address will apply to both. One recorded in another namespace \
-                     may cover only one address, unless you link them there too."
+                    " for either address will apply to both. One recorded in an unrelated \
+                     namespace may cover only one address, unless you link them there too."
                 }
                 li { "Consent does not carry over. Record it for the new address if the person \
                     gives it." }
                 li { "The person's recorded region does not carry over, so a purpose that is \
                     blocked only in that region may be allowed for the new address." }
                 li { (self.old_address_note()) }
-                li { "If the old address has records in other namespaces, link it there too." }
+                li { "The result lists the namespaces in which you need to repeat the link." }
                 li { "Removing the link later needs a second person's approval." }
             }
         }
@@ -219,7 +218,8 @@ impl AddressChange<'_> {
     fn old_address_note(&self) -> Markup {
         html! {
             (self.old.value) " stays on record with its opt-outs and any consent. If the new \
-            address replaces it, also change it in the systems that send your messages."
+            address replaces it, also change it in the systems that send your messages. If it may \
+            pass to someone else, look it up and unlink it, keeping the opt-outs."
         }
     }
 

@@ -33,7 +33,7 @@ impl Identifiers {
             Ok((state.identifiers(&namespace, &own)?.concat(), own))
         });
         let (mut linked, own) = read.await?;
-        linked.retain(|other| may_see_links && own.iter().all(|own| own.token != other.token));
+        linked.retain(|other| may_see_links && own.iter().all(|own| !own.is_same_as(other)));
         linked.sort_unstable();
         Ok(Self {
             entered: person.value.clone(),
@@ -62,9 +62,7 @@ impl Identifiers {
     }
 
     fn is_entered(&self, subject: &SubjectToken) -> bool {
-        self.own
-            .first()
-            .is_some_and(|own| own.token == subject.token)
+        self.own.first().is_some_and(|own| own.is_same_as(subject))
     }
 
     fn primaries(&self) -> impl Iterator<Item = &SubjectToken> {
@@ -93,7 +91,7 @@ impl Identifiers {
     fn label<'a>(&self, tokens: impl Iterator<Item = (&'a str, &'a str)>) -> String {
         let (mut labels, mut alternate) = (Vec::new(), None);
         for (kind, token) in tokens {
-            let is_match = |subject: &SubjectToken| subject.token.to_string() == token;
+            let is_match = |one: &SubjectToken| one.parts().any(|part| part.to_string() == token);
             let label = match self.linked.iter().find(|linked| is_match(linked)) {
                 Some(linked) if linked.role == TokenRole::Primary => self.linked_label(linked),
                 // An alternate token usually accompanies the primary token of its identifier.

@@ -4,13 +4,13 @@ use maud::{Markup, html};
 use refrain_api::{convert, status::Failure};
 use refrain_auth::{Permission, Requirement};
 use refrain_domain::Rejection;
-use refrain_proto::v1::{Decision, GetPreferencesResponse, SetOptInRequest};
+use refrain_proto::v1::{Decision, GetPreferencesResponse, Reason, SetOptInRequest};
 
 use super::{LOOK_UP, PersonQuery, identifiers::Identifiers};
 use crate::{
     console::{titles::Titles, visitor::Visitor},
     fields::Fields,
-    linked::denials,
+    linked::{denials, opt_in_skips_children},
 };
 
 #[derive(Default)]
@@ -38,7 +38,12 @@ pub async fn load(
         Identifiers::load(visitor, person).await?,
         Titles::new(visitor),
     );
+    let is_parent = opt_in_skips_children(&visitor.web, &convert::namespace(namespace)?);
     let notice = html! {
+        @if is_parent && own.decisions.iter().any(|own| own.reason() == Reason::OptedIn) {
+            p.notice { "An opt-in here does not apply in child namespaces, where earlier opt-outs \
+                still deny. Record it in each one that the consent covers." }
+        }
         @if !denied.is_empty() { div.notice.warning {
             p { "Checks that include a linked identifier can still be denied for "
                 (titles.list(&denied)) ". An opt-in covers only the identifiers that it names." }
@@ -54,12 +59,12 @@ pub async fn load(
         input type="hidden" name="seen" value=(own.revision);
         @for (one, _) in &linked {
             @let name = format!("linked:{}", one.identifier_type);
-            // An opt-in in a child needs the parent's token, which only the value can provide.
-            @if known.has_parent() {
+            // An opt-in in a child needs the parent's token, which an unshared identifier lacks.
+            @if known.has_parent() && one.above.is_none() {
                 label { "To include " (known.linked_label(one)) ", enter it"
                     input name=(name) maxlength="512" autocomplete="off"; }
             } @else {
-                label.tick { input type="checkbox" name=(name) value=(one.token);
+                label.tick { input type="checkbox" name=(name) value=(one.format());
                     "Include " (known.linked_label(one)) }
             }
         }

@@ -6,7 +6,7 @@ use refrain_auth::{
     Permission::{Audit, Check},
     Requirement,
 };
-use refrain_domain::{Namespace, Token};
+use refrain_domain::{Feature, Namespace, Token};
 use refrain_formats::labels;
 
 use super::{
@@ -85,7 +85,9 @@ pub async fn search(
             // `last_revision_of` would include the parent, which the user may not be able to see.
             let tokens = web.tokens_at(state, namespace, &identifiers)?;
             let is_child = is_child_of(namespace, &current);
-            let is_related = is_child || is_child_of(&current, namespace);
+            let is_sibling = state.supports(Feature::Inheritance)
+                && (state.parent(&current)).is_some_and(|(_, name)| is_child_of(namespace, &name));
+            let is_related = is_child || is_sibling || is_child_of(&current, namespace);
             if let Some(other) = unless_linked_to
                 && (is_related || visitor.has_all_purposes(Audit, namespace.as_str()))
                 && let Ok(other) = web.tokens_at(state, namespace, &other.identifiers())
@@ -94,14 +96,12 @@ pub async fn search(
                     .identifiers(namespace, &tokens)?
                     .iter()
                     .flatten()
-                    .any(|linked| linked.token == other.token)
+                    .any(|linked| linked.is_same_as(other))
             {
                 continue;
             }
-            let heads = tokens
-                .iter()
-                .map(|own| (own.token, state.last_revision(namespace, &own.token)));
-            let heads: Vec<_> = heads.filter(|(_, revision)| *revision > 0).collect();
+            let mut heads = state.local_revisions(namespace, &tokens);
+            heads.retain(|(_, revision)| *revision > 0);
             if !heads.is_empty() {
                 found.push(Found {
                     name: namespace.to_string(),

@@ -8,7 +8,9 @@ use std::{
 use prost_types::Timestamp;
 use refrain_api::{convert, status::Failure};
 use refrain_auth::Permission;
-use refrain_domain::{Change, Event, EventId, Namespace, PurposeName, Registry, Signal};
+use refrain_domain::{
+    Change, Derivation, Event, EventId, Feature, Namespace, PurposeName, Registry, Signal,
+};
 use refrain_formats::labels;
 use refrain_proto::v1::{GetPreferencesResponse, Reason};
 
@@ -23,6 +25,8 @@ pub struct RequestDates {
     own: Vec<Event>,
     is_complete: bool,
     may_see_links: bool,
+    /// Whether an opt-in in the parent revokes the parent's opt-outs here.
+    parent_revokes: bool,
 }
 
 impl RequestDates {
@@ -48,11 +52,14 @@ impl RequestDates {
             own: Vec::new(),
             is_complete,
             may_see_links: visitor.has_all_purposes(Permission::Audit, &person.namespace),
+            parent_revokes: !visitor.web.authority().supports(Feature::Inheritance),
         };
         own.retain(|event| {
             let origin = dates.origin(event);
-            let is_stated =
-                event.list.is_none() && (origin.follows.is_none() || origin.from_parent);
+            let is_kept = origin
+                .derivation
+                .map_or(origin.from_parent, |how| how == Derivation::Kept);
+            let is_stated = event.list.is_none() && (origin.follows.is_none() || is_kept);
             (is_stated || revisions.contains(&event.revision))
                 && event.signal != Signal::Unconfirmed
                 && event.subjects().any(|one| tokens.contains(&one.token))
@@ -94,7 +101,7 @@ impl RequestDates {
         for (event, name, change) in changes.into_iter().rev() {
             let is_local = event.namespace == self.namespace;
             let revokes = |&(opt_in, is_local_opt_in): &(&PurposeName, bool)| {
-                (is_local_opt_in || !is_local)
+                (is_local_opt_in || !is_local && self.parent_revokes)
                     && (registry.is_within(opt_in, name) || !registry.is_within(purpose, name))
             };
             if change == Change::OptIn {

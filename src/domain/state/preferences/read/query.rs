@@ -264,6 +264,15 @@ impl State {
             .collect()
     }
 
+    /// Like [`Self::last_revisions`], but counts only the events of the namespace itself.
+    pub fn local_revisions(&self, name: &Namespace, of: &[SubjectToken]) -> Vec<(Token, Revision)> {
+        let Ok(id) = self.namespaces.id(name) else {
+            return Vec::new();
+        };
+        let head = |token| (token, self.last_revision_at(id, &token));
+        self.stored_tokens(id, of).into_iter().map(head).collect()
+    }
+
     /// Returns the revision of a token's latest event, or 0 if there is none. Events are chained
     /// per token, so this revision is the starting point for reading the token's history.
     pub fn last_revision(&self, namespace: &Namespace, token: &Token) -> Revision {
