@@ -139,6 +139,7 @@ pub fn requirements(body: &Body) -> Requirements<'_> {
         | Body::BackfillTypes(_)
         | Body::CleanUpUndone(_)
         | Body::RemoveEvents(_)
+        | Body::RestateOptOuts(_)
         | Body::DatePurposes(_) => Requirement::everywhere(Cluster),
     };
     requirement.into()

@@ -23,7 +23,7 @@ use super::ids::{EventId, Millis, OpaqueKey, RequestId, Revision};
 use super::member::{Member, RecordMembership};
 use super::monitor::ReportViolations;
 use super::names::{IdentifierType, ListName, Namespace, Principal, PurposeName, ServiceName};
-use super::person_erasure::{ErasePerson, Removal};
+use super::person_erasure::{ErasePerson, Removal, RestateOptOuts};
 use super::purpose::{Purpose, default_purposes};
 use super::region::Region;
 use super::token::{KeyFingerprint, SubjectToken, TokenRole};
@@ -114,6 +114,7 @@ pub enum Body {
     ErasePerson(ErasePerson),
     RemoveEvents(Removal),
     BackfillTypes(BackfillTypes),
+    RestateOptOuts(RestateOptOuts),
 }
 
 impl Body {
@@ -193,6 +194,8 @@ impl Body {
             Self::ReportSignal(report) if report.opaque_key.is_some() => Feature::OpaqueKeys,
             Self::ImportChunk(chunk) if chunk.list.is_some() => Feature::Lists,
             Self::AppendRows(_) => Feature::AppendRows,
+            Self::ErasePerson(erase) if erase.several_accounts => Feature::Inheritance,
+            Self::RestateOptOuts(_) => Feature::Inheritance,
             Self::ErasePerson(_) | Self::RemoveEvents(_) => Feature::Erasure,
             Self::ExportEvidenceKeys(_) => Feature::KeyReplication,
             Self::ChangeGates(_) => Feature::Gates,

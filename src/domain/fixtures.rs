@@ -236,6 +236,7 @@ impl StateHarness {
             scope_digest: 0,
             counts: None,
             other_identifiers: 0,
+            several_accounts: false,
         }
     }
 

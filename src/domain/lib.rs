@@ -88,7 +88,7 @@ pub use normalize::{
     national_suffix, normalize, region_for_calling_code, spellings,
 };
 pub use outcome::{Applied, CommandOutcome, Recorded, decode_reply, encode_reply};
-pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally};
+pub use person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally};
 pub use purpose::{Purpose, default_purposes};
 pub use region::Region;
 pub use registry::Registry;

@@ -88,6 +88,10 @@ impl<'a> From<&'a Self> for IdentifierRef<'a> {
 
 /// The replicated settings that determine the tokens of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each flag stands for a feature level"
+)]
 pub struct TokenSettings {
     pub namespace: Namespace,
     /// The index by which the tokens of a child refer to this namespace, if the namespace exists.

@@ -263,7 +263,12 @@ impl Converter<'_> {
             };
             let usable = identifiers.iter().filter(is_usable);
             let (tokens, _) = convert_valid(usable, |some| {
-                tokenizer.lasting_tokens(some, true, &|one| self.is_stored(one))
+                let mut tokens =
+                    tokenizer.lasting_tokens(some, true, &|one| self.is_stored(one))?;
+                if self.settings.shares_links && some.len() > 1 {
+                    tokenizer.add_suffixes(&mut tokens, some.iter().copied());
+                }
+                Ok(tokens)
             });
             if !tokens.is_empty() {
                 by_child.push((

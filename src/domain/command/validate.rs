@@ -41,6 +41,7 @@ impl Body {
             Self::ReportViolations(report) => report.validate(),
             Self::EraseEvidence(erase) => check_tokens(&erase.tokens),
             Self::ErasePerson(erase) => erase.validate(),
+            Self::RestateOptOuts(restate) => check_tokens(&restate.tokens),
             Self::RemoveEvents(removal) => removal.validate(),
             Self::ChangeGates(change) => change.validate(),
             Self::ReadEvidence(read) => read.validate(),

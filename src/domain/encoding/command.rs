@@ -21,7 +21,8 @@ one_of! {
         StampKey, JournalKey, RecordMembership, ReportUsage, ReportViolations, EraseEvidence,
         RewrapEvidence, RotateWrappingKey, RaiseFeatureLevel, LinkIdentifiers, BackfillLinks,
         DatePurposes, RemovePurpose, RemoveNamespace, RenamePurpose, CleanUpUndone, ReadEvidence,
-        ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents, BackfillTypes
+        ChangeGates, ExportEvidenceKeys, AppendRows, ErasePerson, RemoveEvents, BackfillTypes,
+        RestateOptOuts
     }
 }
 required!(Body = persisted::Body);

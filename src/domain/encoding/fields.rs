@@ -30,7 +30,7 @@ use crate::{
     member::{Member, RecordMembership, Restored},
     monitor::{ReportViolations, Sample, Violations},
     names::{Namespace, Principal, PurposeName, ServiceName},
-    person_erasure::{ErasePerson, Erasure, EventCounts, Removal, Tally},
+    person_erasure::{ErasePerson, Erasure, EventCounts, Removal, RestateOptOuts, Tally},
     purpose::Purpose,
     region::Region,
     token::SubjectToken,
@@ -160,8 +160,9 @@ messages! {
     EraseEvidence = persisted::EraseEvidence { request_id, namespace, tokens }
     ErasePerson = persisted::ErasePerson {
         request_id, namespace, tokens, linked, related, children, scope_digest, counts,
-        other_identifiers
+        other_identifiers, several_accounts
     }
+    RestateOptOuts = persisted::RestateOptOuts { namespace, tokens }
     ChangeGates = persisted::ChangeGates { register, service, end, strike_off, lease_ms }
     RegisteredGate = persisted::RegisteredGate {
         id, principal, service, lease_ms, ending; since = since_ms

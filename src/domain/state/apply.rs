@@ -117,6 +117,7 @@ impl Apply<'_> {
             Body::JournalKey(new) => self.replace_journal_key(*new),
             Body::EraseEvidence(erase) => self.erase_evidence(erase),
             Body::ErasePerson(erase) => self.erase_person(erase),
+            Body::RestateOptOuts(restate) => self.restate_opt_outs(restate),
             Body::RemoveEvents(removal) => self.remove_events(removal),
             Body::ReadEvidence(read) => self.read_evidence(read),
             Body::ExportEvidenceKeys(_) => self.record_key_export(),

@@ -144,10 +144,9 @@ pub fn of(command: &Command) -> Option<(RequestId, [u8; 16])> {
         }
         Body::ErasePerson(erase) => {
             let parts = parts(23).subject(&erase.namespace, &erase.tokens);
-            (
-                erase.request_id,
-                parts.part([erase.linked, erase.related.is_empty()].map(u8::from)),
-            )
+            let reach = u8::from(erase.linked) | u8::from(erase.several_accounts) << 1;
+            let options = [reach, erase.related.is_empty().into()];
+            (erase.request_id, parts.part(options))
         }
         Body::ReadEvidence(read) => {
             let parts = parts(14).subject(&read.namespace, &read.tokens);

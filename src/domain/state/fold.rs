@@ -34,7 +34,7 @@ impl State {
                 self.fold_removal(event, removal)?;
             }
             (EventKind::Repeated, Detail::None) if event.derivation.is_some() => {
-                self.fold_preference(event)?
+                self.fold_preference(event)?;
             }
             (EventKind::Repeated, Detail::None) => self.fold_repeated(event)?,
             (EventKind::Region, Detail::None) => self.fold_region(event)?,
@@ -90,6 +90,12 @@ impl State {
             | (EventKind::EvidenceRead, Detail::EvidenceRead(_)) => {}
             _ => return inconsistent("the event's `detail` field does not match its `kind`"),
         }
+        self.advance(event);
+        Ok(())
+    }
+
+    /// Applies the effects that all kinds of events have.
+    fn advance(&mut self, event: &Event) {
         if event.kind != EventKind::ChangeProposed
             && let Some(change) = event.change_id
         {
@@ -103,12 +109,11 @@ impl State {
             self.fold_pointers(event);
         }
         self.revision = event.revision;
-        self.log_time = self.log_time.max(at);
+        self.log_time = self.log_time.max(event.received_at);
         if self.revision.is_multiple_of(limits::HASH_POINT_INTERVAL) {
             let point = (self.revision, self.hash());
             push_bounded(&mut self.hash_points, point, limits::HASH_POINTS);
         }
-        Ok(())
     }
 }
 

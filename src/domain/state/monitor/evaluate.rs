@@ -124,8 +124,13 @@ impl State {
         let parent = self.namespaces.parent(namespace);
         let in_parent = |subject: &SubjectToken| subject.in_parent(parent?.0);
         let inherited: Vec<_> = report.tokens.iter().filter_map(in_parent).collect();
-        // A child can also have records under the parent's tokens.
-        let own = [&report.tokens[..], &inherited].concat();
+        let own = self.stored_tokens(namespace, &report.tokens).into_iter();
+        let own: Vec<_> = own
+            .map(|token| SubjectToken {
+                token,
+                ..report.tokens[0].clone()
+            })
+            .collect();
         let sources = iter::once((namespace, &own)).chain(parent.zip(Some(&inherited)));
         let changed = sources.clone().any(|(id, tokens)| {
             let mut records = tokens

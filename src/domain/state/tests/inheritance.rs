@@ -31,7 +31,18 @@ fn identifier(word: &str) -> Identifier {
 
 impl Family {
     fn new() -> Self {
-        let mut family = Self(StateHarness::new());
+        Self::at_level(FEATURE_LEVEL)
+    }
+
+    fn raise(&mut self) {
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel {
+            level: FEATURE_LEVEL,
+        }))
+        .unwrap();
+    }
+
+    fn at_level(level: u32) -> Self {
+        let mut family = Self(StateHarness::at_level(level));
         for name in ["co", "a", "b", "solo"] {
             family.0.add_namespace(name).unwrap();
         }
@@ -239,6 +250,7 @@ fn opt_out_by_token_in_parent_has_event_for_type_that_only_child_links() {
 #[test]
 fn token_of_sibling_means_the_same_person() {
     let mut family = Family::new();
+    family.opt_in("a", "ada@", 0);
     let set = family.request(Change::OptOut, "a", "ada@");
     family
         .send(Body::SetPreference(SetPreference {
@@ -247,6 +259,10 @@ fn token_of_sibling_means_the_same_person() {
         }))
         .unwrap();
     assert_eq!(family.denied("ada@"), "b");
+    assert!(
+        family.has_opt_out_event("co", "ada@"),
+        "watchers need the shared token"
+    );
     family.out("b", "bob@");
     let verdict = decide(
         &family.0.state,
@@ -418,4 +434,54 @@ fn ten_digit_hash_reaches_links_of_the_countrys_number() {
             ["a", "", ""]
         );
     }
+}
+
+#[test]
+fn repeat_is_redundant_after_expiring_opt_in() {
+    let mut family = Family::new();
+    family.opt_in("solo", "ada@ 1", 700);
+    family.out("solo", "ada@");
+    let before = family.0.events.len();
+    family.out("solo", "ada@");
+    assert_eq!(family.0.events.len(), before);
+}
+
+#[test]
+fn earlier_import_can_be_undone_after_another_identifier_left() {
+    let mut family = Family::at_level(16);
+    let import = family.import("solo", "ada@", "marketing");
+    family.link("solo", "ada@ 1 old@");
+    family.raise();
+    family.unlink("solo", "old@", true);
+    family.undo(import);
+    assert_eq!(
+        ["ada@", "1", "old@"].map(|who| family.denied(who)),
+        ["", "", "solo"]
+    );
+}
+
+#[test]
+fn link_in_parent_reaches_earlier_hash_in_child() {
+    let (mut family, who) = (Family::at_level(16), "ada@ +12025550100");
+    family.import("a", "#2025550100", "marketing");
+    family.raise();
+    let link = LinkIdentifiers {
+        request_id: family.0.next_request_id(),
+        namespace: ns("co"),
+        tokens: family.tokens("co", who),
+        children: vec![(ns("a"), family.tokens("a", who))],
+    };
+    family.send(Body::LinkIdentifiers(link)).unwrap();
+    assert_eq!(family.denied("ada@"), "a");
+}
+
+#[test]
+fn mismatched_token_gives_no_consent() {
+    let mut family = Family::new();
+    let mut set = family.request(Change::OptOut, "a", "bob@");
+    set.tokens[0].above = family.tokens("a", "ada@")[0].above;
+    family.send(Body::SetPreference(set)).unwrap();
+    family.out("a", "ada@");
+    family.opt_in("a", "bob@", 0);
+    assert_eq!(family.denied("ada@"), "a");
 }

@@ -95,16 +95,23 @@ fn opt_in_revokes_repeat_with_same_timestamp() {
 }
 
 #[test]
-fn signal_from_linked_browser_keeps_consent() {
-    let mut harness = StateHarness::new();
-    harness.gpc(&[1]).unwrap();
-    assert!(changed(&link(&mut harness, &[2, 3])));
-    harness.now += 1_000;
-    harness.opt_in(&[1, 2], &["sale"]).unwrap();
-    harness.now += 1_000;
-    harness.gpc(&[3]).unwrap();
-    assert_eq!(harness.reason(&[2], "sale"), Reason::OptedIn);
-    assert_eq!(harness.reason(&[3], "sale"), Reason::OptedOut);
+fn only_first_signal_of_linked_browser_revokes_consent() {
+    for (level, reason) in [(16, Reason::OptedIn), (17, Reason::OptedOut)] {
+        let mut harness = StateHarness::at_level(level);
+        harness.gpc(&[1]).unwrap();
+        assert!(changed(&link(&mut harness, &[2, 3])));
+        harness.now += 1_000;
+        harness.opt_in(&[1, 2], &["sale"]).unwrap();
+        harness.now += 1_000;
+        harness.gpc(&[3]).unwrap();
+        assert_eq!(harness.reason(&[2], "sale"), reason);
+        harness.now += 1_000;
+        harness.opt_in(&[2], &["sale"]).unwrap();
+        harness.now += 2 * DAY;
+        harness.gpc(&[3]).unwrap();
+        assert_eq!(harness.reason(&[2], "sale"), Reason::OptedIn);
+        assert_eq!(harness.reason(&[3], "sale"), Reason::OptedOut);
+    }
 }
 
 #[test]

@@ -58,6 +58,7 @@ fn permitted_widening<'a>(command: &'a Command, before: &State) -> PermittedWide
         | Body::EraseEvidence(_)
         | Body::ErasePerson(_)
         | Body::RemoveEvents(_)
+        | Body::RestateOptOuts(_)
         | Body::ReadEvidence(_)
         | Body::ExportEvidenceKeys(_)
         | Body::RewrapEvidence(_)

@@ -14,6 +14,7 @@ mod reports;
 mod request_dates;
 mod timeline;
 mod typos;
+mod unlink;
 
 use axum::{Router, response::Response, routing::get};
 use maud::{Markup, html};
@@ -26,7 +27,7 @@ use refrain_api::{
     status::Failure,
 };
 use refrain_auth::{
-    Permission::{Check, Erase, ErasePerson, OptOut},
+    Permission::{Check, Erase, ErasePerson, OptOut, Registry},
     Requirement,
 };
 use refrain_domain::SubjectToken;
@@ -95,6 +96,7 @@ pub fn routes() -> Router<WebState> {
             documents::CONFIRMATION_PATH,
             get(erased(show)).post(erased(documents::confirmation)),
         )
+        .route(unlink::PATH, get(erased(show)).post(erased(unlink::submit)))
         .route(
             address::PATH,
             get(erased(show)).post(erased(address::submit)),
@@ -195,6 +197,7 @@ async fn lookup_result(
     let has_record = has_record(&preferences) || !linked.is_empty();
     let can = |policy: CallPolicy| visitor.has_permission_in(policy.permissions, &person.namespace);
     let can_link = visitor.has_all_purposes(OptOut, &person.namespace);
+    let can_unlink = visitor.has_all_purposes(Registry, &person.namespace);
     let can_erase = visitor.has_all_purposes(Erase, &person.namespace);
     let can_erase_person = visitor.has_all_purposes(ErasePerson, &person.namespace);
     Ok(html! {
@@ -212,11 +215,12 @@ async fn lookup_result(
             @if can(OPT_OUT) { (opt_out_form(visitor, person, keep_input.then_some(fields))) }
         }
         (decisions::render(&preferences, &purposes, can(OPT_OUT), &titles))
-        @if can_link || can(OPT_IN) || can_erase || can_erase_person {
+        @if can_link || can_unlink || can(OPT_IN) || can_erase || can_erase_person {
             section aria-labelledby="more" {
                 h2 #more { "Other actions" }
                 @if can_link { (address::form(person, keep_input.then_some(fields))) }
                 @if can(OPT_IN) { (opt_in_form(visitor, person, &preferences, &purposes, &others)) }
+                @if can_unlink { (unlink::form(visitor, person)) }
                 @if can_erase { (erase_form(person)) }
                 @if can_erase_person { (erasure::form(person)) }
             }

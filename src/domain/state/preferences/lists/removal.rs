@@ -28,6 +28,72 @@ pub struct ListRemoval<'a> {
 }
 
 impl State {
+    /// Returns the named members' entries in a list and in the children's copies of it.
+    fn removable_entries(
+        &self,
+        graph: &Graph,
+        id: NamespaceId,
+        set: &SetPreference,
+        list: &ListName,
+        purposes: &[PurposeId],
+    ) -> Vec<(
+        NamespaceId,
+        SubjectToken,
+        Option<Derivation>,
+        Vec<PurposeId>,
+    )> {
+        // Remove only the opt-outs that the caller could have seen when making the request.
+        let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
+        let (orphans, mut entries) = (self.orphans(graph), Vec::new());
+        for &owner in graph
+            .namespaces
+            .iter()
+            .filter(|other| self.is_within(**other, id))
+        {
+            let name = if owner == id {
+                list.clone()
+            } else {
+                list.qualified(&set.namespace)
+            };
+            let Some(partition) = self.namespaces.list(owner, &name) else {
+                continue;
+            };
+            let named = (0..)
+                .zip(&graph.members)
+                .filter(|(at, _)| graph.named.contains(at));
+            for subject in named.flat_map(|(_, member)| member.subjects(self, owner)) {
+                let key = Key::new(partition, subject.token);
+                let records = self.records.get(&key);
+                // `begin_removal` turns an orphan into a kept entry.
+                let kind_of = |one: &Record| {
+                    let mut copies = orphans.iter().map(|(.., copy)| copy);
+                    if copies
+                        .any(|copy| copy.key == key && copy.record.selector() == one.selector())
+                    {
+                        RecordKind::Kept
+                    } else {
+                        one.kind()
+                    }
+                };
+                for (kind, derivation) in [
+                    (RecordKind::OptOut, None),
+                    (RecordKind::Kept, Some(Derivation::Kept)),
+                ] {
+                    let mut listed = purposes.to_vec();
+                    listed.retain(|id| {
+                        records
+                            .of_purpose(*id)
+                            .any(|one| kind_of(one) == kind && one.stated_at() <= seen)
+                    });
+                    if !listed.is_empty() {
+                        entries.push((partition, subject.clone(), derivation, listed));
+                    }
+                }
+            }
+        }
+        entries
+    }
+
     /// Resolves the import that `undo` refers to. Fails if it is unknown, already undone or cannot
     /// be undone.
     pub fn import_to_undo(&self, undo: &UndoImport) -> Result<ListRef, Rejection> {
@@ -69,43 +135,9 @@ impl Apply<'_> {
         let not_listed = || Rejection::NotListed {
             list: list.to_string(),
         };
-        // Remove only the opt-outs that the caller could have seen when making the request.
-        let seen = set.expressed_at.unwrap_or(set.request_id.timestamp());
-        let mut entries = Vec::new();
-        for &owner in graph
-            .namespaces
-            .iter()
-            .filter(|other| self.state.is_within(**other, id))
-        {
-            let name = if owner == id {
-                list.clone()
-            } else {
-                list.qualified(&set.namespace)
-            };
-            let Some(partition) = self.state.namespaces.list(owner, &name) else {
-                continue;
-            };
-            let named = (0..)
-                .zip(&graph.members)
-                .filter(|(at, _)| graph.named.contains(at));
-            for subject in named.flat_map(|(_, member)| member.subjects(self.state, owner)) {
-                let records = self.state.records.get(&Key::new(partition, subject.token));
-                for (kind, derivation) in [
-                    (RecordKind::OptOut, None),
-                    (RecordKind::Kept, Some(Derivation::Kept)),
-                ] {
-                    let mut listed = purposes.to_vec();
-                    listed.retain(|id| {
-                        records
-                            .of_purpose(*id)
-                            .any(|one| one.kind() == kind && one.stated_at() <= seen)
-                    });
-                    if !listed.is_empty() {
-                        entries.push((partition, subject.clone(), derivation, listed));
-                    }
-                }
-            }
-        }
+        let entries = self
+            .state
+            .removable_entries(&graph, id, set, list, purposes);
         if entries.is_empty() {
             return Err(not_listed());
         }

@@ -74,7 +74,13 @@ impl Member {
         };
         let (parent, token) = (shared.namespace(), shared.token());
         let mut all: SmallVec<_> = own.map(|own| own.with_parent(parent.0, token)).collect();
-        if all.is_empty()
+        // Watchers do not recognize a sibling's token.
+        let is_siblings = |own: &SubjectToken| {
+            self.own
+                .iter()
+                .any(|key| key.namespace() != id && key.token() == own.token)
+        };
+        if all.iter().all(is_siblings)
             || state.last_revision_at(id, &token) > 0
             || !state.link_partitions(id, token).is_empty()
         {

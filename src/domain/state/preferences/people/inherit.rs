@@ -59,6 +59,23 @@ impl State {
         changes
     }
 
+    /// Returns the inherited opt-outs that have no source, with their holders.
+    pub fn orphans(&self, graph: &Graph) -> Vec<(NamespaceId, SubjectToken, Source)> {
+        let mut orphans = Vec::new();
+        for person in graph.inheritances(self) {
+            let newest = newest(&person.sources);
+            for heir in &person.heirs {
+                for copy in self.copies(person.namespace, heir.token) {
+                    let source = newest.get(&copy.topic);
+                    if source.is_none_or(|source| source.time() < copy.time()) {
+                        orphans.push((person.namespace, heir.clone(), copy));
+                    }
+                }
+            }
+        }
+        orphans
+    }
+
     /// Returns whether an identifier lacks an opt-out. If it lacks only the time of a repeat that
     /// changes no decision, stores that time instead, so that repeats do not fill the journal.
     fn needs_event(&mut self, id: NamespaceId, heir: &SubjectToken, source: &Source) -> bool {
@@ -119,17 +136,26 @@ impl Apply<'_> {
             return Ok(());
         }
         let id = self.state.namespaces.owner(subject.partition);
+        let children = subject
+            .children
+            .iter()
+            .filter_map(|(name, tokens)| Some((self.state.child(id, name)?, &tokens[..])));
+        let all: Vec<_> = [(id, subject.tokens)].into_iter().chain(children).collect();
+        // The search finds a number's last digits only through a stored pointer.
+        for (id, tokens) in all
+            .iter()
+            .filter(|(_, tokens)| tokens.iter().any(|one| one.suffix.is_some()))
+        {
+            self.record_pointers(*id, tokens)?;
+        }
         let changes = self.state.derive(&Graph::of(self.state, subject), None);
         self.record_derived(
             changes,
             Some(Derivation::Inherited),
             subject.service.map(|name| (id, name)),
         )?;
-        self.record_pointers(id, subject.tokens)?;
-        for (name, tokens) in subject.children {
-            if let Some(child) = self.state.child(id, name) {
-                self.record_pointers(child, tokens)?;
-            }
+        for (id, tokens) in all {
+            self.record_pointers(id, tokens)?;
         }
         self.update_decisions(first);
         Ok(())
@@ -195,24 +221,9 @@ impl Apply<'_> {
 
     /// Keeps the inherited opt-outs that have no source, for example after a change of parent.
     pub fn keep_orphans(&mut self, graph: &Graph) -> Result<(), Rejection> {
-        let (state, mut changes) = (&*self.state, Derived::default());
-        for Inheritance {
-            namespace: id,
-            heirs,
-            sources,
-        } in graph.inheritances(state)
-        {
-            let newest = newest(&sources);
-            for heir in &heirs {
-                for copy in state.copies(id, heir.token) {
-                    if newest
-                        .get(&copy.topic)
-                        .is_none_or(|source| source.time() < copy.time())
-                    {
-                        changes.set(state, id, heir, &copy);
-                    }
-                }
-            }
+        let mut changes = Derived::default();
+        for (id, heir, copy) in self.state.orphans(graph) {
+            changes.set(self.state, id, &heir, &copy);
         }
         self.record_derived(changes, Some(Derivation::Kept), None)
     }
@@ -226,13 +237,12 @@ impl Apply<'_> {
         let (state, mut changes) = (&*self.state, Derived::default());
         let identity =
             |source: &Source| (source.key, source.topic.purpose.0, source.record.revision());
+        // A copy from before feature level 17 does not record its source, so it is lost itself unless a
+        // statement has its date.
+        let is_copy = |source: &Source| source.record.kind().is_linked();
         let (mut remaining, mut persons) = (Vec::new(), HashMap::new());
         for after in graph.inheritances(state) {
-            // A copy from before feature level 17 does not record its source, which may have left.
-            let sources = after
-                .sources
-                .iter()
-                .filter(|source| !source.record.kind().is_linked());
+            let sources = after.sources.iter().filter(|source| !is_copy(source));
             persons.extend(
                 after
                     .heirs
@@ -247,12 +257,21 @@ impl Apply<'_> {
             sources,
         } in before
         {
+            let has_statement = |copy: &Source| {
+                sources.iter().any(|one| {
+                    !is_copy(one) && one.topic == copy.topic && one.time() == copy.time()
+                })
+            };
+            let sources: Vec<_> = sources
+                .iter()
+                .filter(|one| !is_copy(one) || !has_statement(one))
+                .collect();
             for heir in heirs {
                 let person = persons.get(&Key::new(*id, heir.token));
                 let is_lost = |source: &&Source| {
                     person.is_none_or(|at| !remaining[*at].contains(&identity(source)))
                 };
-                for source in newest(sources.iter().filter(is_lost)).values() {
+                for source in newest(sources.iter().copied().filter(is_lost)).values() {
                     state.keep(&mut changes, *id, heir, source);
                 }
             }

@@ -176,7 +176,7 @@ impl State {
                     .collect();
                 let mut point = |from, kind, to| {
                     self.records
-                        .put(Key::new(id, from), Record::pointer(kind, to, parent))
+                        .put(Key::new(id, from), Record::pointer(kind, to, parent));
                 };
                 point(subject.token, RecordKind::ParentToken, shared);
                 if let Some(last) = chain.last().filter(|_| !chain.contains(&subject.token)) {

@@ -96,7 +96,12 @@ impl Records {
             add(parent, shared, None);
             let others = state.child_tokens(namespace, shared).chain([shared]);
             for other in others.filter(|other| *other != subject.token) {
-                add(namespace, other, Some(&mut merged.own));
+                // Anyone who can opt out can add a token to the chain, so it must give no consent.
+                add(
+                    namespace,
+                    other,
+                    (other == shared).then_some(&mut merged.own),
+                );
             }
         }
         // The order of partitions differs between nodes.

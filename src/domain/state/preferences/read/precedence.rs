@@ -250,7 +250,10 @@ impl<'a> RecordView<'a> {
                     visit(record);
                 }
             }
-            let inherited = self.inherited.at(step).into_iter();
+            if self.inherited.is_empty() && self.listed.is_empty() {
+                continue;
+            }
+            let inherited = self.inherited.selected(Selector::stated(step)).into_iter();
             for record in inherited.chain(self.inherited.signal_at(step)) {
                 if record.opts_in() {
                     if !outdated(record) && !has_expired(record) {

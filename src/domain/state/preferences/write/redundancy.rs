@@ -170,22 +170,24 @@ impl State {
             });
         }
         let own = records.at(purpose).filter(is_recent);
-        own.filter(|own| own.kind() == kind)
-            .filter(|own| match kind {
-                // A repeated opt-in is redundant only if the purpose is not currently denied, and
-                // neither the purpose's definition nor its consent text has changed since the
-                // previous opt-in.
-                RecordKind::OptIn => {
-                    self.denial_at(view, purpose, &|_| true).is_none()
-                        && own.revision() > registry.last_consent_needed(purpose)
-                        && own.revision() > registry.consent_since(purpose)
-                }
-                // A repeated opt-out needs a new event if the person has opted in since the
-                // previous opt-out, for example to a descendant purpose.
-                _ => !records
-                    .consents(registry, purpose)
-                    .any(|other| other.revokes(own)),
-            })
+        own.filter(|own| {
+            own.kind() == kind || (own.kind(), kind) == (RecordKind::Separate, RecordKind::OptOut)
+        })
+        .filter(|own| match kind {
+            // A repeated opt-in is redundant only if the purpose is not currently denied, and
+            // neither the purpose's definition nor its consent text has changed since the
+            // previous opt-in.
+            RecordKind::OptIn => {
+                self.denial_at(view, purpose, &|_| true).is_none()
+                    && own.revision() > registry.last_consent_needed(purpose)
+                    && own.revision() > registry.consent_since(purpose)
+            }
+            // A repeated opt-out needs a new event if the person has opted in since the
+            // previous opt-out, for example to a descendant purpose.
+            _ => !records
+                .consents(registry, purpose)
+                .any(|other| other.revokes(own)),
+        })
     }
 }
 

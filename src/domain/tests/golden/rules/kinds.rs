@@ -68,4 +68,5 @@ kinds! {
     ErasePerson: 15, 14, erase_person;
     RemoveEvents: 15, 3, remove_events;
     BackfillTypes: 16, 3, backfill_types;
+    RestateOptOuts: 17, 3, restate_opt_outs;
 }

@@ -128,6 +128,15 @@ impl Script {
 
     fn write_tokens(&self, namespace: &Namespace, named: &[Identifier]) -> Vec<SubjectToken> {
         let mut tokens = self.lookup_tokens(namespace, named);
+        for at in (1..tokens.len()).filter(|_| self.level >= 17) {
+            if tokens[at].role == TokenRole::PhoneSuffix {
+                tokens[at - 1].suffix = Some(Box::new(crate::Suffix {
+                    calling_code: self.pick(&[0, 1, 44]),
+                    token: tokens[at].token.bytes,
+                    above: tokens[at].above.map(|[_, _, bytes @ ..]| bytes),
+                }));
+            }
+        }
         tokens.retain(|subject| subject.role != TokenRole::PhoneSuffix);
         tokens
     }
@@ -222,6 +231,7 @@ impl Script {
                 kept: 1,
             }),
             other_identifiers: self.pick(&[0, 2]),
+            several_accounts: self.state.supports(Feature::Inheritance) && self.one_in(2),
         };
         if self.one_in(3) {
             let family = NAMESPACES[..3]
@@ -237,6 +247,14 @@ impl Script {
             self.pick(&[0, previewed])
         };
         self.send_unreliably(Body::ErasePerson(erase));
+    }
+
+    pub fn restate_opt_outs(&mut self) {
+        let named = self.identifiers();
+        self.send_unreliably(Body::RestateOptOuts(RestateOptOuts {
+            namespace: self.namespace.clone(),
+            tokens: self.lookup_tokens(&self.namespace, &named),
+        }));
     }
 
     pub fn remove_events(&mut self) {

@@ -218,7 +218,11 @@ impl Script {
                 if self.one_in(2) {
                     self.link_identifiers();
                 }
-                ProposedChange::Unlink(Unlink::new(namespace, tokens))
+                ProposedChange::Unlink(Unlink {
+                    keep_opt_outs: self.since(17, 3),
+                    together: self.since(17, 3),
+                    ..Unlink::new(namespace, tokens)
+                })
             }
             8 if self.level >= 4 => self.undo(),
             9..12 => ProposedChange::Purpose(self.changed_purpose()),

@@ -208,6 +208,7 @@ impl Model {
             | Body::AppendRows(_)
             | Body::ErasePerson(_)
             | Body::RemoveEvents(_)
+            | Body::RestateOptOuts(_)
             | Body::RotateWrappingKey(_)
             | Body::ChangeGates(_)
             | Body::RaiseFeatureLevel(_)

@@ -96,8 +96,11 @@ impl<'a> SubjectRecords<'a> {
 
     /// Returns the selected record, unless it is a tombstone.
     pub(crate) fn selected(self, selector: Selector) -> Option<&'a Record> {
-        self.of_purpose(selector.purpose)
-            .find(|record| record.selector() == selector)
+        self.all().find(|record| {
+            record.purpose() == selector.purpose
+                && record.selector() == selector
+                && record.is_active()
+        })
     }
 
     /// Returns the revision of the subject's latest event, or 0 if there is none. This is the
