@@ -3,11 +3,11 @@
 use super::steps::{self, Action, Ago, BEGIN, Check, HOUR, Id, List, Outcome, SPACES, Space, Step};
 use crate::{fixtures::*, *};
 
-fn namespace(space: Space) -> Namespace {
+pub fn namespace(space: Space) -> Namespace {
     Namespace::parse(["company", "brand", "shop"][space as usize]).unwrap()
 }
 
-fn purpose_name(purpose: steps::Purpose) -> PurposeName {
+pub fn purpose_name(purpose: steps::Purpose) -> PurposeName {
     name(match purpose {
         steps::Purpose::All => "*",
         steps::Purpose::Marketing => "marketing",
@@ -26,25 +26,15 @@ fn list_name(list: List) -> ListName {
     ListName::parse(["crm", "complaints"][list as usize]).unwrap()
 }
 
-fn token(space: Space, id: Id) -> SubjectToken {
+pub fn token(space: Space, id: Id) -> SubjectToken {
     let kind = match id {
         Id::Email | Id::WorkEmail => "email",
         Id::Account => "account",
-        Id::Phone => "phone",
+        Id::Phone | Id::Digits => "phone",
         Id::Device => "device",
     };
     let token = subject(space as u8 * 10 + id as u8).token;
     SubjectToken::new(IdentifierType::parse(kind).unwrap(), token)
-}
-
-fn tokens_in(ids: &[Id], is_wanted: impl Fn(&Namespace) -> bool) -> TokensByNamespace {
-    let spaces = SPACES
-        .into_iter()
-        .filter(|space| is_wanted(&namespace(*space)));
-    let tokens = |space| ids.iter().map(|id| token(space, *id)).collect();
-    spaces
-        .map(|space| (namespace(space), tokens(space)))
-        .collect()
 }
 
 /// A check with its names and tokens resolved. It is valid until a parent changes.
@@ -56,16 +46,33 @@ pub struct Query {
     region: Option<Region>,
 }
 
+impl Query {
+    pub fn at(&self, now: u64) -> DecisionQuery<'_> {
+        DecisionQuery {
+            namespace: &self.namespace,
+            tokens: &self.tokens,
+            purpose: &self.purpose,
+            service: &self.service,
+            schema_version: 0,
+            min_revision: 0,
+            at: Millis(now),
+            region: self.region,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub struct Cluster {
-    harness: StateHarness,
+    pub harness: StateHarness,
     /// The imports that have not been undone.
     imports: Vec<UndoImport>,
+    /// Sealed once, because encryption is slow in a debug build.
+    evidence: SealedEvidence,
 }
 
 impl Cluster {
-    pub fn new() -> Self {
-        let mut harness = StateHarness::at_level(FEATURE_LEVEL);
+    pub fn at_level(level: u32) -> Self {
+        let mut harness = StateHarness::at_level(level);
         for space in SPACES {
             harness.add_namespace(namespace(space).as_str()).unwrap();
         }
@@ -80,15 +87,23 @@ impl Cluster {
         let mut cluster = Self {
             harness,
             imports: Vec::new(),
+            evidence: evidence("ticked the box"),
         };
-        cluster.set_parent(Space::Brand, "company").unwrap();
+        for (space, parent) in SPACES.into_iter().zip(["-", "company", "-"]) {
+            cluster.set_parent(space, parent).unwrap();
+        }
         cluster
     }
 
     pub fn query(&self, check: &Check) -> Query {
+        let mut tokens = Vec::new();
+        for &id in &check.ids {
+            tokens.push(self.extended(check.space, id));
+            tokens.extend(self.digits(check.space, &[id]));
+        }
         Query {
             namespace: namespace(check.space),
-            tokens: self.tokens(check.space, &check.ids),
+            tokens,
             purpose: purpose_name(check.purpose),
             service: service("shop"),
             region: check.region.map(region_code),
@@ -96,17 +111,20 @@ impl Cluster {
     }
 
     pub fn decide(&self, query: &Query) -> Verdict {
-        let query = DecisionQuery {
-            namespace: &query.namespace,
-            tokens: &query.tokens,
-            purpose: &query.purpose,
-            service: &query.service,
-            schema_version: 0,
-            min_revision: 0,
-            at: Millis(self.harness.now),
-            region: query.region,
-        };
-        self.harness.state.decide(&query).unwrap()
+        self.harness
+            .state
+            .decide(&query.at(self.harness.now))
+            .unwrap()
+    }
+
+    pub fn raise_level(&mut self) {
+        let level = FEATURE_LEVEL;
+        self.send(Body::RaiseFeatureLevel(RaiseFeatureLevel { level }))
+            .unwrap();
+    }
+
+    fn inherits(&self) -> bool {
+        self.harness.state.supports(Feature::Inheritance)
     }
 
     pub fn apply(&mut self, step: &Step) -> Outcome {
@@ -117,7 +135,7 @@ impl Cluster {
                 self.act(
                     space,
                     ids,
-                    tokens_in(ids, |name| children.contains(name)),
+                    self.tokens_in(ids, action, |name| children.contains(name)),
                     action,
                 )
             }
@@ -137,20 +155,59 @@ impl Cluster {
         result.map_err(|rejection| rejection.reason())
     }
 
-    /// Returns subject tokens, which are extended in a child.
-    fn tokens(&self, space: Space, ids: &[Id]) -> Vec<SubjectToken> {
-        let parent = self.harness.state.parent(&namespace(space));
-        let extended = |id: &Id| SubjectToken {
-            above: parent.as_ref().map(|(slot, _)| {
-                let bytes = token(Space::Company, *id).token.bytes;
-                [&slot.to_be_bytes()[..], &bytes]
-                    .concat()
-                    .try_into()
-                    .unwrap()
-            }),
-            ..token(space, *id)
+    /// Returns a subject token, which is extended in a child.
+    fn extended(&self, space: Space, id: Id) -> SubjectToken {
+        match self.harness.state.parent(&namespace(space)) {
+            Some((slot, _)) => token(space, id).with_parent(slot, token(Space::Company, id).token),
+            None => token(space, id),
+        }
+    }
+
+    /// Returns the additional token with which checks and opt-ins look up a phone number.
+    fn digits(&self, space: Space, ids: &[Id]) -> Option<SubjectToken> {
+        ids.contains(&Id::Phone).then(|| SubjectToken {
+            role: TokenRole::PhoneSuffix,
+            ..self.extended(space, Id::Digits)
+        })
+    }
+
+    fn tokens(&self, space: Space, ids: &[Id], action: Action) -> Vec<SubjectToken> {
+        let may_link = self.inherits() && ids.len() > 1 && !matches!(action, Action::Erase { .. });
+        let with_suffix = |id: &Id| SubjectToken {
+            suffix: self
+                .digits(space, &[*id])
+                .filter(|_| may_link)
+                .map(|digits| {
+                    Box::new(crate::token::Suffix {
+                        calling_code: 1,
+                        token: digits.token.bytes,
+                        above: digits.above.map(|[_, _, bytes @ ..]| bytes),
+                    })
+                }),
+            ..self.extended(space, *id)
         };
-        ids.iter().map(extended).collect()
+        ids.iter().map(with_suffix).collect()
+    }
+
+    fn tokens_in(
+        &self,
+        ids: &[Id],
+        action: Action,
+        is_wanted: impl Fn(&Namespace) -> bool,
+    ) -> TokensByNamespace {
+        let tokens = |space| {
+            if self.inherits() {
+                self.tokens(space, ids, action)
+            } else {
+                ids.iter().map(|id| token(space, *id)).collect()
+            }
+        };
+        let spaces = SPACES
+            .into_iter()
+            .filter(|space| is_wanted(&namespace(*space)));
+        spaces
+            .map(|space| (namespace(space), tokens(space)))
+            .collect()
     }
 
     fn act(
@@ -161,7 +218,7 @@ impl Cluster {
         action: Action,
     ) -> Result<(), Rejection> {
         let (request_id, now) = (self.harness.next_request_id(), self.harness.now);
-        let (namespace, tokens) = (namespace(space), self.tokens(space, ids));
+        let (namespace, tokens) = (namespace(space), self.tokens(space, ids, action));
         let time = |ago: Option<Ago>| ago.map(|ago| Millis(ago.before(now)));
         let opt_out = |purpose| SetPreference {
             children: children.clone(),
@@ -176,7 +233,7 @@ impl Cluster {
         let opt_in = |purpose| SetPreference {
             denied: Vec::new(),
             opt_in: vec![purpose_name(purpose)],
-            evidence: Some(evidence("ticked the box")),
+            evidence: Some(self.evidence.clone()),
             ..opt_out(purpose)
         };
         let row = |purpose, ago| ImportRow::OptOut {
@@ -194,11 +251,16 @@ impl Cluster {
                 region: terms.region.map(region_code),
                 valid_for_days: terms.valid_for_a_day.into(),
                 expressed_at: time(terms.expressed),
+                tokens: tokens
+                    .iter()
+                    .cloned()
+                    .chain(self.digits(space, ids))
+                    .collect(),
                 ..opt_in(purpose)
             }),
             Action::AskToConfirm(purpose) => Body::SetPreference(SetPreference {
                 signal: Signal::Unconfirmed,
-                evidence: Some(evidence("entered the address")),
+                evidence: Some(self.evidence.clone()),
                 ..opt_out(purpose)
             }),
             Action::LeaveList(list, purpose) => Body::SetPreference(SetPreference {
@@ -211,9 +273,26 @@ impl Cluster {
                 tokens,
                 children,
             }),
-            Action::Unlink => {
-                let tokens = tokens.iter().map(SubjectToken::without_parent).collect();
-                return self.approve(ProposedChange::Unlink(Unlink::new(namespace, tokens)));
+            Action::Signal => Body::ReportSignal(ReportSignal {
+                request_id,
+                namespace,
+                tokens,
+                signal: Signal::Gpc,
+                schema_version: 0,
+                service: ServiceName::none(),
+                children,
+                opaque_key: None,
+            }),
+            Action::Unlink {
+                keep_opt_outs,
+                together,
+            } => {
+                return self.approve(ProposedChange::Unlink(Unlink {
+                    namespace,
+                    tokens: ids.iter().map(|id| token(space, *id)).collect(),
+                    keep_opt_outs: keep_opt_outs && self.inherits(),
+                    together: together && self.inherits(),
+                }));
             }
             Action::Import(list, purpose, ago) => {
                 self.imports.push(UndoImport {
@@ -238,11 +317,14 @@ impl Cluster {
                 })
             }
             Action::Erase { linked, related } => Body::ErasePerson(ErasePerson {
-                related: tokens_in(ids, |other| related && self.are_related(&namespace, other)),
+                related: self.tokens_in(ids, action, |other| {
+                    related && self.are_related(&namespace, other)
+                }),
                 children: if related { Vec::new() } else { children },
                 namespace,
                 tokens,
                 linked,
+                several_accounts: self.harness.state.supports(Feature::Inheritance),
                 ..self.harness.erasure(&[])
             }),
         };
@@ -286,7 +368,7 @@ impl Cluster {
         let configure = ConfigureNamespace {
             request_id: self.harness.next_request_id(),
             namespace: namespace(space),
-            gpc_purposes: Vec::new(),
+            gpc_purposes: names(&["marketing"]),
             linked_types: Vec::new(),
             ask_again_after_days: None,
             parent: Some(Parent::parse(parent).unwrap()),

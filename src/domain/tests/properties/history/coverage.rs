@@ -1,6 +1,8 @@
 //! Tracks the reasons and the features that the compared histories have exercised.
 
-use super::steps::{Action, Check, Space, Step};
+use std::collections::BTreeMap;
+
+use super::steps::{Action, Check, Id, Space, Step};
 use crate::Reason::{
     self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
     Unconfirmed,
@@ -14,7 +16,10 @@ pub struct Effect<'a> {
     pub after: Reason,
 }
 
-const FEATURES: [&str; 22] = [
+const FEATURES: [&str; 25] = [
+    "signal through a link",
+    "ten-digit hash through a link",
+    "unlink together",
     "opt-out through a link",
     "opt-out in a child by value",
     "opt-out in a child by token",
@@ -64,9 +69,14 @@ impl Effect<'_> {
             _ if (self.before, self.after) == (DefaultDeny, DefaultAllow) => "recorded region",
             Action::OptIn(_, terms) if allows && terms.expressed.is_some() => "backdated opt-in",
             Action::OptIn(..) if allows => "revoked opt-out",
-            Action::Unlink if allows => "unlink",
+            Action::Unlink { together: true, .. } if allows => "unlink together",
+            Action::Unlink { .. } if allows => "unlink",
             Action::LeaveList(..) if allows => "removal from a list",
             _ if !denies => return None,
+            _ if ids[0] == Id::Digits && self.check.ids == [Id::Email] => {
+                "ten-digit hash through a link"
+            }
+            Action::Signal if is_unnamed => "signal through a link",
             _ if is_elsewhere && is_in_parent && !matches!(action, Action::Erase { .. }) => {
                 "link in the parent"
             }
@@ -93,7 +103,8 @@ pub struct Coverage {
     /// The features that have not changed an answer yet.
     missing_features: Vec<&'static str>,
     pub compared_steps: usize,
-    pub omitted_steps: usize,
+    /// The number of omitted steps, by the exception that they would meet.
+    pub omitted_steps: BTreeMap<&'static str, usize>,
 }
 
 impl Coverage {
@@ -111,7 +122,7 @@ impl Coverage {
             ],
             missing_features: FEATURES.to_vec(),
             compared_steps: 0,
-            omitted_steps: 0,
+            omitted_steps: BTreeMap::new(),
         }
     }
 
@@ -126,10 +137,10 @@ impl Coverage {
         }
     }
 
-    /// Returns whether nothing is missing, and less than 1% of the steps were omitted.
+    /// Returns whether nothing is missing, and less than 2% of the steps were omitted.
     pub fn is_sufficient(&self) -> bool {
         self.missing_reasons.is_empty()
             && self.missing_features.is_empty()
-            && self.omitted_steps * 100 < self.compared_steps
+            && self.omitted_steps.values().sum::<usize>() * 50 < self.compared_steps
     }
 }

@@ -1,27 +1,27 @@
-//! Compares the state with a model of the manual at the current feature level, after every step of
-//! random histories.
+//! Compares the state with a model of the manual over random histories, which [`upgrade`] and
+//! [`replicas`] also use. To change a rule, change the manual and [`model`] first.
 //!
-//! To change a rule, change the manual and [`model`] first. [`deviations`] lists the cases in which
-//! the state does not follow the manual.
-//!
-//! The histories have no browser signals, changes to purposes, consent texts, `also_denied_by`,
+//! The histories have no changes to purposes or linked types, consent texts, `also_denied_by`,
 //! alternate tokens, unnamed lists, equal timestamps of opt-ins and opt-outs, or requests with
 //! several purposes. They stay below the limit on a person's identifiers.
 
 mod cluster;
 mod coverage;
-mod deviations;
+mod examples;
 mod model;
+mod replicas;
 mod steps;
+mod upgrade;
 
-use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::{TestRunner, contextualize_config};
+use std::ops::Range;
+
+use proptest::test_runner::contextualize_config;
 
 use self::cluster::Cluster;
 use self::coverage::{Coverage, Effect};
 use self::model::Model;
-use self::steps::{Check, IDS, Purpose, Region, SPACES, Step, histories};
-use crate::{Decision, Reason};
+use self::steps::{Check, IDS, Id, Purpose, Region, SPACES, Step, history};
+use crate::{Decision, FEATURE_LEVEL, Reason};
 
 /// Returns checks for each identifier of a history, and for two identifiers together.
 fn checks(history: &[Step]) -> Vec<Check> {
@@ -49,7 +49,7 @@ fn checks(history: &[Step]) -> Vec<Check> {
             add(one, Purpose::Sms, Some(Region::Texas));
             add(one, Purpose::Profiling, None);
         }
-        if let Some(pair) = named.get(..2) {
+        if let Some(pair) = named.get(..2).filter(|pair| pair[1] != Id::Digits) {
             add(pair, Purpose::Mail, None);
             add(pair, Purpose::Sms, Some(Region::Germany));
             add(pair, Purpose::Service, None);
@@ -69,77 +69,112 @@ fn decision(reason: Reason) -> Decision {
     }
 }
 
-/// Fails at the first difference. Omits each step whose effect the model cannot predict.
-fn compare(history: &[Step], coverage: &mut Coverage) -> Result<(), String> {
-    let (mut cluster, mut model, checks) = (Cluster::new(), Model::new(None), checks(history));
-    let mut queries: Vec<_> = checks.iter().map(|check| cluster.query(check)).collect();
-    let mut answers: Vec<_> = checks.iter().map(|check| model.check(check)[0]).collect();
-    for step in history {
-        let mut next = model.clone();
-        let expected = next.apply(step);
-        if next.unpredictable.is_some() {
-            coverage.omitted_steps += 1;
-            continue;
-        }
-        model = next;
-        coverage.compared_steps += 1;
-        let actual = cluster.apply(step);
-        if actual != expected {
-            return Err(format!(
-                "{step:?} returns {actual:?} instead of {expected:?}"
-            ));
-        }
-        if matches!(step, Step::Attach(_) | Step::Detach(_)) {
-            queries = checks.iter().map(|check| cluster.query(check)).collect();
-        }
-        for ((check, query), answer) in checks.iter().zip(&queries).zip(&mut answers) {
-            let (verdict, expected) = (cluster.decide(query), model.check(check));
-            let (actual, after) = (verdict.decision, verdict.reason);
-            if !expected.contains(&after) || actual != decision(after) {
+/// Fails at the first difference. After each step, compares the identifiers whose view has changed
+/// in the model, and one other in turn. After the last step, compares all of them.
+fn compare(mut cluster: Cluster, history: &[Step], coverage: &mut Coverage) -> Result<(), String> {
+    let (mut model, checks) = (Model::new(), checks(history));
+    let subjects = checks.chunk_by(|one, next| one.space == next.space && one.ids == next.ids);
+    let subjects = subjects.map(|checks| {
+        let views = model.views(&checks[0]);
+        let answers = checks
+            .iter()
+            .map(|check| (check, None, model::reasons(&views, check)[0]));
+        (answers.collect::<Vec<_>>(), views)
+    });
+    let mut subjects: Vec<_> = subjects.collect();
+    let count = subjects.len();
+    for (number, step) in (1..).zip(history) {
+        if let Some(exception) = model.exception(step) {
+            *coverage.omitted_steps.entry(exception).or_default() += 1;
+        } else {
+            coverage.compared_steps += 1;
+            let (actual, expected) = (cluster.apply(step), model.apply(step));
+            if actual != expected {
                 return Err(format!(
-                    "{check:?} returns {actual:?} with {after:?} instead of {expected:?}"
+                    "{step:?} returns {actual:?} instead of {expected:?}"
                 ));
             }
-            let before = std::mem::replace(answer, after);
-            coverage.note(&Effect {
-                step,
-                check,
-                before,
-                after,
-            });
+        }
+        for (index, (answers, views)) in subjects.iter_mut().enumerate() {
+            if matches!(step, Step::Attach(_) | Step::Detach(_)) {
+                for (_, query, _) in &mut *answers {
+                    *query = None;
+                }
+            }
+            let earlier = std::mem::replace(views, model.views(answers[0].0));
+            if number < history.len() && number % count != index && earlier == *views {
+                continue;
+            }
+            for (check, query, answer) in answers {
+                let verdict = cluster.decide(query.get_or_insert_with(|| cluster.query(check)));
+                let (actual, after) = (verdict.decision, verdict.reason);
+                let expected = model::reasons(views, check);
+                if !expected.contains(&after) || actual != decision(after) {
+                    return Err(format!(
+                        "{check:?} returns {actual:?} with {after:?} instead of {expected:?}"
+                    ));
+                }
+                let before = std::mem::replace(answer, after);
+                coverage.note(&Effect {
+                    step,
+                    check,
+                    before,
+                    after,
+                });
+            }
         }
     }
     Ok(())
 }
 
-/// Removes steps from a failing history for as long as it still fails, and describes the rest.
-fn minimize(history: &[Step], difference: &str) -> String {
-    for index in (0..history.len()).rev() {
-        let shorter = [&history[..index], &history[index + 1..]].concat();
-        if let Err(difference) = compare(&shorter, &mut Coverage::new()) {
-            return minimize(&shorter, &difference);
+/// Returns the seeds of the histories to run. See [`super::cases`].
+fn seeds(full: u32) -> Range<u64> {
+    let first =
+        std::env::var("PROPTEST_RNG_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap() << 32);
+    first..first + u64::from(contextualize_config(super::cases(full)).cases)
+}
+
+/// Asserts a property of random histories. Reports the first failures without their needless steps.
+fn assert_all(seeds: Range<u64>, mut property: impl FnMut(&[Step]) -> Result<(), String>) {
+    let mut failures = 0;
+    for seed in seeds {
+        let mut history = history(seed);
+        let Err(mut difference) = property(&history) else {
+            continue;
+        };
+        for index in (0..history.len()).rev() {
+            let shorter = [&history[..index], &history[index + 1..]].concat();
+            if let Err(found) = property(&shorter) {
+                (history, difference) = (shorter, found);
+            }
+        }
+        let steps: Vec<_> = history.iter().map(|step| format!("{step:?}")).collect();
+        println!(
+            "history {seed}: {difference}, after:\n{}\n",
+            steps.join("\n")
+        );
+        failures += 1;
+        if failures == 20 {
+            break;
         }
     }
-    let steps: Vec<_> = history.iter().map(|step| format!("{step:?}")).collect();
-    format!("{difference}, after:\n{}", steps.join("\n"))
+    assert_eq!(failures, 0, "the histories above fail");
 }
 
 #[test]
 fn decisions_match_model() {
-    let mut runner = TestRunner::new(contextualize_config(super::cases(1280)));
-    let (cases, histories) = (runner.config().cases, histories());
-    let mut coverage = Coverage::new();
+    let (start, seeds) = (Cluster::at_level(FEATURE_LEVEL), seeds(3200));
+    let (mut coverage, mut next) = (Coverage::new(), seeds.clone());
     // Some seeds need additional histories for a rare feature.
-    for count in 1..=cases.max(1000) {
-        let history = histories.new_tree(&mut runner).unwrap().current();
-        if let Err(difference) = compare(&history, &mut coverage) {
-            let report = minimize(&history, &difference);
-            panic!("the state disagrees with the model in history {count}: {report}");
-        }
-        if count >= cases && coverage.is_sufficient() {
-            println!("{count} histories: {coverage:?}");
-            return;
-        }
+    while !coverage.is_sufficient() {
+        assert!(
+            next.start < seeds.end + 2000,
+            "the histories cover too little: {coverage:?}"
+        );
+        assert_all(next.clone(), |history| {
+            compare(start.clone(), history, &mut coverage)
+        });
+        next = next.end..next.end + 20;
     }
-    panic!("the histories cover too little: {coverage:?}");
+    println!("{} histories: {coverage:?}", next.start - seeds.start);
 }

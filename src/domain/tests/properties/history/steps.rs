@@ -1,9 +1,7 @@
 //! The steps of a history, and their generator.
 
-use proptest::collection::vec;
-use proptest::option;
-use proptest::prelude::*;
-use proptest::sample::{select, subsequence};
+use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _, rngs::SmallRng};
 
 /// The time between two steps, in milliseconds.
 pub const HOUR: u64 = 3_600_000;
@@ -29,9 +27,18 @@ pub enum Id {
     Phone,
     WorkEmail,
     Device,
+    /// The hash of the last ten digits of `Phone`. Requests name it alone.
+    Digits,
 }
 
-pub const IDS: [Id; 5] = [Id::Email, Id::Account, Id::Phone, Id::WorkEmail, Id::Device];
+pub const IDS: [Id; 6] = [
+    Id::Email,
+    Id::Account,
+    Id::Phone,
+    Id::WorkEmail,
+    Id::Device,
+    Id::Digits,
+];
 
 impl Id {
     pub fn is_linkable(self) -> bool {
@@ -102,8 +109,13 @@ pub enum Action {
     OptIn(Purpose, Terms),
     /// The first half of a double opt-in.
     AskToConfirm(Purpose),
+    /// A browser signal, which denies `Marketing`.
+    Signal,
     Link,
-    Unlink,
+    Unlink {
+        keep_opt_outs: bool,
+        together: bool,
+    },
     /// An import of one row.
     Import(List, Purpose, Option<Ago>),
     Append(List, Purpose, Option<Ago>),
@@ -144,70 +156,118 @@ pub struct Check {
 /// The result of a step. An error is the reason code of a rejection.
 pub type Outcome = Result<(), &'static str>;
 
-/// Returns random histories. Most use only some namespaces, identifiers and purposes, so that their
+/// Returns a random history. Most use only some namespaces, identifiers and purposes, so that their
 /// steps interact.
-pub fn histories() -> impl Strategy<Value = Vec<Step>> {
+pub fn history(seed: u64) -> Vec<Step> {
     use Purpose::{All, Mail, Marketing, Profiling, Sms};
-    let spaces = subsequence(&SPACES, 1..=3);
-    let purposes = subsequence(&[All, Marketing, Mail, Sms, Profiling], 1..=4);
-    (spaces, subsequence(&IDS, 2..=5), purposes)
-        .prop_flat_map(|(spaces, ids, purposes)| vec(steps(&spaces, &ids, &purposes), 10..40))
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let ids = some(&mut rng, &IDS[..5], 2);
+    let mut generator = Generator {
+        spaces: some(&mut rng, &SPACES, 1),
+        purposes: some(&mut rng, &[All, Marketing, Mail, Sms, Profiling], 1),
+        has_digits: ids.contains(&Id::Phone) && rng.random_bool(0.3),
+        ids,
+        rng,
+    };
+    let sibling = generator
+        .rng
+        .random_bool(0.3)
+        .then_some(Step::Attach(Space::Shop));
+    let steps = (0..generator.rng.random_range(8..32)).map(|_| generator.step());
+    sibling.into_iter().chain(steps).collect()
 }
 
-fn steps(spaces: &[Space], ids: &[Id], purposes: &[Purpose]) -> BoxedStrategy<Step> {
-    let space = || select(spaces.to_vec());
-    let link = (space(), subsequence(ids.to_vec(), 2), Just(Action::Link));
-    let ids = prop_oneof![
-        6 => subsequence(ids.to_vec(), 1),
-        3 => subsequence(ids.to_vec(), 2),
-        1 => subsequence(ids.to_vec(), 2..=ids.len()),
-    ];
-    let request = (space(), ids.prop_shuffle(), actions(purposes));
-    let request = (
-        prop_oneof![11 => request, 1 => link],
-        prop::bool::weighted(0.3),
-    );
-    let request = request.prop_map(|((space, ids, action), by_token)| {
+/// Returns at least `min` of the items, in random order.
+fn some<T: Copy>(rng: &mut SmallRng, items: &[T], min: usize) -> Vec<T> {
+    let mut items = items.to_vec();
+    items.shuffle(rng);
+    items.truncate(rng.random_range(min..=items.len()));
+    items
+}
+
+struct Generator {
+    rng: SmallRng,
+    spaces: Vec<Space>,
+    ids: Vec<Id>,
+    purposes: Vec<Purpose>,
+    has_digits: bool,
+}
+
+impl Generator {
+    fn step(&mut self) -> Step {
+        let rng = &mut self.rng;
+        let space = *self.spaces.choose(rng).unwrap();
+        let child = *SPACES[1..].choose(rng).unwrap();
+        match rng.random_range(0..60) {
+            0..5 => Step::Undo(rng.random_range(0..3)),
+            5..7 => Step::Attach(child),
+            7 => Step::Detach(child),
+            8 => Step::Override(space, rng.random_range(1..8)),
+            9..11 => Step::Wait(rng.random_range(18..24)),
+            _ => self.request(space),
+        }
+    }
+
+    fn request(&mut self, space: Space) -> Step {
+        let (action, rng) = (self.action(), &mut self.rng);
+        let mut ids = some(rng, &self.ids, 2);
+        match action {
+            Action::Link | Action::Unlink { together: true, .. } => ids.truncate(2),
+            Action::Import(..) | Action::LeaveList(..) | Action::OptOut(..)
+                if self.has_digits && rng.random_bool(0.3) =>
+            {
+                ids = vec![Id::Digits]
+            }
+            _ => ids.truncate(*[1, 1, 1, 1, 2, 2, 5].choose(rng).unwrap()),
+        }
         // The API accepts no subject tokens for an erasure in related namespaces.
-        if by_token && !matches!(action, Action::Erase { related: true, .. }) {
+        if rng.random_bool(0.3) && !matches!(action, Action::Erase { related: true, .. }) {
             Step::ByToken(space, ids, action)
         } else {
             Step::ByValue(space, ids, action)
         }
-    });
-    prop_oneof![
-        48 => request,
-        5 => (0..3_usize).prop_map(Step::Undo),
-        2 => select(&SPACES[1..]).prop_map(Step::Attach),
-        1 => select(&SPACES[1..]).prop_map(Step::Detach),
-        1 => (space(), 1..8_u64).prop_map(|(space, hours)| Step::Override(space, hours)),
-        3 => (18..24_u64).prop_map(Step::Wait),
-    ]
-    .boxed()
-}
+    }
 
-fn actions(purposes: &[Purpose]) -> BoxedStrategy<Action> {
-    let purpose = || select(purposes.to_vec());
-    let region = || option::weighted(0.25, select(&[Region::Germany, Region::Texas]));
-    let ago = || option::weighted(0.3, select(&[1, 2, 4, 9, 30]).prop_map(Ago));
-    let list = || select(&[List::Crm, List::Crm, List::Crm, List::Complaints]);
-    let row = || (list(), purpose(), ago());
-    let terms = (ago(), prop::bool::weighted(0.3), region());
-    let terms = terms.prop_map(|(expressed, valid_for_a_day, region)| Terms {
-        expressed,
-        valid_for_a_day,
-        region,
-    });
-    prop_oneof![
-        8 => (purpose(), region()).prop_map(|(purpose, region)| Action::OptOut(purpose, region)),
-        12 => (purpose(), terms).prop_map(|(purpose, terms)| Action::OptIn(purpose, terms)),
-        2 => purpose().prop_map(Action::AskToConfirm),
-        5 => Just(Action::Unlink),
-        8 => row().prop_map(|(list, purpose, ago)| Action::Import(list, purpose, ago)),
-        1 => row().prop_map(|(list, purpose, ago)| Action::Append(list, purpose, ago)),
-        1 => row().prop_map(|(list, purpose, ago)| Action::AppendIfNew(list, purpose, ago)),
-        2 => (list(), purpose()).prop_map(|(list, purpose)| Action::LeaveList(list, purpose)),
-        2 => any::<[bool; 2]>().prop_map(|[linked, related]| Action::Erase { linked, related }),
-    ]
-    .boxed()
+    fn action(&mut self) -> Action {
+        let rng = &mut self.rng;
+        let purpose = *self.purposes.choose(rng).unwrap();
+        let region = [Region::Germany, Region::Texas]
+            .get(rng.random_range(0..8))
+            .copied();
+        let ago = [1, 2, 4, 9, 30]
+            .get(rng.random_range(0..16))
+            .copied()
+            .map(Ago);
+        let list = if rng.random_bool(0.75) {
+            List::Crm
+        } else {
+            List::Complaints
+        };
+        match rng.random_range(0..48) {
+            0..8 => Action::OptOut(purpose, region),
+            8..20 => Action::OptIn(
+                purpose,
+                Terms {
+                    expressed: ago,
+                    valid_for_a_day: rng.random_bool(0.3),
+                    region,
+                },
+            ),
+            20..22 => Action::AskToConfirm(purpose),
+            22..24 => Action::Signal,
+            24..28 => Action::Link,
+            28..34 => Action::Unlink {
+                keep_opt_outs: rng.random_bool(0.3),
+                together: rng.random_bool(0.3),
+            },
+            34..42 => Action::Import(list, purpose, ago),
+            42 => Action::Append(list, purpose, ago),
+            43 => Action::AppendIfNew(list, purpose, ago),
+            44..46 => Action::LeaveList(list, purpose),
+            _ => Action::Erase {
+                linked: rng.random(),
+                related: rng.random(),
+            },
+        }
+    }
 }

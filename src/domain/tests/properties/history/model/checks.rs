@@ -1,149 +1,153 @@
 //! "How a check is evaluated".
 
 use super::super::steps::{Check, Id, Purpose, Region, Space};
-use super::{Fact, Kind, Model, Source};
-use crate::Reason;
+use super::{Kind, Model};
+use crate::Reason::{
+    self, ConsentEnded, DefaultAllow, DefaultDeny, Essential, OptedIn, OptedOut, Overridden,
+    Unconfirmed,
+};
 
-/// The reasons in descending order of restrictiveness. Those in the same group rank equally.
-const RANKS: [&[Reason]; 6] = [
-    &[Reason::OptedOut, Reason::ConsentEnded],
-    &[Reason::Unconfirmed],
-    &[Reason::DefaultDeny],
-    &[Reason::Overridden],
-    &[Reason::OptedIn],
-    &[Reason::DefaultAllow],
-];
+/// The newest date for each nonessential purpose, or 0.
+type Dates = [u64; Purpose::Service as usize];
+
+/// Everything that decides the checks for one identifier in one namespace.
+#[derive(Default, PartialEq, Eq)]
+pub struct View {
+    opt_outs: Dates,
+    consents: Dates,
+    ended: Dates,
+    unconfirmed: Dates,
+    region: Option<Region>,
+    is_overridden: bool,
+}
+
+/// Returns a purpose and its ancestors, most specific first.
+fn path(purpose: Purpose) -> &'static [Purpose] {
+    use Purpose::{All, Mail, Marketing, Profiling, Service, Sms};
+    match purpose {
+        All => &[All],
+        Marketing => &[Marketing, All],
+        Mail => &[Mail, Marketing, All],
+        Sms => &[Sms, Marketing, All],
+        Profiling => &[Profiling, All],
+        Service => &[],
+    }
+}
+
+fn newest(dates: &Dates, purpose: Purpose) -> u64 {
+    path(purpose)
+        .iter()
+        .fold(0, |at, step| at.max(dates[*step as usize]))
+}
+
+/// Returns the correct reasons. There are two if both an opt-out and an ended consent deny.
+pub fn reasons(views: &[View], check: &Check) -> Vec<Reason> {
+    if check.purpose == Purpose::Service {
+        return vec![Essential];
+    }
+    let order = [
+        OptedOut,
+        Unconfirmed,
+        DefaultDeny,
+        Overridden,
+        OptedIn,
+        DefaultAllow,
+    ];
+    let found = views.iter().map(|view| view.reason(check));
+    let strictest = found.min_by_key(|reason| order.iter().position(|one| one == reason));
+    let has_ended =
+        |view: &View| newest(&view.ended, check.purpose) > newest(&view.consents, check.purpose);
+    match (strictest.unwrap(), views.iter().any(has_ended)) {
+        (OptedOut, true) => vec![OptedOut, ConsentEnded],
+        (_, true) => vec![ConsentEnded],
+        (reason, false) => vec![reason],
+    }
+}
 
 impl Model {
-    /// Returns the correct reasons. There are two if both an opt-out and an ended consent deny.
-    pub fn check(&self, check: &Check) -> Vec<Reason> {
-        if check.purpose == Purpose::Service {
-            return vec![Reason::Essential];
-        }
-        let mut found = Vec::new();
-        for id in &check.ids {
-            self.add_reasons(check, *id, &mut found);
-        }
-        let applies = |reason: &&Reason| found.contains(reason);
-        let strictest = RANKS
+    pub fn views(&self, check: &Check) -> Vec<View> {
+        check
+            .ids
             .iter()
-            .find(|rank| rank.iter().any(|reason| applies(&reason)));
-        strictest.unwrap().iter().filter(applies).copied().collect()
-    }
-
-    fn add_reasons(&self, check: &Check, id: Id, reasons: &mut Vec<Reason>) {
-        let view = self.view(check.space, id);
-        let opted_out = view.is_opted_out(check.purpose);
-        let suspended = opted_out && self.is_overridden(check, id);
-        if view.has_ended_consent(check.purpose) {
-            reasons.push(Reason::ConsentEnded);
-        }
-        let own = || view.own(check.purpose);
-        reasons.push(if opted_out && !suspended {
-            Reason::OptedOut
-        } else if !suspended && own().any(|fact| view.is_valid_consent(fact)) {
-            Reason::OptedIn
-        } else if own().any(|fact| fact.kind == Kind::Unconfirmed) {
-            Reason::Unconfirmed
-        } else if self.denies_by_default(check, id) {
-            Reason::DefaultDeny
-        } else if suspended {
-            Reason::Overridden
-        } else {
-            Reason::DefaultAllow
-        });
-    }
-
-    /// "Overrides". None applies to an identifier that was erased here or in the parent.
-    fn is_overridden(&self, check: &Check, id: Id) -> bool {
-        let is_active = |&(space, until): &(Space, u64)| space == check.space && self.now < until;
-        let was_erased = |space| self.erased_at.contains_key(&(space, id));
-        self.overrides.iter().any(is_active)
-            && Purpose::Marketing.covers(check.purpose)
-            && !self.with_parent(check.space).any(was_erased)
-    }
-
-    /// "Regional defaults": the stricter region applies, or the strictest if none is known.
-    fn denies_by_default(&self, check: &Check, id: Id) -> bool {
-        match check.purpose {
-            Purpose::Profiling => true,
-            Purpose::Sms => {
-                let regions = [check.region, self.region(check.space, id)];
-                regions == [None, None] || regions.contains(&Some(Region::Germany))
-            }
-            _ => false,
-        }
-    }
-
-    pub(super) fn region(&self, space: Space, id: Id) -> Option<Region> {
-        self.regions.get(&(space, id)).copied()
+            .map(|id| self.view(check.space, *id))
+            .collect()
     }
 
     pub(super) fn view(&self, space: Space, id: Id) -> View {
-        let facts = self
-            .with_parent(space)
-            .flat_map(|space| self.facts(space, id));
-        View {
-            space,
-            now: self.now,
-            facts: facts.collect(),
+        let mut view = View {
+            region: self.regions[space as usize][id as usize],
+            is_overridden: self
+                .overrides
+                .iter()
+                .any(|(own, until)| *own == space && self.now < *until),
+            ..View::default()
+        };
+        let mut members = self.extended(space, id);
+        if id == Id::Phone {
+            members |= self.extended(space, Id::Digits);
         }
+        let own = self.statements.iter().filter(|one| match one.kind {
+            _ if one.holder.id != id => false,
+            Kind::Erasure => self.is_within(space, one.holder.space),
+            _ => one.holder.space == space,
+        });
+        for one in own.chain(self.sources(space, members)) {
+            let dates = match one.kind {
+                Kind::OptIn { until: Some(until) } if until <= self.now => &mut view.ended,
+                Kind::OptIn { .. } => &mut view.consents,
+                Kind::Unconfirmed => &mut view.unconfirmed,
+                _ => &mut view.opt_outs,
+            };
+            dates[one.purpose as usize] = dates[one.purpose as usize].max(one.at);
+            view.is_overridden &= !matches!(one.kind, Kind::Erasure);
+        }
+        view
     }
-}
-
-/// An identifier's current facts in a namespace and in its parent.
-pub struct View {
-    space: Space,
-    now: u64,
-    facts: Vec<Fact>,
 }
 
 impl View {
-    /// Returns the namespace's own facts for a purpose and its ancestors.
-    pub(super) fn own(&self, purpose: Purpose) -> impl Iterator<Item = &Fact> {
-        let facts = self.facts.iter();
-        facts.filter(move |fact| fact.key.space == self.space && fact.key.purpose.covers(purpose))
+    /// Returns the date of the newest opt-out in force, or 0. A newer opt-in revokes an opt-out if
+    /// its purpose is between the opted-out and the requested one.
+    pub(super) fn opted_out_at(&self, purpose: Purpose) -> u64 {
+        let (mut opt_in, mut opt_out) = (0, 0);
+        for &step in path(purpose) {
+            opt_in = self.consents[step as usize].max(opt_in);
+            if self.opt_outs[step as usize] > opt_in {
+                opt_out = self.opt_outs[step as usize].max(opt_out);
+            }
+        }
+        opt_out
     }
 
-    /// Returns the opt-outs of a purpose and its ancestors that no opt-in revokes.
-    pub(super) fn opt_outs(&self, purpose: Purpose) -> impl Iterator<Item = &Fact> {
-        self.facts.iter().filter(move |fact| {
-            fact.opts_out()
-                && fact.key.purpose.covers(purpose)
-                && !self
-                    .facts
-                    .iter()
-                    .any(|other| self.revokes(other, fact, purpose))
-        })
-    }
-
-    /// A check of a purpose also covers the opt-outs of its descendants.
-    fn is_opted_out(&self, purpose: Purpose) -> bool {
-        [purpose, Purpose::Mail, Purpose::Sms]
-            .into_iter()
-            .any(|part| purpose.covers(part) && self.opt_outs(part).next().is_some())
-    }
-
-    /// A newer opt-in revokes an opt-out if its purpose is between the opted-out and the requested
-    /// one. In a child, the parent's opt-ins revoke only the parent's stated opt-outs.
-    fn revokes(&self, opt_in: &Fact, opt_out: &Fact, requested: Purpose) -> bool {
-        self.is_valid_consent(opt_in)
-            && opt_in.at > opt_out.at
-            && opt_out.key.purpose.covers(opt_in.key.purpose)
-            && opt_in.key.purpose.covers(requested)
-            && (opt_in.key.space == self.space
-                || opt_out.key.space != self.space && opt_out.key.source == Source::Stated)
-    }
-
-    fn is_valid_consent(&self, fact: &Fact) -> bool {
-        matches!(fact.kind, Kind::OptIn { until } if until.is_none_or(|until| self.now < until))
-    }
-
-    /// "Consent expiry and consent texts": the newest covering opt-in has expired.
-    pub fn has_ended_consent(&self, purpose: Purpose) -> bool {
-        let opt_ins = self.own(purpose).filter(|fact| fact.opts_in());
-        opt_ins
-            .max_by_key(|fact| fact.at)
-            .is_some_and(|newest| !self.is_valid_consent(newest))
+    /// Returns the reason, without regard to ended consents.
+    fn reason(
+        &self,
+        &Check {
+            purpose, region, ..
+        }: &Check,
+    ) -> Reason {
+        // A check also covers the opt-outs of the purpose's descendants.
+        let parts = [purpose, Purpose::Mail, Purpose::Sms];
+        let opted_out = parts
+            .iter()
+            .any(|part| purpose.covers(*part) && self.opted_out_at(*part) > 0);
+        // "Regional defaults": the stricter region applies, or the strictest if none is known.
+        let is_strict = matches!(
+            (region, self.region),
+            (None, None) | (Some(Region::Germany), _) | (_, Some(Region::Germany))
+        );
+        if opted_out && !(self.is_overridden && Purpose::Marketing.covers(purpose)) {
+            OptedOut
+        } else if !opted_out && newest(&self.consents, purpose) > 0 {
+            OptedIn
+        } else if newest(&self.unconfirmed, purpose) > 0 {
+            Unconfirmed
+        } else if purpose == Purpose::Profiling || purpose == Purpose::Sms && is_strict {
+            DefaultDeny
+        } else if opted_out {
+            Overridden
+        } else {
+            DefaultAllow
+        }
     }
 }

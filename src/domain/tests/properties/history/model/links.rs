@@ -1,158 +1,204 @@
-//! "Linked identifiers".
+//! "Linked identifiers" and "Parent and child namespaces".
 
-use std::collections::BTreeMap;
+use super::super::steps::{Id, Outcome, SPACES, Space};
+use super::{Holder, Kind, Model, Request, Statement, own};
 
-use super::super::steps::{Id, Outcome, Space};
-use super::{Deviation, Fact, Key, Kind, Model, Request, Row, Source};
+/// A set with one bit for each identifier of the family, and for each one that is not shared.
+pub(super) type Members = u32;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Requests,
+    /// A row, with the index of its import unless it was appended.
+    Row(Option<usize>),
+}
 
 /// Identifiers that one source has linked. They stay linked to each other if one of them leaves.
 #[derive(Clone)]
-pub(super) struct Group {
-    pub space: Space,
+pub(super) struct Link {
     pub source: Source,
-    /// For a list, each member has the rows that linked it.
-    pub members: BTreeMap<Id, Vec<Row>>,
-}
-
-impl Group {
-    pub fn has(&self, space: Space, source: Source, id: Id) -> bool {
-        self.space == space && self.source == source && self.members.contains_key(&id)
-    }
+    pub holders: Vec<Holder>,
 }
 
 impl Model {
-    /// Returns `ids`, followed by all identifiers that are linked to them.
-    pub(super) fn linked(&self, space: Space, ids: &[Id]) -> Vec<Id> {
-        let groups = self.groups.iter().filter(|group| group.space == space);
-        let known = groups.filter(|group| ids.iter().any(|id| group.members.contains_key(id)));
-        match known
-            .flat_map(|group| group.members.keys())
-            .find(|id| !ids.contains(id))
-        {
-            Some(next) => self.linked(space, &[ids, &[*next]].concat()),
-            None => ids.to_vec(),
-        }
+    pub(super) fn member(&self, holder: Holder) -> Members {
+        let (space, id) = (holder.space as usize, holder.id as usize);
+        let is_shared = holder.is_borrowed || self.is_child[space] && self.is_shared[space][id];
+        1 << if is_shared { id } else { 8 * space + id }
     }
 
-    pub(super) fn link_explicitly(&mut self, request: &Request) -> Outcome {
-        if !request.ids.iter().all(|id| id.is_linkable()) {
-            return Err("LINK_INVALID");
-        }
-        self.link_in_family(request);
-        Ok(())
+    pub(super) fn members(&self, holders: impl Iterator<Item = Holder>) -> Members {
+        holders.fold(0, |all, holder| all | self.member(holder))
     }
 
-    /// Links identifiers other than devices, and copies their opt-outs to each other. A list does
-    /// not repeat a link that a request has made.
-    pub(super) fn link(&mut self, space: Space, source: Source, ids: &[Id]) {
-        let linkable = || ids.iter().copied().filter(|id| id.is_linkable());
-        let mut is_new = false;
-        for pair in linkable().flat_map(|one| linkable().map(move |other| [one, other])) {
-            let has_both =
-                |group: &Group, source| pair.iter().all(|id| group.has(space, source, *id));
-            let is_known = |group| has_both(group, source) || has_both(group, Source::Stated);
-            if pair[0] == pair[1] || self.groups.iter().any(is_known) {
-                continue;
-            }
-            let mut members = BTreeMap::from(pair.map(|id| (id, Vec::new())));
-            let has_one = |group: &mut Group| pair.iter().any(|id| group.has(space, source, *id));
-            members.extend(
-                self.groups
-                    .extract_if(.., has_one)
-                    .flat_map(|group| group.members),
-            );
-            self.groups.push(Group {
-                space,
-                source,
-                members,
-            });
-            is_new = true;
-        }
-        if is_new {
-            self.spread(space, ids);
-        }
+    /// Returns the members that an identifier's token names. In a child, the token is extended.
+    pub(super) fn extended(&self, space: Space, id: Id) -> Members {
+        self.member(own(space, id)) | Members::from(self.is_child[space as usize]) << id as usize
     }
 
-    /// An opt-out applies to all linked identifiers.
-    pub(super) fn spread(&mut self, space: Space, ids: &[Id]) {
-        for id in self.linked(space, ids) {
-            for opt_out in self.newest_opt_outs(space, &self.linked(space, &[id])) {
-                self.inherit(Key { id, ..opt_out.key }, opt_out.at);
-            }
-        }
-    }
-
-    /// Returns the newest opt-out that spreads from any of `ids`, for each source and purpose.
-    pub(super) fn newest_opt_outs(&self, space: Space, ids: &[Id]) -> Vec<Fact> {
-        let facts = ids.iter().flat_map(|id| self.facts(space, *id));
-        let mut found: Vec<_> = facts.filter(Fact::spreads).collect();
-        found.sort_by_key(|fact| (fact.key.source, fact.key.purpose, u64::MAX - fact.at));
-        found.dedup_by_key(|fact| (fact.key.source, fact.key.purpose));
-        found
-    }
-
-    /// A newer preference prevents the copy. An own opt-out only receives the later date.
-    fn inherit(&mut self, key: Key, at: u64) {
-        match self.current(key).map(|old| (old.kind, old.at)) {
-            Some((kind, old_at)) if kind != Kind::Unconfirmed && old_at >= at => {}
-            Some((Kind::OptOut, _)) => self.record(key, Kind::OptOut, at),
-            Some((Kind::Erasure, _)) => {
-                self.unpredictable = Some(Deviation::ErasureHidesLinkedOptOut);
-                self.record(key, Kind::OptOut, at);
-            }
-            _ => self.record(key, Kind::Inherited, at),
-        }
-    }
-
-    /// Separates each identifier from all others, in this namespace only.
-    pub(super) fn unlink(&mut self, &Request { space, ids, .. }: &Request) -> Outcome {
-        if ids.iter().all(|id| self.linked(space, &[*id]).len() == 1) {
-            return Err("LINK_INVALID");
-        }
-        let affected = self.linked(space, ids);
-        for id in ids {
-            self.leave_groups(*id, |group| group.space == space);
-        }
-        self.release(space, &affected, None);
-        Ok(())
-    }
-
-    pub(super) fn leave_groups(&mut self, id: Id, is_left: impl Fn(&Group) -> bool) {
-        for group in self.groups.iter_mut().filter(|group| is_left(group)) {
-            group.members.remove(&id);
-        }
-        self.groups.retain(|group| group.members.len() > 1);
-    }
-
-    /// An inherited opt-out ends once no linked identifier is its origin. If no link has ended,
-    /// `only` is the list that has lost an entry.
-    pub(super) fn release(&mut self, space: Space, ids: &[Id], only: Option<Source>) {
-        for copy in self.copies(space, ids) {
-            if only.is_none_or(|list| list == copy.key.source) && self.origins(copy.key).is_empty()
-            {
-                self.remove(|fact| fact.key == copy.key);
-            }
-        }
-    }
-
-    pub(super) fn copies(&self, space: Space, ids: &[Id]) -> Vec<Fact> {
-        let facts = ids.iter().flat_map(|id| self.facts(space, *id));
-        facts.filter(|fact| fact.kind == Kind::Inherited).collect()
-    }
-
-    /// Returns the linked identifiers from which an opt-out is inherited: those that have opted out
-    /// themselves, even if they have opted in since.
-    pub(super) fn origins(&self, copy: Key) -> Vec<Id> {
-        let mut others = self.linked(copy.space, &[copy.id]).split_off(1);
-        others.retain(|id| {
-            let key = Key { id: *id, ..copy };
-            if self.deviates(Deviation::OriginIsGuessed) {
-                return self
-                    .current(key)
-                    .is_some_and(|fact| fact.kind != Kind::Inherited);
-            }
-            self.history(key).any(|fact| fact.kind == Kind::OptOut)
+    /// Returns the request's identifiers in its namespace and, if it has values, in the children.
+    pub(super) fn named(&self, request: &Request) -> Vec<Holder> {
+        let spaces = SPACES.into_iter().filter(|space| {
+            *space == request.space || request.by_value && self.is_within(*space, request.space)
         });
-        others
+        spaces
+            .flat_map(|space| request.ids.iter().map(move |id| own(space, *id)))
+            .collect()
+    }
+
+    pub(super) fn find_persons(&mut self) {
+        self.links.retain(|link| link.holders.len() > 1);
+        self.persons.clear();
+        for link in &self.links {
+            let person = self.linked(self.members(link.holders.iter().copied()));
+            self.persons.retain(|other| other & person == 0);
+            self.persons.push(person);
+        }
+    }
+
+    /// Returns the members and all that are linked to them.
+    pub(super) fn linked(&self, members: Members) -> Members {
+        let persons = self.persons.iter().filter(|person| *person & members != 0);
+        persons.fold(members, |all, person| all | person)
+    }
+
+    /// Adds the members that are linked, and the hash of a linked number.
+    pub(super) fn reach(&self, members: Members) -> Members {
+        let mut reach = self.linked(members);
+        for &space in &self.with_digits {
+            if reach & self.member(own(space, Id::Phone)) != 0 {
+                reach |= self.member(own(space, Id::Digits));
+            }
+        }
+        reach
+    }
+
+    /// "Inherited opt-outs": returns the opt-outs that members have or inherit in a namespace.
+    pub(super) fn sources(
+        &self,
+        space: Space,
+        members: Members,
+    ) -> impl Iterator<Item = &Statement> {
+        let reach = self.reach(members);
+        self.statements.iter().filter(move |one| {
+            one.is_inheritable()
+                && reach & self.member(one.holder) != 0
+                && self.is_within(space, one.holder.space)
+        })
+    }
+
+    /// Lets everyone keep each opt-out that applied `before` and has lost its source.
+    pub(super) fn keep(&mut self, before: &Self) {
+        self.find_persons();
+        let mut kept = Vec::new();
+        for holder in self.holders() {
+            for old in before.sources(holder.space, before.member(holder)) {
+                let mut remaining = self.sources(holder.space, self.member(holder));
+                let new = Statement {
+                    holder,
+                    kept_at: Some(self.now),
+                    ..*old
+                };
+                if !remaining.any(|one| one == old)
+                    && !self.has_forgotten(holder, old.at)
+                    && !kept.contains(&new)
+                {
+                    kept.push(new);
+                }
+            }
+        }
+        self.statements.extend(kept);
+    }
+
+    /// A child that leaves keeps only what applies to its own tokens.
+    pub(super) fn detach(&mut self, space: Space) {
+        let before = self.clone();
+        self.is_child[space as usize] = false;
+        self.statements
+            .retain(|one| !(one.holder.space == space && one.holder.is_borrowed));
+        self.erased_at
+            .retain(|holder, _| !(holder.space == space && holder.is_borrowed));
+        self.keep(&before);
+    }
+
+    /// Returns whether an opt-out to keep is hidden by a newer one that can still be removed. The
+    /// state stores only the newer one.
+    pub(super) fn is_inexact_detach(&self, space: Space) -> bool {
+        let mut after = self.clone();
+        after.now += 1;
+        after.detach(space);
+        let is_new = |one: &&Statement| one.kept_at == Some(after.now);
+        after.statements.iter().filter(is_new).any(|kept| {
+            let sources = after.sources(kept.holder.space, after.member(kept.holder));
+            let same = sources.filter(|one| (one.purpose, one.kind) == (kept.purpose, kept.kind));
+            let newest = same.max_by_key(|one| (one.at, !is_new(one))).unwrap();
+            !is_new(&newest)
+                && (newest.holder != kept.holder || matches!(kept.kind, Kind::Entry(..)))
+        })
+    }
+
+    /// A child shares the identifiers that a write names.
+    pub(super) fn share(&mut self, request: &Request) {
+        for Holder { space, id, .. } in self.named(request) {
+            self.is_shared[space as usize][id as usize] |= self.is_child[space as usize];
+            if id == Id::Phone && request.ids.len() > 1 {
+                for outer in SPACES {
+                    if self.is_within(space, outer) && !self.with_digits.contains(&outer) {
+                        self.with_digits.push(outer);
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn share_and_link(&mut self, request: &Request) {
+        self.share(request);
+        self.link(Source::Requests, request.holders().collect());
+    }
+
+    /// A namespace's requests are one source, and each row is another.
+    pub(super) fn link(&mut self, source: Source, mut holders: Vec<Holder>) {
+        holders.retain(|holder| holder.id.is_linkable());
+        let is_joined = |link: &mut Link| {
+            [source, link.source] == [Source::Requests; 2]
+                && link.holders.iter().any(|one| holders.contains(one))
+        };
+        let joined: Vec<_> = self.links.extract_if(.., is_joined).collect();
+        holders.extend(joined.into_iter().flat_map(|link| link.holders));
+        holders.sort_unstable();
+        holders.dedup();
+        self.links.push(Link { source, holders });
+    }
+
+    /// "Unlinking": removes the links of the namespace and of its children.
+    pub(super) fn unlink(&mut self, request: &Request, keeps: bool, together: bool) -> Outcome {
+        let (before, named) = (self.clone(), self.members(request.holders()));
+        let is_named = |one: &Holder| {
+            before.member(*one) & named != 0 && before.is_within(one.space, request.space)
+        };
+        let person = self.linked(self.members(request.holders().take(1)));
+        if !self
+            .links
+            .iter()
+            .flat_map(|link| &link.holders)
+            .any(is_named)
+            || together && named & !person != 0
+        {
+            return Err("LINK_INVALID");
+        }
+        for Link { source, holders } in std::mem::take(&mut self.links) {
+            let (named, others) = holders.into_iter().partition(is_named);
+            self.link(source, others);
+            if together {
+                self.link(source, named);
+            }
+        }
+        if together {
+            self.link(Source::Requests, request.holders().collect());
+        }
+        if keeps {
+            self.keep(&before);
+        }
+        Ok(())
     }
 }

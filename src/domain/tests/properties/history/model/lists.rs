@@ -1,232 +1,181 @@
-//! "Import a list again" and "Undo an import" in `docs/guides/import-and-scrub.md`.
+//! "Undoing an import", and "Import a list again" in `docs/guides/import-and-scrub.md`.
 
-use super::super::steps::{Ago, IDS, Id, List, Outcome, Purpose, SPACES, Space};
-use super::{Deviation, Fact, Key, Kind, Model, Request, Row, Source, links::Group};
+use super::super::steps::{Action, Ago, Id, List, Outcome, Purpose, Space};
+use super::{Kind, Model, Request, Statement, links::Source, own};
+use crate::limits::MAX_CONTRIBUTIONS;
 
 #[derive(Clone)]
 pub(super) struct Import {
-    space: Space,
-    source: Source,
-    undone_in: Vec<Space>,
+    list: Kind,
+    ids: Vec<Id>,
+    is_undone: bool,
 }
 
+/// One identifier of a row.
 #[derive(Clone, Copy)]
-struct Entry {
-    row: Row,
-    purpose: Purpose,
-    ago: Option<Ago>,
-    keeps_time: bool,
+pub(super) struct Row {
+    /// The entry that this row alone would create.
+    pub entry: Statement,
+    is_dated: bool,
+    import: Option<usize>,
+}
+
+impl Row {
+    fn is_for(&self, entry: &Statement) -> bool {
+        entry.is_stated(self.entry.holder, self.entry.purpose) && entry.kind == self.entry.kind
+    }
 }
 
 impl Model {
-    pub(super) fn import(
+    pub(super) fn add_row(
         &mut self,
         request: &Request,
+        action: Action,
         list: List,
         purpose: Purpose,
         ago: Option<Ago>,
     ) {
-        let (space, row) = (request.space, Row::Imported(self.imports.len()));
-        self.imports.push(Import {
-            space,
-            source: Source::List(space, list),
-            undone_in: Vec::new(),
-        });
-        self.add_row(
-            request,
-            list,
-            Entry {
-                row,
+        let kind = Kind::Entry(request.space, list);
+        let import = matches!(action, Action::Import(..)).then_some(self.imports.len());
+        self.imports.extend(import.map(|_| Import {
+            list: kind,
+            ids: request.ids.to_vec(),
+            is_undone: false,
+        }));
+        let is_dated = ago.is_some() && !matches!(action, Action::AppendIfNew(..));
+        let at = ago.map_or(self.now, |ago| ago.before(self.now));
+        self.share(request);
+        self.find_persons();
+        let opted_in_at = self.last_opt_in_of_heirs(request, purpose);
+        for holder in request.holders() {
+            let entry = Statement {
+                at,
+                holder,
                 purpose,
-                ago,
-                keeps_time: false,
-            },
-        );
-    }
-
-    pub(super) fn append(
-        &mut self,
-        request: &Request,
-        list: List,
-        purpose: Purpose,
-        ago: Option<Ago>,
-        keeps_time: bool,
-    ) {
-        self.add_row(
-            request,
-            list,
-            Entry {
-                row: Row::Permanent,
-                purpose,
-                ago,
-                keeps_time,
-            },
-        );
-    }
-
-    /// A row lists and links its identifiers, also in the children. The parent gets only the links.
-    fn add_row(&mut self, request: &Request, list: List, entry: Entry) {
-        let (source, purpose) = (Source::List(request.space, list), entry.purpose);
-        for &space in [request.space].iter().chain(&request.children) {
-            self.with_lists.insert(space);
-            for &id in request.ids {
-                self.add_entry(
-                    Key {
-                        space,
-                        id,
-                        source,
-                        purpose,
-                    },
+                kind,
+                kept_at: None,
+            };
+            // A row without a date repeats the first row or an undated one, and takes its position.
+            let earlier = self
+                .rows
+                .iter()
+                .enumerate()
+                .filter(|(_, row)| row.is_for(&entry));
+            let repeated = earlier.enumerate().find(|(nth, (_, row))| {
+                ago.is_none() && (*nth == 0 || !row.is_dated) && row.entry.at > opted_in_at
+            });
+            let (index, entry) = repeated.map_or((self.rows.len(), entry), |(_, (index, row))| {
+                (index + 1, row.entry)
+            });
+            self.rows.insert(
+                index,
+                Row {
                     entry,
-                );
-            }
-            self.link_row(space, source, request.ids, entry.row);
-            self.spread(space, request.ids);
-        }
-        if let Some(parent) = self.parent(request.space) {
-            let ids = self.without_forgotten(request.space, request.ids);
-            self.link_row(
-                parent,
-                source,
-                &self.without_forgotten(parent, &ids),
-                entry.row,
+                    is_dated,
+                    import,
+                },
             );
         }
+        self.with_lists.insert(request.space);
+        self.date_entries();
+        let known = request.holders().filter(|one| !self.is_forgotten(*one));
+        self.link(Source::Row(import), known.collect());
     }
 
-    /// An entry keeps the latest timestamp. Without one, it counts from its first import.
-    fn add_entry(&mut self, key: Key, entry: Entry) {
-        let old = self.current(key);
-        let listed = old.filter(|old| old.kind == Kind::OptOut);
-        let at = match (listed, entry.ago) {
-            (Some(listed), ago) if ago.is_none() || entry.keeps_time => listed.at,
-            (_, Some(ago)) => ago.before(self.now).max(old.map_or(0, |old| old.at)),
-            (_, None) => self.now,
-        };
-        if self.deviates(Deviation::RowReplacesRevokedRows)
-            && let Some(listed) = listed.filter(|listed| listed.at < at)
-            && let Some(stated) = self.current(Key::stated(key.space, key.id, key.purpose))
-            && stated.opts_in()
-            && stated.at > listed.at
-        {
-            self.remove(|fact| fact.key == key);
-        }
-        self.record_row(key, Kind::OptOut, at, Some(entry.row));
+    fn last_opt_in_of_heirs(&self, request: &Request, purpose: Purpose) -> u64 {
+        let named = self.members(request.holders());
+        let opt_ins = self.statements.iter().filter(|one| {
+            one.opts_in()
+                && purpose.covers(one.purpose)
+                && self.is_within(one.holder.space, request.space)
+                && self.reach(self.member(one.holder)) & named != 0
+        });
+        opt_ins.map(|one| one.at).max().unwrap_or(0)
     }
 
-    /// A list remembers the rows that linked each identifier, but not to which other identifier.
-    fn link_row(&mut self, space: Space, source: Source, ids: &[Id], row: Row) {
-        self.link(space, source, &self.without_forgotten(space, ids));
-        if ids.iter().filter(|id| id.is_linkable()).count() < 2 {
-            return;
-        }
-        for id in ids {
-            if let Some(group) = self
-                .groups
-                .iter_mut()
-                .find(|group| group.has(space, source, *id))
-            {
-                group.members.entry(*id).or_default().push(row);
-                self.with_lists.insert(space);
+    /// An entry has the date of its first row, or the latest date that a later row gives.
+    fn date_entries(&mut self) {
+        self.statements
+            .retain(|one| one.kept_at.is_some() || !matches!(one.kind, Kind::Entry(..)));
+        for row in &self.rows {
+            match self.statements.iter_mut().find(|entry| row.is_for(entry)) {
+                None => self.statements.push(row.entry),
+                Some(entry) if row.is_dated => entry.at = entry.at.max(row.entry.at),
+                Some(_) => {}
             }
         }
     }
 
-    /// Removes the identifiers' own entries for exactly this purpose, and the copies of those.
+    /// Removes the identifiers' own and kept entries for exactly this purpose, also in children.
     pub(super) fn leave_list(
         &mut self,
         request: &Request,
         list: List,
         purpose: Purpose,
     ) -> Outcome {
-        let source = Source::List(request.space, list);
-        let mut outcome = Err("NOT_LISTED");
-        for &space in [request.space].iter().chain(&request.children) {
-            for &id in request.ids {
-                let key = Key {
-                    space,
-                    id,
-                    source,
-                    purpose,
-                };
-                if self
-                    .current(key)
-                    .is_some_and(|entry| entry.kind == Kind::OptOut)
-                {
-                    self.remove(|fact| fact.key == key);
-                    self.settle(space, &self.linked(space, &[id]), Some(source));
-                    outcome = Ok(());
-                }
-            }
-        }
-        outcome
+        let named = self.members(self.named(request).into_iter());
+        let mut entries = self.statements.clone();
+        entries.retain(|one| {
+            (one.kind, one.purpose) == (Kind::Entry(request.space, list), purpose)
+                && self.member(one.holder) & named != 0
+        });
+        self.statements.retain(|one| !entries.contains(one));
+        self.rows
+            .retain(|row| !entries.iter().any(|entry| row.is_for(entry)));
+        entries.first().map(|_| ()).ok_or("NOT_LISTED")
+    }
+
+    /// A row creates no link for an erased identifier, but it can repeat one that its list has.
+    pub(super) fn repeats_erased_link(&self, space: Space, ids: &[Id]) -> bool {
+        let rows = self
+            .links
+            .iter()
+            .filter(|link| link.source != Source::Requests);
+        let is_named = |holder| ids.iter().any(|id| own(space, *id) == holder);
+        ids.len() > 1
+            && rows
+                .flat_map(|link| &link.holders)
+                .any(|one| is_named(*one) && self.is_forgotten(*one))
+    }
+
+    fn remaining_import(&self, back: usize) -> Option<usize> {
+        (0..self.imports.len())
+            .rev()
+            .filter(|index| !self.imports[*index].is_undone)
+            .nth(back)
     }
 
     pub(super) fn undo(&mut self, back: usize) {
-        let numbers = (0..self.imports.len()).rev();
-        let mut remaining = numbers.filter(|number| self.imports[*number].undone_in.is_empty());
-        let Some(number) = remaining.nth(back) else {
-            return;
-        };
-        let Import { space, source, .. } = self.imports[number];
-        let spaces = if self.deviates(Deviation::UndoMissesFormerRelatives) {
-            self.family(space)
-        } else {
-            SPACES.to_vec()
-        };
-        for space in spaces {
-            self.imports[number].undone_in.push(space);
-            for id in IDS {
-                self.remove_undone(space, source, id);
-            }
+        if let Some(index) = self.remaining_import(back) {
+            self.imports[index].is_undone = true;
+            self.rows.retain(|row| row.import != Some(index));
+            self.links
+                .retain(|link| link.source != Source::Row(Some(index)));
+            self.date_entries();
         }
     }
 
-    /// Removes an identifier's entries and links unless they also came from a row that remains.
-    fn remove_undone(&mut self, space: Space, source: Source, id: Id) {
-        let is_undone = |entry: &Fact| {
-            let rows: Vec<_> = self
-                .history(entry.key)
-                .filter_map(|fact| fact.row)
-                .collect();
-            entry.key.source == source
-                && entry.kind == Kind::OptOut
-                && self.are_undone(space, source, &rows)
+    /// Returns whether an undo would leave an import between two undone ones with a common
+    /// identifier, or whether the list may have combined its oldest rows.
+    pub(super) fn is_inexact_undo(&self, back: usize) -> bool {
+        let Some(index) = self.remaining_import(back) else {
+            return false;
         };
-        let entries = self.facts(space, id).filter(is_undone);
-        let entries: Vec<_> = entries.map(|entry| entry.key).collect();
-        let is_member = |group: &Group| group.has(space, source, id);
-        let group = self.groups.iter().find(|group| is_member(group));
-        let unlinks =
-            group.is_some_and(|group| self.are_undone(space, source, &group.members[&id]));
-        if unlinks || !entries.is_empty() {
-            let affected = self.linked(space, &[id]);
-            self.remove(|fact| entries.contains(&fact.key));
-            self.leave_groups(id, |group| unlinks && is_member(group));
-            self.settle(space, &affected, (!unlinks).then_some(source));
-        }
-    }
-
-    fn are_undone(&self, space: Space, source: Source, rows: &[Row]) -> bool {
-        let counts = |row: Row| {
-            if self.deviates(Deviation::UndoWaitsForImportsInBetween) {
-                return (rows[0]..=rows[rows.len() - 1]).contains(&row);
-            }
-            rows.contains(&row)
+        let Import { list, ids, .. } = &self.imports[index];
+        let rows = self.rows.iter().filter(|row| row.entry.kind == *list);
+        let is_crowded = |id: &Id| {
+            rows.clone()
+                .filter(|row| row.entry.holder.id == *id)
+                .count()
+                > MAX_CONTRIBUTIONS
         };
-        let remains = |(number, import): (usize, &Import)| {
-            import.source == source
-                && !import.undone_in.contains(&space)
-                && counts(Row::Imported(number))
-        };
-        !rows.contains(&Row::Permanent) && !self.imports.iter().enumerate().any(remains)
-    }
-
-    /// Updates the inherited opt-outs after an entry or a link of a list has ended.
-    fn settle(&mut self, space: Space, ids: &[Id], only: Option<Source>) {
-        self.release(space, ids, only);
-        if !self.deviates(Deviation::RemovedEntryTakesInheritedOne) {
-            self.spread(space, ids);
-        }
+        ids.iter().any(is_crowded)
+            || self.imports.iter().enumerate().any(|(at, other)| {
+                let mut between = self.imports[at.min(index)..at.max(index)].iter().skip(1);
+                other.is_undone
+                    && other.list == *list
+                    && other.ids.iter().any(|id| ids.contains(id))
+                    && between.any(|one| one.list == *list && !one.is_undone)
+            })
     }
 }

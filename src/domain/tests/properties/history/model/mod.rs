@@ -1,44 +1,46 @@
 //! The rules of `docs/design/decisions.md` and the pages that it links. Quoted titles refer to
 //! their sections.
 //!
-//! The model keeps every preference that was ever recorded, and searches them for each check.
-//! It shares no logic with the state. To read the manual's rules alone, assume that
-//! [`Model::deviates`] returns `false`.
+//! The model stores only statements and the sources of links. It never stores an inherited opt-out:
+//! [`Model::sources`] finds them for each check.
 
 mod checks;
 mod erasure;
 mod links;
 mod lists;
-mod parents;
 mod statements;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::deviations::Deviation;
-use super::steps::{Action, BEGIN, HOUR, Id, List, Outcome, Purpose, Region, Space, Step};
+pub use self::checks::reasons;
+use super::steps::{
+    Action, BEGIN, HOUR, IDS, Id, List, Outcome, Purpose, Region, SPACES, Space, Step,
+};
 
-/// The origin of a preference or a link.
+/// An identifier in a namespace.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Source {
-    Stated,
-    /// A list, with the namespace that it was imported into.
-    List(Space, List),
+struct Holder {
+    space: Space,
+    id: Id,
+    /// Whether this is the parent's token, which a child uses until it has shared the identifier.
+    is_borrowed: bool,
 }
 
-/// The origin of a list's row.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Row {
-    /// An index into [`Model::imports`].
-    Imported(usize),
-    Permanent,
+fn own(space: Space, id: Id) -> Holder {
+    Holder {
+        space,
+        id,
+        is_borrowed: false,
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     OptOut,
-    /// An opt-out that came through a link.
-    Inherited,
-    /// An opt-out that only an erasure recorded.
+    Signal,
+    /// An entry in a namespace's list.
+    Entry(Space, List),
+    /// The opt-out that an erasure leaves.
     Erasure,
     OptIn {
         until: Option<u64>,
@@ -47,129 +49,118 @@ enum Kind {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Status {
-    Current,
-    Replaced,
-    /// Ended by an unlink, an undo, a removal from a list or an erasure.
-    Removed,
-}
-
-/// The subject of a preference. Each key has at most one current fact.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Key {
-    space: Space,
-    id: Id,
-    source: Source,
-    purpose: Purpose,
-}
-
-impl Key {
-    fn stated(space: Space, id: Id, purpose: Purpose) -> Self {
-        Self {
-            space,
-            id,
-            source: Source::Stated,
-            purpose,
-        }
-    }
-}
-
-/// A preference that was recorded.
-#[derive(Clone, Copy)]
-struct Fact {
-    key: Key,
-    kind: Kind,
-    /// The time from which the preference counts.
+struct Statement {
     at: u64,
-    recorded_at: u64,
-    row: Option<Row>,
-    status: Status,
+    holder: Holder,
+    purpose: Purpose,
+    kind: Kind,
+    /// The time at which the holder kept it, unless a request or a row stated it.
+    kept_at: Option<u64>,
 }
 
-impl Fact {
-    fn opts_out(&self) -> bool {
-        matches!(self.kind, Kind::OptOut | Kind::Inherited | Kind::Erasure)
+impl Statement {
+    fn is_inheritable(&self) -> bool {
+        matches!(self.kind, Kind::OptOut | Kind::Signal | Kind::Entry(..))
     }
 
     fn opts_in(&self) -> bool {
         matches!(self.kind, Kind::OptIn { .. })
     }
 
-    /// Returns whether this is an opt-out that other identifiers and namespaces can receive.
-    fn spreads(&self) -> bool {
-        matches!(self.kind, Kind::OptOut | Kind::Inherited)
+    fn is_stated(&self, holder: Holder, purpose: Purpose) -> bool {
+        self.purpose == purpose && self.holder == holder && self.kept_at.is_none()
     }
 }
 
-/// The person that a request names.
 struct Request<'a> {
     space: Space,
     ids: &'a [Id],
-    /// The children in which the node can also identify the person.
-    children: Vec<Space>,
+    by_value: bool,
+}
+
+impl Request<'_> {
+    fn holders(&self) -> impl Iterator<Item = Holder> {
+        self.ids.iter().map(|id| own(self.space, *id))
+    }
 }
 
 #[derive(Clone, Default)]
 pub struct Model {
     now: u64,
-    facts: Vec<Fact>,
-    groups: Vec<links::Group>,
+    statements: Vec<Statement>,
+    links: Vec<links::Link>,
+    /// The members of each person, which follow from `links`.
+    persons: Vec<links::Members>,
+    rows: Vec<lists::Row>,
     imports: Vec<lists::Import>,
-    /// The children of `Company`.
-    children: BTreeSet<Space>,
-    regions: BTreeMap<(Space, Id), Region>,
-    erased_at: BTreeMap<(Space, Id), u64>,
+    /// Whether each namespace is a child of `Company`.
+    is_child: [bool; SPACES.len()],
+    /// Whether each namespace has shared each identifier as a child.
+    is_shared: [[bool; IDS.len()]; SPACES.len()],
+    /// The namespaces that know that `Phone` ends in `Digits`.
+    with_digits: Vec<Space>,
+    with_lists: BTreeSet<Space>,
+    last_opt_out: u64,
+    regions: [[Option<Region>; IDS.len()]; SPACES.len()],
+    erased_at: BTreeMap<Holder, u64>,
     /// The namespace and the end of each override.
     overrides: Vec<(Space, u64)>,
-    /// The namespaces that have ever stored an entry or a link of a list.
-    with_lists: BTreeSet<Space>,
-    /// A deviation for which the model follows the manual instead of the state.
-    corrected: Option<Deviation>,
-    /// A deviation that a step has met, and whose effect the model does not reproduce.
-    pub unpredictable: Option<Deviation>,
 }
 
 impl Model {
-    pub fn new(corrected: Option<Deviation>) -> Self {
+    pub fn new() -> Self {
         Self {
             now: BEGIN,
-            children: [Space::Brand].into(),
-            corrected,
+            is_child: SPACES.map(|space| space == Space::Brand),
             ..Self::default()
+        }
+    }
+
+    /// "Exceptions": returns the reason if the model cannot predict a step's effect.
+    pub fn exception(&self, step: &Step) -> Option<&'static str> {
+        match *step {
+            Step::Attach(space) => (!self.is_child[space as usize]
+                && self.is_shared[space as usize].contains(&true))
+            .then_some("returning child"),
+            Step::Detach(space) => self.is_inexact_detach(space).then_some("inexact detach"),
+            Step::Undo(back) => self.is_inexact_undo(back).then_some("inexact undo"),
+            Step::ByValue(space, ref ids, Action::OptIn(purpose, terms))
+            | Step::ByToken(space, ref ids, Action::OptIn(purpose, terms)) => {
+                let repeats = |id: &Id| self.may_keep_date(own(space, *id), purpose, terms);
+                ids.iter().all(repeats).then_some("repeated opt-in")
+            }
+            Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
+                let is_row = matches!(
+                    action,
+                    Action::Import(..) | Action::Append(..) | Action::AppendIfNew(..)
+                );
+                (is_row && self.repeats_erased_link(space, ids)).then_some("repeated erased link")
+            }
+            _ => None,
         }
     }
 
     pub fn apply(&mut self, step: &Step) -> Outcome {
         self.now += HOUR;
         match *step {
-            Step::ByValue(space, ref ids, action) => {
-                let children = self.children(space);
+            Step::ByValue(space, ref ids, action) | Step::ByToken(space, ref ids, action) => {
+                let by_value = matches!(step, Step::ByValue(..));
                 self.act(
                     &Request {
                         space,
                         ids,
-                        children,
-                    },
-                    action,
-                )?;
-            }
-            Step::ByToken(space, ref ids, action) => {
-                let children = Vec::new();
-                self.act(
-                    &Request {
-                        space,
-                        ids,
-                        children,
+                        by_value,
                     },
                     action,
                 )?;
             }
             Step::Undo(back) => self.undo(back),
-            Step::Attach(space) => self.children.extend([space]),
-            Step::Detach(space) => self.children.retain(|child| *child != space),
+            Step::Attach(space) => self.is_child[space as usize] = true,
+            Step::Detach(space) => self.detach(space),
             Step::Override(space, hours) => self.overrides.push((space, self.now + hours * HOUR)),
             Step::Wait(hours) => self.now += hours * HOUR,
         }
+        self.find_persons();
         Ok(())
     }
 
@@ -178,12 +169,19 @@ impl Model {
             Action::OptOut(purpose, region) => self.opt_out(request, purpose, region),
             Action::OptIn(purpose, terms) => self.opt_in(request, purpose, terms)?,
             Action::AskToConfirm(purpose) => self.ask_to_confirm(request, purpose),
-            Action::Link => self.link_explicitly(request)?,
-            Action::Unlink => self.unlink(request)?,
-            Action::Import(list, purpose, ago) => self.import(request, list, purpose, ago),
-            Action::Append(list, purpose, ago) => self.append(request, list, purpose, ago, false),
-            Action::AppendIfNew(list, purpose, ago) => {
-                self.append(request, list, purpose, ago, true);
+            Action::Signal => self.signal(request),
+            Action::Link if request.ids.iter().all(|id| id.is_linkable()) => {
+                self.share_and_link(request)
+            }
+            Action::Link => return Err("LINK_INVALID"),
+            Action::Unlink {
+                keep_opt_outs,
+                together,
+            } => self.unlink(request, keep_opt_outs, together)?,
+            Action::Import(list, purpose, ago)
+            | Action::Append(list, purpose, ago)
+            | Action::AppendIfNew(list, purpose, ago) => {
+                self.add_row(request, action, list, purpose, ago);
             }
             Action::LeaveList(list, purpose) => self.leave_list(request, list, purpose)?,
             Action::Erase { linked, related } => self.erase(request, linked, related),
@@ -191,53 +189,46 @@ impl Model {
         Ok(())
     }
 
-    fn deviates(&self, deviation: Deviation) -> bool {
-        self.corrected != Some(deviation)
+    /// Returns whether `space` is `outer` or one of its children.
+    fn is_within(&self, space: Space, outer: Space) -> bool {
+        space == outer || self.is_child[space as usize] && outer == Space::Company
     }
 
-    /// Returns an identifier's current facts.
-    fn facts(&self, space: Space, id: Id) -> impl Iterator<Item = Fact> {
-        let is_wanted = move |fact: &&Fact| {
-            fact.status == Status::Current && fact.key.id == id && fact.key.space == space
-        };
-        self.facts.iter().filter(is_wanted).copied()
-    }
-
-    fn current(&self, key: Key) -> Option<Fact> {
-        self.facts(key.space, key.id).find(|fact| fact.key == key)
-    }
-
-    /// Returns the current and the replaced facts of a key.
-    fn history(&self, key: Key) -> impl Iterator<Item = &Fact> {
-        self.facts
-            .iter()
-            .filter(move |fact| fact.key == key && fact.status != Status::Removed)
-    }
-
-    fn record(&mut self, key: Key, kind: Kind, at: u64) {
-        self.record_row(key, kind, at, None);
-    }
-
-    /// "Limitation: one stated preference per purpose": a new fact replaces the current one.
-    fn record_row(&mut self, key: Key, kind: Kind, at: u64, row: Option<Row>) {
-        for fact in &mut self.facts {
-            if fact.status == Status::Current && fact.key == key {
-                fact.status = Status::Replaced;
+    fn holders(&self) -> Vec<Holder> {
+        let mut holders = Vec::new();
+        for space in SPACES {
+            for id in IDS {
+                let borrowed = Holder {
+                    space,
+                    id,
+                    is_borrowed: true,
+                };
+                let is_used = self.is_child[space as usize]
+                    && (!self.is_shared[space as usize][id as usize]
+                        || self.of(borrowed).next().is_some());
+                holders.push(own(space, id));
+                holders.extend(is_used.then_some(borrowed));
             }
         }
-        self.facts.push(Fact {
-            key,
-            kind,
-            at,
-            recorded_at: self.now,
-            row,
-            status: Status::Current,
-        });
+        holders
     }
 
-    fn remove(&mut self, is_removed: impl Fn(&Fact) -> bool) {
-        for fact in self.facts.iter_mut().filter(|fact| is_removed(fact)) {
-            fact.status = Status::Removed;
-        }
+    fn of(&self, holder: Holder) -> impl Iterator<Item = &Statement> {
+        self.statements
+            .iter()
+            .filter(move |one| one.holder == holder)
+    }
+
+    /// Adds a statement, which replaces the holder's earlier one of the same kind.
+    fn state(&mut self, holder: Holder, purpose: Purpose, kind: Kind, at: u64) {
+        self.statements
+            .retain(|old| !(old.is_stated(holder, purpose) && old.kind == kind));
+        self.statements.push(Statement {
+            at,
+            holder,
+            purpose,
+            kind,
+            kept_at: None,
+        });
     }
 }

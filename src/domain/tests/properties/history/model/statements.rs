@@ -1,128 +1,110 @@
-//! "Opt-outs" and "Opt-ins".
+//! "Opt-outs", "Opt-ins" and "Browser signals".
 
 use super::super::steps::{Id, Outcome, Purpose, Region, Terms};
-use super::{Deviation, Fact, Key, Kind, Model, Request, Source};
+use super::{Holder, Kind, Model, Request, Statement};
 use crate::fixtures::DAY;
+
+const LASTING_OPT_IN: Kind = Kind::OptIn { until: None };
 
 impl Model {
     /// An opt-out counts from its arrival, also if it is a repeat. It does not record a region that
     /// would turn a default DENY into an ALLOW.
     pub(super) fn opt_out(&mut self, request: &Request, purpose: Purpose, region: Option<Region>) {
-        for id in request.ids {
-            self.record(
-                Key::stated(request.space, *id, purpose),
-                Kind::OptOut,
-                self.now,
-            );
+        for holder in request.holders() {
+            self.statements
+                .retain(|old| !(old.is_stated(holder, purpose) && old.kind == LASTING_OPT_IN));
+            self.state(holder, purpose, Kind::OptOut, self.now);
         }
+        self.last_opt_out = self.now;
         self.set_region(request, region.filter(|region| *region != Region::Texas));
-        self.link_in_family(request);
-        self.spread(request.space, request.ids);
-        self.copy_to_children(request, purpose);
+        self.share_and_link(request);
     }
 
-    /// An opt-in applies only to the identifiers in the request, and fails if it is older than an
-    /// opt-out that it would revoke.
-    pub(super) fn opt_in(&mut self, request: &Request, purpose: Purpose, terms: Terms) -> Outcome {
-        let at = terms.expressed.map_or(self.now, |ago| ago.before(self.now));
-        let key = |id: &Id| Key::stated(request.space, *id, purpose);
-        for id in request.ids {
-            if self
-                .view(request.space, *id)
-                .opt_outs(purpose)
-                .any(|opt_out| opt_out.at > at)
+    /// Only an identifier's first signal counts.
+    pub(super) fn signal(&mut self, request: &Request) {
+        for holder in request.holders() {
+            if !self
+                .of(holder)
+                .any(|old| old.kind == Kind::Signal && old.kept_at.is_none())
             {
-                return Err("OPTED_OUT_SINCE");
+                self.state(holder, Purpose::Marketing, Kind::Signal, self.now);
             }
         }
+        self.share_and_link(request);
+    }
+
+    /// An opt-in fails if it is older than an opt-out that it would revoke. It changes neither the
+    /// date nor the expiry of a newer opt-in.
+    pub(super) fn opt_in(&mut self, request: &Request, purpose: Purpose, terms: Terms) -> Outcome {
+        let at = terms.expressed.map_or(self.now, |ago| ago.before(self.now));
+        // No opt-in is stored for a ten-digit hash, so its opt-outs always count here.
+        let digits = request.ids.contains(&Id::Phone).then_some(Id::Digits);
         if request
             .ids
             .iter()
-            .any(|id| !id.is_linkable() && self.is_between_repeats(key(id), at))
+            .chain(&digits)
+            .any(|id| self.view(request.space, *id).opted_out_at(purpose) > at)
         {
-            self.unpredictable = Some(Deviation::RepeatedOptOutOfDeviceKeepsDate);
+            return Err("OPTED_OUT_SINCE");
         }
-        let is_dropped = self.deviates(Deviation::RepeatedOptInKeepsDate)
-            && request
-                .ids
-                .iter()
-                .all(|id| self.is_dropped_repeat(key(id), at, terms));
-        if !is_dropped {
-            let until = terms.valid_for_a_day.then_some(at + DAY);
-            for id in request.ids {
-                if self.record_consent(key(id), at, until) {
-                    self.set_region(request, terms.region);
-                }
+        let kind = Kind::OptIn {
+            until: terms.valid_for_a_day.then_some(at + DAY),
+        };
+        for holder in request.holders() {
+            let newer = self.consent(holder, purpose).filter(|old| old.at > at);
+            if newer.is_none() {
+                self.statements.retain(|old| {
+                    !(old.is_stated(holder, purpose)
+                        && (old.opts_in() || old.kind == Kind::Unconfirmed))
+                });
+                self.state(holder, purpose, kind, at);
+            }
+            if newer.is_none_or(|newer| newer.kind == kind) {
+                self.set_region(request, terms.region);
             }
         }
-        self.link_in_family(request);
-        self.spread(request.space, request.ids);
+        self.share_and_link(request);
         Ok(())
-    }
-
-    /// A backdated opt-in changes neither the date nor the expiry of a newer one. Returns whether
-    /// the opt-in was recorded.
-    fn record_consent(&mut self, key: Key, at: u64, until: Option<u64>) -> bool {
-        let kind = Kind::OptIn { until };
-        let newer = self.current(key).filter(|old| old.opts_in() && old.at > at);
-        let is_recorded = newer.is_none_or(|newer| newer.kind == kind);
-        if is_recorded {
-            self.record(key, kind, newer.map_or(at, |newer| newer.at));
-        }
-        is_recorded
     }
 
     /// "Double opt-in": an existing preference stays in effect, and nothing is linked.
     pub(super) fn ask_to_confirm(&mut self, request: &Request, purpose: Purpose) {
-        for id in request.ids {
-            let view = self.view(request.space, *id);
-            if !view
-                .own(purpose)
-                .any(|fact| fact.key.source == Source::Stated)
-            {
-                self.record(
-                    Key::stated(request.space, *id, purpose),
-                    Kind::Unconfirmed,
-                    self.now,
-                );
+        let is_preference = |old: &Statement| {
+            old.purpose.covers(purpose)
+                && old.kept_at.is_none()
+                && !matches!(old.kind, Kind::Entry(..))
+        };
+        for holder in request.holders() {
+            if !self.of(holder).any(is_preference) {
+                self.state(holder, purpose, Kind::Unconfirmed, self.now);
             }
         }
+        self.share(&Request {
+            by_value: false,
+            ..*request
+        });
+    }
+
+    fn consent(&self, holder: Holder, purpose: Purpose) -> Option<Statement> {
+        self.of(holder)
+            .find(|one| one.purpose == purpose && one.opts_in())
+            .copied()
     }
 
     fn set_region(&mut self, request: &Request, region: Option<Region>) {
-        for id in request.ids {
-            self.regions
-                .extend(region.map(|region| ((request.space, *id), region)));
+        for id in request.ids.iter().filter(|_| region.is_some()) {
+            self.regions[request.space as usize][*id as usize] = region;
         }
     }
 
-    /// The condition of [`Deviation::RepeatedOptInKeepsDate`].
-    fn is_dropped_repeat(&self, key: Key, at: u64, terms: Terms) -> bool {
-        let has_lists = self
-            .with_parent(key.space)
-            .any(|space| self.with_lists.contains(&space));
-        let is_repeated = |old: Fact| {
-            old.kind == Kind::OptIn { until: None }
-                && self.now - old.recorded_at < DAY
-                && (at < old.at || !has_lists)
-        };
-        let view = self.view(key.space, key.id);
-        self.current(key).is_some_and(is_repeated)
-            && !terms.valid_for_a_day
-            && (terms.region.is_none() || terms.region == self.region(key.space, key.id))
-            && view.opt_outs(key.purpose).next().is_none()
-            && !view.has_ended_consent(key.purpose)
-    }
-
-    /// The condition of [`Deviation::RepeatedOptOutOfDeviceKeepsDate`].
-    fn is_between_repeats(&self, key: Key, at: u64) -> bool {
-        self.view(key.space, key.id).own(key.purpose).any(|last| {
-            last.key.source == Source::Stated
-                && last.opts_out()
-                && at < last.at
-                && self
-                    .history(last.key)
-                    .any(|first| first.opts_out() && first.at < at)
-        })
+    /// A repeated opt-in can keep its date if there is no list and nobody has opted out since.
+    pub(super) fn may_keep_date(&self, holder: Holder, purpose: Purpose, terms: Terms) -> bool {
+        let is_repeated = |old: Statement| old.kind == LASTING_OPT_IN && old.at > self.last_opt_out;
+        !terms.valid_for_a_day
+            && !self
+                .with_lists
+                .iter()
+                .any(|outer| self.is_within(holder.space, *outer))
+            && self.consent(holder, purpose).is_some_and(is_repeated)
     }
 }

@@ -1,0 +1,202 @@
+//! Compares a node with gates, a backup, a snapshot and a watcher.
+
+use std::collections::BTreeMap;
+
+use super::super::gates;
+use super::cluster::{Cluster, namespace, purpose_name, token};
+use super::steps::{self, Action, Id, SPACES, Space, Step};
+use super::{assert_all, checks, seeds};
+use crate::{fixtures::*, *};
+
+/// Plays a history. In its middle, raises the level and restarts a second node from a snapshot.
+fn replicas_agree(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
+    let (mut change_log, mut index) = (ChangeLog::default(), 1);
+    let mut follower = gates::register(&mut cluster.harness, &mut change_log);
+    let subscriptions = SPACES.map(|space| Subscription {
+        namespaces: vec![namespace(space)],
+        purposes: names(&["*"]),
+    });
+    let join = |state: &State, change_log: &ChangeLog| {
+        subscriptions
+            .each_ref()
+            .map(|one| gates::snapshot(state, change_log, one, 10_000))
+    };
+    let mut early_gates = join(&follower, &change_log);
+    for (number, step) in history.iter().enumerate() {
+        cluster.harness.log = Some(Vec::new());
+        if number == history.len() / 2 {
+            follower = restored(&follower);
+            cluster.raise_level();
+        }
+        let _ = cluster.apply(step);
+        for command in cluster.harness.log.take().unwrap() {
+            index += 1;
+            change_log.record(follower.apply_at(index, &command).1);
+        }
+        for (gate, subscription) in early_gates.iter_mut().zip(&subscriptions) {
+            let changes =
+                change_log.changes_since(&follower, subscription, gate.position().unwrap());
+            if changes.and_then(|changes| gate.apply(changes)).is_none() {
+                *gate = gates::snapshot(&follower, &change_log, subscription, 10_000);
+            }
+        }
+    }
+    let late_gates = join(&follower, &change_log);
+    let StateHarness {
+        state, events, now, ..
+    } = &cluster.harness;
+    let mut backup = State::default();
+    for event in events {
+        let event =
+            Event::decode(&event.encode()).map_err(|error| format!("{error}: {event:?}"))?;
+        backup
+            .fold_from_backup(&event)
+            .map_err(|error| format!("{error}: {event:?}"))?;
+    }
+    let copies = [
+        ("backup", backup),
+        ("snapshot", restored(state)),
+        ("restarted node", follower),
+    ];
+    if let Some((name, _)) = copies.iter().find(|(_, copy)| copy.hash() != state.hash()) {
+        return Err(format!("the {name} has another hash"));
+    }
+    for check in checks(history) {
+        let query = cluster.query(&check);
+        let (expected, query) = (cluster.decide(&query).reason, query.at(*now));
+        let copies = copies
+            .iter()
+            .map(|(name, copy)| (*name, copy.decide(&query).unwrap()));
+        // A gate leaves a check to a node if it depends on the time.
+        let gates = [("early gate", &early_gates), ("late gate", &late_gates)].into_iter();
+        let gates =
+            gates.filter_map(|(name, all)| Some((name, all[check.space as usize].decide(&query)?)));
+        if let Some((name, Verdict { reason, .. })) = copies
+            .chain(gates)
+            .find(|(_, verdict)| verdict.reason != expected)
+        {
+            return Err(format!(
+                "the {name} returns {reason:?} instead of {expected:?} for {check:?}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn gates_backups_and_snapshots_match_node() {
+    let start = Cluster::at_level(FEATURE_LEVEL);
+    assert_all(seeds(256), |history| replicas_agree(start.clone(), history));
+}
+
+#[test]
+fn gates_backups_and_snapshots_match_upgraded_node() {
+    let start = Cluster::at_level(15);
+    assert_all(seeds(128), |history| replicas_agree(start.clone(), history));
+}
+
+/// The purposes that the watcher tracks. Both are allowed by default.
+const WATCHED: [steps::Purpose; 2] = [steps::Purpose::Marketing, steps::Purpose::Mail];
+
+/// The decisions that follow from events alone. `None` means that the watcher must call `Check`.
+#[derive(Default)]
+struct Watcher(BTreeMap<(Option<Namespace>, Token, steps::Purpose), Option<Decision>>);
+
+impl Watcher {
+    fn replay(&mut self, event: &Event) {
+        if !matches!(
+            event.kind,
+            EventKind::OptOut | EventKind::OptIn | EventKind::Released
+        ) {
+            return;
+        }
+        for purpose in WATCHED {
+            let name = purpose_name(purpose);
+            if !event
+                .purposes
+                .iter()
+                .any(|own| name.is_within(own) || own.is_within(&name))
+            {
+                continue;
+            }
+            let listed = event.decisions.iter().find(|(own, _)| *own == name);
+            let is_current = event.expressed_at.is_none_or(|at| at == event.received_at);
+            let decision =
+                if event.kind == EventKind::OptOut && is_current && event.signal != Signal::Gpc {
+                    Some(Decision::Deny)
+                } else {
+                    // A DENY for several identifiers does not tell which of them it applies to.
+                    listed.map(|(_, decision)| *decision).filter(|decision| {
+                        *decision == Decision::Allow
+                            || event.tokens.len() == 1 && event.follows.is_some()
+                    })
+                };
+            for subject in event.subjects() {
+                self.0
+                    .insert((event.namespace.clone(), subject.token, purpose), decision);
+            }
+        }
+    }
+
+    /// Looks up the first part of an extended token, and then the second.
+    fn decision(&self, space: Space, id: Id, purpose: steps::Purpose) -> Option<Decision> {
+        let get = |part| {
+            self.0
+                .get(&(Some(namespace(space)), token(part, id).token, purpose))
+        };
+        *get(space)
+            .or_else(|| get(Space::Company))
+            .unwrap_or(&Some(Decision::Allow))
+    }
+}
+
+/// Returns whether a step can change a decision in a way that preference events do not describe.
+fn is_unwatched(step: &Step) -> bool {
+    match step {
+        Step::ByValue(.., action) | Step::ByToken(.., action) => match action {
+            Action::OptIn(_, terms) => terms.valid_for_a_day,
+            action => matches!(action, Action::AskToConfirm(_)),
+        },
+        Step::Attach(_) | Step::Detach(_) | Step::Override(..) => true,
+        Step::Undo(_) | Step::Wait(_) => false,
+    }
+}
+
+fn watcher_agrees(mut cluster: Cluster, history: &[Step]) -> Result<(), String> {
+    let (mut watcher, mut checks) = (Watcher::default(), checks(history));
+    // A ten-digit hash has no event for a number that was never linked.
+    let has_digits = checks.iter().any(|check| check.ids == [Id::Digits]);
+    checks.retain(|check| {
+        check.ids.len() == 1
+            && WATCHED.contains(&check.purpose)
+            && !(has_digits && check.ids == [Id::Phone])
+    });
+    for (number, step) in history.iter().enumerate() {
+        if is_unwatched(step) && !matches!((number, step), (0, Step::Attach(_))) {
+            continue;
+        }
+        let first = cluster.harness.events.len();
+        let _ = cluster.apply(step);
+        for event in &cluster.harness.events[first..] {
+            watcher.replay(event);
+        }
+        for check in &checks {
+            if let Some(decision) = watcher.decision(check.space, check.ids[0], check.purpose)
+                && decision != cluster.decide(&cluster.query(check)).decision
+            {
+                return Err(format!(
+                    "only the watcher returns {decision:?} for {check:?}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn replaying_watcher_matches_node() {
+    let start = Cluster::at_level(FEATURE_LEVEL);
+    assert_all(seeds(1280), |history| {
+        watcher_agrees(start.clone(), history)
+    });
+}
