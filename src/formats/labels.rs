@@ -132,9 +132,6 @@ pub fn event_label(event: &Event) -> &'static str {
         (EventKind::Released, Signal::Import) => "Import undone: opt-out removed for",
         (EventKind::Released, _) => "Inherited opt-out (from a linked identifier) removed for",
         (EventKind::OptOut, Signal::Unconfirmed) => "Asked to opt in to",
-        (EventKind::OptOut, _) if event.derivation() == Derivation::Kept => {
-            "Inherited opt-out kept for"
-        }
         (EventKind::Unlinked, _) if event.derivation() == Derivation::Split => {
             "Identifiers unlinked together"
         }

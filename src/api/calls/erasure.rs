@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use maud::{DOCTYPE, html};
 use refrain_auth::{AccessScope, Permission, Requirement};
-use refrain_base::off_thread;
+
 use refrain_domain::{
     Body, CommandOutcome, Detail, ErasePerson, Event, EventCounts, EventKind, Feature, Millis,
     Namespace, Rejection, Revision, State, SubjectToken, TokenRole, TokenSettings,
@@ -21,6 +21,7 @@ use super::preferences::resolve_tokens;
 use crate::{
     Api, Call,
     convert::{self, RawIdentifiers, responses},
+    long_reads::run_blocking,
     status::Failure,
 };
 
@@ -166,7 +167,9 @@ impl Api {
         if erase.related.is_empty() {
             erase.children = converter.child_tokens(&identifiers).await;
         }
-        let (preview, state) = self.preview_erasure(&call, &mut erase, deadline).await?;
+        let (preview, state) = self
+            .preview_erasure(&call, &mut erase, request.preview, deadline)
+            .await?;
         let preview = ErasePersonResponse {
             other_namespaces: count(others.len()),
             request_id: request_id.to_string(),
@@ -234,6 +237,7 @@ impl Api {
         &self,
         call: &Call,
         erase: &mut ErasePerson,
+        is_preview: bool,
         deadline: Instant,
     ) -> Result<(ErasePersonResponse, Arc<State>), Failure> {
         let read = self.read_with_deadline(call, deadline, need(&erase.namespace), |state, at| {
@@ -266,10 +270,12 @@ impl Api {
             };
             Ok((preview, heads.collect(), scope.0, Arc::new(state.clone())))
         });
-        let (preview, heads, scope, state) = read.await?;
+        let (mut preview, heads, scope, state) = read.await?;
         let (erased, scanned) = (state.erased_subjects(), Arc::clone(&state));
-        let described = off_thread(move || with_scope(preview, &scope, &scanned));
-        let mut preview = described.await.map_err(|_| Failure::Panicked)?;
+        // Describing the scope can scan all records, so a real erasure does that only afterward.
+        if is_preview {
+            preview = run_blocking(move || with_scope(preview, &scope, &scanned)).await?;
+        }
         erase.other_identifiers = preview.other_identifiers;
         // The counts are informative, so they must leave time for the erasure.
         let until = deadline - deadline.saturating_duration_since(Instant::now()) / 2;
@@ -317,8 +323,8 @@ impl Api {
                 Some((events.first()?.namespace.clone()?, tokens.collect()))
             });
         let scope = scope.collect();
-        let described = off_thread(move || with_scope(response, &scope, &state));
-        response = described.await.map_err(|_| Failure::Panicked)?;
+        let described = run_blocking(move || with_scope(response, &scope, &state));
+        response = described.await?;
         response.events = erasure.counts.map(event_counts);
         response.other_identifiers = erasure.other_identifiers;
         let pages = self.parts().pages.current();

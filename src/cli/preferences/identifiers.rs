@@ -19,8 +19,8 @@ pub enum IdentifiersCommand {
     /// the other identifiers immediately, but opt-ins are not copied. Identifiers that are
     /// submitted together in a single change are linked automatically.
     ///
-    /// A person can have up to 16 email addresses, phone numbers and accounts. Devices are never
-    /// linked, because several people may share a device.
+    /// A person can have up to 16 identifiers. By default, devices are not linked,
+    /// because several people may share a device.
     Link {
         #[command(flatten)]
         list: LinkFileArgs,

@@ -252,6 +252,16 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
         ([ADA, BOB], "account:2 account:5", true, false, both),
         ([ADA, BOB], "email:1", true, true, both),
         ([ADA, BOB], ADA, false, true, both),
+        (["email:1 phone:3", BOB], "email:1", true, false, None),
+        ([ADA, "email:4 phone:3"], "account:2", true, false, None),
+        ([ADA, "email:4 phone:3"], ADA, false, false, only_ada),
+        (
+            [ADA, "email:4 account:2 phone:3"],
+            "email:1",
+            true,
+            false,
+            both,
+        ),
     ] {
         let mut driven = StateHarness::new();
         let revisions = people.map(|who| choose(&mut driven, Change::OptIn, who, "profiling"));
@@ -326,5 +336,37 @@ fn restated_opt_outs_keep_their_dates_and_decisions() {
     assert_eq!(
         ["marketing.email", "marketing.sms", "sale"].map(|purpose| driven.reason(&[9], purpose)),
         [Reason::OptedOut, Reason::OptedIn, Reason::OptedIn]
+    );
+}
+
+#[test]
+fn former_owner_of_a_number_keeps_evidence() {
+    let mut driven = StateHarness::new();
+    let bob = choose(
+        &mut driven,
+        Change::OptIn,
+        "email:4 account:5 phone:3",
+        "profiling",
+    );
+    let unlink = Unlink::new(Namespace::default_namespace(), typed("phone:3"));
+    let change = registry_event_id(&driven.propose("ann", ProposedChange::Unlink(unlink)));
+    driven
+        .approve("grace", change, ChangeKind::Registry)
+        .unwrap();
+    let ada = choose(
+        &mut driven,
+        Change::OptIn,
+        "email:1 account:2 phone:3",
+        "profiling",
+    );
+    let erase = ErasePerson {
+        tokens: typed("email:1"),
+        linked: true,
+        ..driven.erasure(&[])
+    };
+    driven.send(Body::ErasePerson(erase)).unwrap();
+    assert_eq!(
+        [ada, bob].map(|revision| driven.state.evidence_key(revision).is_some()),
+        [false, true]
     );
 }

@@ -66,8 +66,8 @@ fn preview(person: &PersonQuery, fields: &Fields, erasure: &ErasePersonResponse)
         p { strong { "Nothing has been erased yet." } " The erasure cannot be undone. It would cover:" }
         (details(erasure))
         @if erasure.needs_several_accounts {
-            p { "To erase only one account, look up that account and its own identifiers, and clear \
-                \"Include linked identifiers\"." }
+            p { "To erase only one customer, name their account and all of their identifiers in one "
+                code { "refrain erase" } " command, without " code { "--linked" } "." }
         }
         form.acts method="post" action=(PATH) {
             (chosen)

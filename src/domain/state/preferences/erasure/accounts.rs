@@ -3,10 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{Key, people::graph::Graph};
+use super::super::Key;
 use super::scope::ErasureScope;
 use crate::state::{State, registry::NamespaceId};
-use crate::{ErasePerson, Feature, Millis, Rejection, Revision, SubjectToken, Token, TokenRole};
+use crate::{
+    ErasePerson, Feature, IdentifierType, Millis, Rejection, Revision, SubjectToken, Token,
+    TokenRole,
+};
 
 /// Returns one token for each identifier of a type.
 fn of_type(subjects: &[SubjectToken], name: &str) -> BTreeSet<Token> {
@@ -20,9 +23,40 @@ fn of_type(subjects: &[SubjectToken], name: &str) -> BTreeSet<Token> {
         .collect()
 }
 
+/// The tokens that one piece of evidence names.
+type Named = BTreeSet<Token>;
+
+/// Returns whether people share a type of identifier too often for it to identify one of them.
+fn is_weak(subject: &SubjectToken) -> bool {
+    subject.identifier_type.is_device() || subject.identifier_type == IdentifierType::PHONE
+}
+
+/// Returns whether only weak identifiers connect the evidence of `named` to that of another of the
+/// `addresses`.
+fn has_second_customer(
+    evidence: &[(Revision, Named)],
+    mut named: Named,
+    weak: &Named,
+    addresses: &Named,
+) -> bool {
+    let (mut others, mut shared): (Vec<&Named>, _) = (
+        evidence.iter().map(|(_, tokens)| tokens).collect(),
+        Named::new(),
+    );
+    while let Some(at) = others.iter().position(|tokens| !tokens.is_disjoint(&named)) {
+        let own = others.swap_remove(at);
+        named.extend(own - weak);
+        shared.extend(own & weak);
+    }
+    !named.is_disjoint(addresses)
+        && others
+            .iter()
+            .any(|tokens| !tokens.is_disjoint(&shared) && !tokens.is_disjoint(addresses))
+}
+
 impl State {
-    /// Returns the revisions of the evidence that an erasure must keep for other accounts. Fails
-    /// with `SeveralAccounts` if it would erase such an account, or the person's own is ambiguous.
+    /// Returns the revisions of the evidence that an erasure must keep for other customers. Fails
+    /// with `SeveralAccounts` if it would erase such a customer, or the person's account is ambiguous.
     pub fn evidence_of_others(
         &self,
         erase: &ErasePerson,
@@ -32,33 +66,65 @@ impl State {
         if erase.several_accounts || !self.supports(Feature::Inheritance) {
             return Ok(kept);
         }
-        for (namespace, covered) in &scope.0 {
+        let requested = [&erase.tokens]
+            .into_iter()
+            .chain(erase.related.iter().map(|(_, tokens)| tokens));
+        for ((namespace, covered), requested) in scope.0.iter().zip(requested) {
             let id = self.namespaces.id(namespace)?;
-            let members = Graph::unshared(self, id, covered, &[]).members;
-            let linked: Vec<_> = members
+            let evidence = self.evidence_naming(id, covered);
+            let mentioned: Named = evidence
                 .iter()
-                .filter_map(|member| member.subjects(self, id).first().cloned())
+                .flat_map(|(_, tokens)| tokens)
+                .copied()
                 .collect();
-            let (accounts, own) = (
-                of_type(&linked, "account"),
-                self.own_accounts(id, covered, &linked),
-            );
-            if own.len() > of_type(&erase.tokens, "account").len().max(1) {
+            let typed: Vec<_> = mentioned
+                .into_iter()
+                .filter_map(|token| self.linked_subject(id, token))
+                .collect();
+            let (accounts, addresses) = (of_type(&typed, "account"), of_type(&typed, "email"));
+            let all: Named = covered.iter().map(|one| one.token).collect();
+            let weak: Named = covered
+                .iter()
+                .filter(|one| is_weak(one))
+                .map(|one| one.token)
+                .collect();
+            let mut anchors = if weak == all {
+                all.clone()
+            } else {
+                &all - &weak
+            };
+            anchors.retain(|token| !self.is_forgotten_since(id, *token, Millis(0)));
+            let mut own = of_type(covered, "account");
+            if own.is_empty() {
+                let anchored = evidence
+                    .iter()
+                    .filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
+                own.extend(anchored.flat_map(|(_, tokens)| tokens & &accounts));
+            }
+            let requested: Named = requested.iter().map(|one| one.token).collect();
+            if own.len() > of_type(&erase.tokens, "account").len().max(1)
+                || has_second_customer(
+                    &evidence,
+                    &requested - &weak,
+                    &weak,
+                    &of_type(covered, "email"),
+                )
+            {
                 return Err(Rejection::SeveralAccounts);
             }
-            let is_covered = |token: &Token| covered.iter().any(|one| one.token == *token);
-            for (revision, tokens) in self.evidence_naming(id, covered) {
-                // An earlier erasure kept this evidence, and may have deleted its account's last link.
+            for (revision, tokens) in evidence {
+                // An earlier erasure kept this evidence, and may have deleted its owner's last link.
                 let was_kept = |token: &Token| {
                     let erased = self.erasures.get(&Key::new(id, *token));
                     erased.is_some_and(|erased| erased.revision > revision)
                 };
-                let (named, others): (Vec<Token>, Vec<Token>) =
-                    tokens.iter().partition(|token| is_covered(token));
                 let is_other = |token: &Token| {
-                    !was_kept(token) && (accounts.contains(token) || named.iter().all(was_kept))
+                    !was_kept(token)
+                        && (accounts.contains(token)
+                            || addresses.contains(token) && tokens.is_disjoint(&anchors)
+                            || tokens.intersection(&all).all(was_kept))
                 };
-                if tokens.is_disjoint(&own) && others.iter().any(is_other) {
+                if tokens.is_disjoint(&own) && tokens.difference(&all).any(is_other) {
                     kept.insert(revision);
                 }
             }
@@ -66,38 +132,11 @@ impl State {
         Ok(kept)
     }
 
-    /// Returns the covered accounts, or else those that the evidence attributes to the person.
-    fn own_accounts(
-        &self,
-        id: NamespaceId,
-        covered: &[SubjectToken],
-        linked: &[SubjectToken],
-    ) -> BTreeSet<Token> {
-        let (mut own, accounts) = (of_type(covered, "account"), of_type(linked, "account"));
-        // People share a phone number more often than any other identifier except a device.
-        let personal = covered
-            .iter()
-            .filter(|one| {
-                !one.identifier_type.is_device()
-                    && !self.is_forgotten_since(id, one.token, Millis(0))
-            })
-            .cloned();
-        let (phones, others): (Vec<_>, Vec<_>) =
-            personal.partition(|one| one.identifier_type.as_str() == "phone");
-        if own.is_empty() {
-            own.extend(
-                self.evidence_naming(id, &others)
-                    .flat_map(|(_, tokens)| &tokens & &accounts),
-            );
-        }
-        let addresses = of_type(linked, "email");
-        let may_be_own = |(_, tokens): (Revision, BTreeSet<Token>)| {
-            !tokens.is_disjoint(&accounts) && (others.is_empty() || tokens.is_disjoint(&addresses))
-        };
-        if own.is_empty() && self.evidence_naming(id, &phones).any(may_be_own) {
-            return accounts;
-        }
-        own
+    /// Returns a token with the type that its links store.
+    fn linked_subject(&self, id: NamespaceId, token: Token) -> Option<SubjectToken> {
+        let partition = *self.link_partitions(id, token).first()?;
+        self.namespaces
+            .subject(self.records.linked(Key::new(partition, token))?)
     }
 
     /// Returns the revision and tokens of all evidence that names one of the subjects.
@@ -105,18 +144,12 @@ impl State {
         &self,
         id: NamespaceId,
         subjects: &[SubjectToken],
-    ) -> impl Iterator<Item = (Revision, BTreeSet<Token>)> {
+    ) -> Vec<(Revision, Named)> {
         let revisions = self.evidence.revisions_of(id, subjects).into_iter();
-        revisions.filter_map(|revision| {
-            Some((
-                revision,
-                self.evidence
-                    .get(revision)?
-                    .tokens
-                    .iter()
-                    .copied()
-                    .collect(),
-            ))
-        })
+        let entries =
+            revisions.filter_map(|revision| Some((revision, self.evidence.get(revision)?)));
+        entries
+            .map(|(revision, entry)| (revision, entry.tokens.iter().copied().collect()))
+            .collect()
     }
 }
