@@ -216,6 +216,10 @@ async fn resume_of_undone_import_advises_restart() {
         "changes approve {}",
         proposed["change_id"].as_str().unwrap()
     );
+    let text = fixture
+        .run("root", &undo.replace(" --output json", ""), 0)
+        .await;
+    assert!(text.contains("through the import's links"), "{text}");
     fixture.run("approver", &approve, 0).await;
     let text = fixture.run("root", IMPORT, 65).await;
     assert!(text.contains("undone cannot be resumed"), "{text}");

@@ -149,7 +149,7 @@ async fn joined_accounts_are_reported_and_rows_count_once() {
         ],
     );
     let output = fixture.opt_in("--email b@example.com --id account:4").await;
-    assert_contains(&output, &["linked two accounts", "identifiers unlink"]);
+    assert_contains(&output, &["linked two accounts", "unlink --together"]);
     assert_contains(&fixture.run("anomalies", 0).await, &["SHARED_IDENTIFIER"]);
 }
 

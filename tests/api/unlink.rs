@@ -81,9 +81,9 @@ async fn options_decide_which_opt_outs_end() {
         let listed = family.cli("changes list").await;
         assert!(listed.contains(label), "{listed}");
         let id = proposed["change_id"].as_str().unwrap();
-        family
-            .json("second", &format!("changes approve {id}"))
-            .await;
+        let (status, _, stderr) = family.run("second", &format!("changes approve {id}")).await;
+        assert_eq!(status, 0, "{stderr}");
+        assert!(!ends || stderr.contains(label), "{stderr}");
         let check = family.run("root", "check --id account:4711 --purpose sale");
         assert_eq!(check.await.0 == 0, ends, "{flags}");
     }
@@ -154,6 +154,11 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
         .await;
     assert!(text.contains(WARNING), "{text}");
     assert!(family.run("root", "doctor").await.1.contains(WARNING));
+    assert!(text.contains("resend them in the parent"), "{text}");
+    let text = family
+        .cli(&format!("identifiers unlink {EMAIL} --namespace bought"))
+        .await;
+    assert!(text.contains("an unlink in each child"), "{text}");
 
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("customers.csv");
@@ -161,7 +166,7 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
         "identifiers link --namespace bought --column account=number --file {}",
         path.display()
     );
-    let good = "email,number,status\nada@example.com,4711,subscribed\n";
+    let good = "email,number,status\nada@example.com,4711.0,subscribed\n";
     std::fs::write(
         &path,
         format!("{good}bob@example.com,,subscribed\nbroken,7,subscribed\n"),
@@ -169,9 +174,12 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     .unwrap();
     let (status, stdout, stderr) = family.run("root", &line).await;
     assert_eq!(status, 65, "{stderr}");
-    assert!(stdout.contains("linked 1 row; 2 problems"), "{stdout}");
     assert!(
-        stderr.contains("line 3:") && stderr.contains("line 4:"),
+        stdout.contains("linked 1 row; 1 with nothing to link; 1 with problems"),
+        "{stdout}"
+    );
+    assert!(
+        !stderr.contains("line 3:") && stderr.contains("line 4:"),
         "{stderr}"
     );
     assert!(!family.run("root", "doctor").await.1.contains("not shared"));

@@ -7,7 +7,10 @@ use std::{
 
 use clap::Args;
 use futures::{StreamExt as _, stream};
-use refrain::{client::Error, proto::v1::LinkIdentifiersRequest};
+use refrain::{
+    client::Error,
+    proto::v1::{LinkIdentifiersRequest, identifier::Form},
+};
 use refrain_lists::{Line, Question, Remark, Table, TableError};
 use serde_json::json;
 
@@ -27,8 +30,8 @@ const CONCURRENCY: usize = 16;
 pub struct LinkFileArgs {
     /// Link the identifiers in each row of a list, or `-` for standard input
     ///
-    /// Accepts the formats of `refrain import`, with one person per row. Each row that is not
-    /// completely linked is reported, and the exit status is then 65. It is safe to run the command
+    /// Accepts the formats of `refrain import`, with one person per row. Each row with a
+    /// problem is reported, and the exit status is then 65. It is safe to run the command
     /// again. Account IDs are read only with `--column account=NAME`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["SubjectArgs", "request_id"])]
     pub file: Option<PathBuf>,
@@ -76,24 +79,33 @@ impl LinkFileArgs {
             })
         });
         let mut results = lines.map(|line| link(line, session)).buffered(CONCURRENCY);
-        let (mut linked, mut problems) = (0, 0);
+        let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
         while let Some(result) = results.next().await {
             let (line, is_linked, messages) = result.map_err(|error| {
                 Failure::from(error).advise("it is safe to send the whole file again")
             })?;
-            linked += u64::from(is_linked);
+            // The reader repeats a line for each value that it sets aside.
+            match (is_linked, messages.is_empty()) {
+                _ if previous.replace(line) == Some(line) => {}
+                (_, false) => problems += 1,
+                (Some(true), _) => linked += 1,
+                (Some(false), _) => single += 1,
+                (None, _) => {}
+            }
             for message in messages {
-                problems += 1;
                 output.note(format_args!("line {line}: {message}"));
             }
         }
         drop(results);
         let text = format!(
-            "linked {}; {}",
+            "linked {}; {single} with nothing to link; {problems} with problems",
             pluralize(linked, "row"),
-            pluralize(problems, "problem")
         );
-        output.show(text, json!({ "linked": linked, "problems": problems }))?;
+        let counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems });
+        output.show(text, counts)?;
+        if linked == 0 && single > 0 {
+            output.note("a link needs two identifiers; map other columns with --column");
+        }
         if let Some(TableError::Ambiguous(questions)) = &mut end {
             questions.retain(|question| {
                 !matches!(
@@ -113,23 +125,38 @@ impl LinkFileArgs {
     }
 }
 
-/// Sends one line. Returns its number, whether it was linked, and its problems.
-async fn link(line: Line, session: &Session) -> Result<(u64, bool, Vec<String>), Error> {
-    let (number, identifiers, remarks) = match line {
+/// Sends one line. Returns its number, whether it was linked (if it is a row), and its problems.
+async fn link(line: Line, session: &Session) -> Result<(u64, Option<bool>, Vec<String>), Error> {
+    let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
-        Line::Rejected(row) => return Ok((row.line, false, vec![row.message])),
+        Line::Rejected(row) => return Ok((row.line, None, vec![row.message])),
     };
+    let mut is_integer = false;
+    for identifier in &mut identifiers {
+        if identifier.r#type != "phone"
+            && let Some(Form::Value(value)) = &mut identifier.form
+        {
+            // pandas exports 77 as `77.0`. The reader also repeats the line with only `77`.
+            let digits = value.strip_suffix(".0").or(value.strip_suffix(".00"));
+            let digits = digits.unwrap_or(value.as_str()).to_owned();
+            is_integer = digits.parse::<std::num::NonZeroU64>().is_ok();
+            if is_integer {
+                *value = digits;
+            }
+        }
+    }
+    let is_linked = (!identifiers.is_empty()).then_some(false);
     let problems = remarks.into_iter().filter_map(|remark| match remark {
         Remark::Comment | Remark::NewRange | Remark::UnusableTime(_) => None,
         Remark::NotOptedOut | Remark::Held => Some("the mapping skips the row"),
+        Remark::UnusableIdentifier(reason) if reason.contains("is a placeholder") => None,
+        Remark::Unlinked if is_integer => None,
         Remark::Unlinked => Some("skipped a possible placeholder or an uncertain phone number"),
         Remark::UnusableIdentifier(reason) | Remark::MissedIdentifier(reason) => Some(reason),
     });
     let mut problems: Vec<_> = problems.map(String::from).collect();
-    if identifiers.len() == 1 && problems.is_empty() {
-        problems.push("the row has only one identifier; map others with --column".to_owned());
-    } else if identifiers.len() > 1 {
+    if identifiers.len() > 1 {
         let request = LinkIdentifiersRequest {
             identifiers,
             ..Default::default()
@@ -137,11 +164,12 @@ async fn link(line: Line, session: &Session) -> Result<(u64, bool, Vec<String>),
         match session.client.link_identifiers(request).await {
             Ok(response) => {
                 if response.joined_accounts {
-                    session
-                        .output
-                        .note(format_args!("warning: line {number} joined two accounts"));
+                    session.output.note(format_args!(
+                        "warning: line {number} joined two accounts; to separate them, run \
+                         `refrain identifiers unlink --together` with one person's identifiers"
+                    ));
                 }
-                return Ok((number, true, problems));
+                return Ok((number, Some(true), problems));
             }
             Err(error) if error.code() == tonic::Code::InvalidArgument => {
                 problems.push(format!("{} ({})", error.message(), error.reason()));
@@ -149,5 +177,5 @@ async fn link(line: Line, session: &Session) -> Result<(u64, bool, Vec<String>),
             Err(error) => return Err(error),
         }
     }
-    Ok((number, false, problems))
+    Ok((number, is_linked, problems))
 }

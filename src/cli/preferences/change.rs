@@ -319,7 +319,7 @@ impl OptInArgs {
 /// The warning for a response with `joined_accounts`.
 pub const JOINED_ACCOUNTS: &str = "warning: this linked two accounts that share a phone number or \
     an email address, so an opt-out by either now applies to both; if they belong to different \
-    people, use `refrain identifiers unlink`";
+    people, run `refrain identifiers unlink --together` with one person's identifiers";
 
 /// Prints the result of a change, and writes its receipt if one was requested.
 fn finish(

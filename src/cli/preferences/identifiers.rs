@@ -82,8 +82,7 @@ impl IdentifiersCommand {
                     format!(
                         "{linked}, revision {revision}: a future opt-out for any of these \
                          identifiers applies to all of them\nexisting opt-outs were copied, \
-                         unless the identifier has newer consent; those from erasures and hashed \
-                         phone lists are not copied"
+                         unless the identifier has newer consent; those from erasures are not copied"
                     )
                 } else {
                     "nothing changed: the identifiers are already linked".to_owned()
@@ -114,6 +113,7 @@ impl IdentifiersCommand {
                         identifiers,
                     })
                 };
+                warn_of_unshared_links(session).await;
                 let propose = true;
                 ProposeArgs {
                     propose,
@@ -124,5 +124,17 @@ impl IdentifiersCommand {
                 .await
             }
         }
+    }
+}
+
+/// Warns about each child with unshared links, if the caller may count them.
+async fn warn_of_unshared_links(session: &Session) {
+    let unshared = session.client.unshared_links().await.unwrap_or_default();
+    for child in unshared.children {
+        session.output.note(format_args!(
+            "warning: {} has unshared links; in its family, links from before feature level 17 \
+             also need an unlink in each child, and the preview does not cover them",
+            child.namespace
+        ));
     }
 }

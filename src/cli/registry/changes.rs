@@ -67,6 +67,9 @@ impl ProposeArgs {
             response => response?,
         };
         let mut lines = labels::unlink_effect(&change, response.unlink_effect.as_ref());
+        if matches!(change, Change::UndoImport(_)) {
+            lines.push("Opt-outs inherited through the import's links would end too.".to_owned());
+        }
         lines.push(format!(
             "proposed; another principal must approve the change:\n  refrain changes approve {}",
             response.change_id
@@ -81,6 +84,7 @@ impl ChangesCommand {
         match self {
             Self::List => list(session).await,
             Self::Approve(args) => {
+                note_effect(&args.id, session).await;
                 let request = ApproveChangeRequest {
                     request_id: args.request.id(session),
                     change_id: args.id,
@@ -101,6 +105,18 @@ impl ChangesCommand {
                 let revision = group_digits(response.revision);
                 output.show(format!("withdrawn, revision {revision}"), json(&response))
             }
+        }
+    }
+}
+
+/// Prints the current effect of a pending unlink, if the caller can list it.
+async fn note_effect(id: &str, session: &Session) {
+    let listed = session.client.pending_changes().await.unwrap_or_default();
+    if let Some(pending) = listed.changes.into_iter().find(|one| one.change_id == id)
+        && let Some(change) = pending.change.and_then(|wrapper| wrapper.change)
+    {
+        for line in labels::unlink_effect(&change, pending.unlink_effect.as_ref()) {
+            session.output.note(line);
         }
     }
 }

@@ -171,7 +171,8 @@ pub async fn unshared_links(only: Option<&str>, session: &Session) -> Vec<String
         format!(
             "namespace {0} has {1} that it has not shared with its parent, so opt-outs in related \
              namespaces can miss those people: export its customers and run `refrain identifiers \
-             link --namespace {0} --file FILE --column account=COLUMN`",
+             link --namespace {0} --file FILE --column account=COLUMN`; if the links were made in \
+             the parent, resend them in the parent",
             child.namespace,
             labels::pluralize(child.identifiers, "linked identifier")
         )

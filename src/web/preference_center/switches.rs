@@ -37,8 +37,8 @@ struct Switch {
     /// Whether this purpose is denied by default but has region-specific defaults. If so, a check
     /// that specifies the person's region might return ALLOW.
     by_region: bool,
-    /// The name of the text that qualifies "On" if another identifier or a brand may deny.
-    hint: Option<&'static str>,
+    /// The names of the texts that qualify "On" if another identifier or a brand may deny.
+    hints: [Option<&'static str>; 2],
 }
 
 /// The opt-in that is recorded when a switch is turned on.
@@ -83,7 +83,7 @@ impl Switches {
             let is_denied = own.any(|own| own.decision() != Decision::Allow)
                 || linked.iter().any(|(_, names)| names.contains(&switch.name));
             let in_brands = skips_brands.then_some("off_in_brands");
-            switch.hint = is_denied.then_some("partly_on").or(in_brands);
+            switch.hints = [is_denied.then_some("partly_on"), in_brands];
         }
         let revisions = preferences.iter().map(|response| response.last_revision);
         Self {
@@ -125,7 +125,7 @@ impl Switches {
                     covers_hidden: entry.covers_hidden,
                     allowed,
                     by_region: denied_by_default && !purpose.regions.is_empty(),
-                    hint: None,
+                    hints: [None; 2],
                 });
             }
         }
@@ -287,7 +287,7 @@ fn toggle(ctx: &PageContext, switch: &Switch, on: bool, pressed: &str) -> Markup
             }
             small aria-hidden="true" { (ctx.text(if on { "on" } else { "off" })) }
         }
-        @if let Some(hint) = switch.hint { p.said { (ctx.text(hint)) } }
+        @for hint in switch.hints.into_iter().flatten() { p.said { (ctx.text(hint)) } }
         @if switch.by_region && !on {
             p.said {
                 (ctx.text("by_region"))
