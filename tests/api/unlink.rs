@@ -169,13 +169,13 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     let good = "email,number,status\nada@example.com,4711.0,subscribed\n";
     std::fs::write(
         &path,
-        format!("{good}bob@example.com,,subscribed\nbroken,7,subscribed\n"),
+        format!("{good}bob@example.com,,subscribed\nbroken,7,subscribed\ncy@example.com,N/A,\n"),
     )
     .unwrap();
     let (status, stdout, stderr) = family.run("root", &line).await;
     assert_eq!(status, 65, "{stderr}");
     assert!(
-        stdout.contains("linked 1 row; 1 with nothing to link; 1 with problems"),
+        stdout.contains("linked 1 row; 2 with nothing to link; 1 with problems"),
         "{stdout}"
     );
     assert!(

@@ -32,8 +32,9 @@ pub fn summary(event: &Event) -> String {
         .to_owned()
     });
     let removed = event.removed_events.map(|count| pluralize(count, "event"));
+    let inherited = event.from_parent.then(|| "(from the parent)".to_owned());
     purposes
-        .chain(erased)
+        .chain(erased.or(inherited))
         .chain(removed)
         .collect::<Vec<String>>()
         .join(" ")
