@@ -73,18 +73,18 @@ async fn history_of_several_identifiers_is_merged() {
         .expect("list");
     assert_eq!(
         revisions(&found.events),
-        [5, 4, 3, 2],
+        [6, 5, 4, 3, 2],
         "each event should appear once"
     );
     let [.., linked, shared, _] = &found.events[..] else {
-        panic!("expected four events");
+        panic!("expected five events");
     };
     assert_eq!(
         linked.signal(),
         Signal::Link,
         "the earlier opt-out should propagate to the linked identifier"
     );
-    assert_eq!(linked.follows, found.events[3].id);
+    assert_eq!(linked.follows, found.events[4].id);
     assert_eq!(
         (shared.kind(), shared.signal()),
         (EventKind::OptOut, Signal::Operator)
@@ -99,7 +99,7 @@ async fn history_of_several_identifiers_is_merged() {
     let unknown = list(&node, &["nobody@example.com"], 10, 0)
         .await
         .expect("list");
-    assert!(unknown.events.is_empty() && unknown.revision == 5);
+    assert!(unknown.events.is_empty() && unknown.revision == 6);
 }
 
 #[tokio::test]

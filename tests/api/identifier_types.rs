@@ -500,9 +500,7 @@ async fn token_has_the_same_effect_as_its_value() {
         .link(&format!("{account} email:ada@example.com"))
         .await
         .unwrap();
-    calls
-        .expect("email:ada@example.com", Decision::Allow, "")
-        .await;
+    calls.expect(&account, Decision::Allow, "").await;
 
     let hash = hex::encode(value_sha256("bob@example.com"));
     calls

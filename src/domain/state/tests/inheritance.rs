@@ -307,6 +307,11 @@ fn brand_unlinks_only_its_own_links() {
     family.link("b", "ada@ 1");
     family.out("co", "1");
     family.unlink("a", "1", false);
+    let tokens = vec![family.tokens("b", "2")[0].without_parent()];
+    let again = family
+        .0
+        .propose("ada", ProposedChange::Unlink(Unlink::new(ns("b"), tokens)));
+    assert!(again.unwrap_err().to_string().contains("in the parent"));
     assert_eq!(family.denied("ada@"), "co a b");
     family.unlink("co", "1", false);
     assert_eq!(family.denied("ada@"), "");

@@ -613,7 +613,7 @@ class CreatePageLinkResponse(_message.Message):
     def __init__(self, path: _Optional[str] = ..., expires_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., warnings: _Optional[_Iterable[_Union[_types_pb2.IdentifierWarning, _Mapping]]] = ...) -> None: ...
 
 class ErasePersonRequest(_message.Message):
-    __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope")
+    __slots__ = ("request_id", "namespace", "identifiers", "linked", "related_namespaces", "preview", "scope", "several_accounts")
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
@@ -621,6 +621,7 @@ class ErasePersonRequest(_message.Message):
     RELATED_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     PREVIEW_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
     request_id: str
     namespace: str
     identifiers: _containers.RepeatedCompositeFieldContainer[_types_pb2.Identifier]
@@ -628,10 +629,11 @@ class ErasePersonRequest(_message.Message):
     related_namespaces: bool
     preview: bool
     scope: str
-    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ...) -> None: ...
+    several_accounts: bool
+    def __init__(self, request_id: _Optional[str] = ..., namespace: _Optional[str] = ..., identifiers: _Optional[_Iterable[_Union[_types_pb2.Identifier, _Mapping]]] = ..., linked: bool = ..., related_namespaces: bool = ..., preview: bool = ..., scope: _Optional[str] = ..., several_accounts: bool = ...) -> None: ...
 
 class ErasePersonResponse(_message.Message):
-    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces")
+    __slots__ = ("namespaces", "identifier_types", "other_identifiers", "other_namespaces", "events", "scope", "removed_by", "event_id", "revision", "confirmation", "request_id", "incomplete_namespaces", "needs_several_accounts", "opted_out_devices")
     NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     IDENTIFIER_TYPES_FIELD_NUMBER: _ClassVar[int]
     OTHER_IDENTIFIERS_FIELD_NUMBER: _ClassVar[int]
@@ -644,6 +646,8 @@ class ErasePersonResponse(_message.Message):
     CONFIRMATION_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     INCOMPLETE_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_SEVERAL_ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    OPTED_OUT_DEVICES_FIELD_NUMBER: _ClassVar[int]
     namespaces: _containers.RepeatedScalarFieldContainer[str]
     identifier_types: _containers.RepeatedScalarFieldContainer[str]
     other_identifiers: int
@@ -656,4 +660,6 @@ class ErasePersonResponse(_message.Message):
     confirmation: str
     request_id: str
     incomplete_namespaces: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ...) -> None: ...
+    needs_several_accounts: bool
+    opted_out_devices: int
+    def __init__(self, namespaces: _Optional[_Iterable[str]] = ..., identifier_types: _Optional[_Iterable[str]] = ..., other_identifiers: _Optional[int] = ..., other_namespaces: _Optional[int] = ..., events: _Optional[_Union[_types_pb2.ErasedEventCounts, _Mapping]] = ..., scope: _Optional[str] = ..., removed_by: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., event_id: _Optional[str] = ..., revision: _Optional[int] = ..., confirmation: _Optional[str] = ..., request_id: _Optional[str] = ..., incomplete_namespaces: _Optional[_Iterable[str]] = ..., needs_several_accounts: bool = ..., opted_out_devices: _Optional[int] = ...) -> None: ...

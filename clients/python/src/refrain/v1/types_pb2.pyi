@@ -25,6 +25,15 @@ class Signal(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     SIGNAL_LINK: _ClassVar[Signal]
     SIGNAL_UNCONFIRMED: _ClassVar[Signal]
 
+class Derivation(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DERIVATION_UNSPECIFIED: _ClassVar[Derivation]
+    DERIVATION_INHERITED: _ClassVar[Derivation]
+    DERIVATION_KEPT: _ClassVar[Derivation]
+    DERIVATION_REDATED: _ClassVar[Derivation]
+    DERIVATION_RESTATED: _ClassVar[Derivation]
+    DERIVATION_SPLIT: _ClassVar[Derivation]
+
 class Channel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     CHANNEL_UNSPECIFIED: _ClassVar[Channel]
@@ -130,6 +139,12 @@ SIGNAL_OPERATOR: Signal
 SIGNAL_PROBE: Signal
 SIGNAL_LINK: Signal
 SIGNAL_UNCONFIRMED: Signal
+DERIVATION_UNSPECIFIED: Derivation
+DERIVATION_INHERITED: Derivation
+DERIVATION_KEPT: Derivation
+DERIVATION_REDATED: Derivation
+DERIVATION_RESTATED: Derivation
+DERIVATION_SPLIT: Derivation
 CHANNEL_UNSPECIFIED: Channel
 CHANNEL_EMAIL: Channel
 CHANNEL_PHONE: Channel
@@ -253,7 +268,7 @@ class EventToken(_message.Message):
     def __init__(self, type: _Optional[str] = ..., token: _Optional[str] = ..., previous_revision: _Optional[int] = ...) -> None: ...
 
 class Event(_message.Message):
-    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events")
+    __slots__ = ("id", "revision", "kind", "namespace", "tokens", "purposes", "signal", "principal", "received_at", "evidence_sha256", "opted_in_purposes", "change_id", "proposed_by", "lifted", "service", "anomaly", "anomaly_settings", "membership", "violations", "erased_evidence", "expressed_at", "follows", "linked", "region", "valid_until", "consent_text", "decisions", "from_parent", "list", "import_id", "restored", "evidence_read", "override_terms", "schema_floor", "purpose_rule", "reason", "channel", "parent_namespace", "erasure", "removed_events", "derivation")
     ID_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -294,6 +309,7 @@ class Event(_message.Message):
     PARENT_NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ERASURE_FIELD_NUMBER: _ClassVar[int]
     REMOVED_EVENTS_FIELD_NUMBER: _ClassVar[int]
+    DERIVATION_FIELD_NUMBER: _ClassVar[int]
     id: str
     revision: int
     kind: EventKind
@@ -334,7 +350,8 @@ class Event(_message.Message):
     parent_namespace: str
     erasure: Erasure
     removed_events: int
-    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ...) -> None: ...
+    derivation: Derivation
+    def __init__(self, id: _Optional[str] = ..., revision: _Optional[int] = ..., kind: _Optional[_Union[EventKind, str]] = ..., namespace: _Optional[str] = ..., tokens: _Optional[_Iterable[_Union[EventToken, _Mapping]]] = ..., purposes: _Optional[_Iterable[str]] = ..., signal: _Optional[_Union[Signal, str]] = ..., principal: _Optional[str] = ..., received_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., evidence_sha256: _Optional[bytes] = ..., opted_in_purposes: _Optional[_Iterable[str]] = ..., change_id: _Optional[str] = ..., proposed_by: _Optional[str] = ..., lifted: _Optional[_Iterable[_Union[ServiceCount, _Mapping]]] = ..., service: _Optional[str] = ..., anomaly: _Optional[_Union[Anomaly, _Mapping]] = ..., anomaly_settings: _Optional[_Union[AnomalySettings, _Mapping]] = ..., membership: _Optional[_Union[Membership, _Mapping]] = ..., violations: _Optional[_Union[Violations, _Mapping]] = ..., erased_evidence: _Optional[_Union[ErasedEvidence, _Mapping]] = ..., expressed_at: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., follows: _Optional[str] = ..., linked: _Optional[_Iterable[_Union[LinkedIdentifiers, _Mapping]]] = ..., region: _Optional[str] = ..., valid_until: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., consent_text: _Optional[str] = ..., decisions: _Optional[_Iterable[_Union[PurposeDecision, _Mapping]]] = ..., from_parent: bool = ..., list: _Optional[str] = ..., import_id: _Optional[str] = ..., restored: _Optional[_Union[Restored, _Mapping]] = ..., evidence_read: _Optional[_Union[EvidenceRead, _Mapping]] = ..., override_terms: _Optional[_Union[OverrideTerms, _Mapping]] = ..., schema_floor: _Optional[_Union[SchemaFloor, _Mapping]] = ..., purpose_rule: _Optional[_Union[PurposeRule, _Mapping]] = ..., reason: _Optional[str] = ..., channel: _Optional[_Union[Channel, str]] = ..., parent_namespace: _Optional[str] = ..., erasure: _Optional[_Union[Erasure, _Mapping]] = ..., removed_events: _Optional[int] = ..., derivation: _Optional[_Union[Derivation, str]] = ...) -> None: ...
 
 class Erasure(_message.Message):
     __slots__ = ("is_first", "counts", "other_identifiers")

@@ -56,7 +56,8 @@ fn has_second_customer(
 
 impl State {
     /// Returns the revisions of the evidence that an erasure must keep for other customers. Fails
-    /// with `SeveralAccounts` if it would erase such a customer, or the person's account is ambiguous.
+    /// with `SeveralAccounts` if it would erase such a customer, or the person's account is
+    /// ambiguous.
     pub fn evidence_of_others(
         &self,
         erase: &ErasePerson,
@@ -113,7 +114,8 @@ impl State {
                 return Err(Rejection::SeveralAccounts);
             }
             for (revision, tokens) in evidence {
-                // An earlier erasure kept this evidence, and may have deleted its owner's last link.
+                // An earlier erasure kept this evidence, and may have deleted its owner's last
+                // link.
                 let was_kept = |token: &Token| {
                     let erased = self.erasures.get(&Key::new(id, *token));
                     erased.is_some_and(|erased| erased.revision > revision)

@@ -106,8 +106,8 @@ impl State {
         Ok(())
     }
 
-    /// Like [`Self::forget`], but keeps the token's pointers and its own opt-out of `*`, which new links
-    /// still inherit.
+    /// Like [`Self::forget`], but keeps the token's pointers and its own opt-out of `*`, which new
+    /// links still inherit.
     fn forget_choices(&mut self, key: Key, event: &Event) {
         let records = self.records.get(&key);
         let own = records.opt_outs(PurposeId::ROOT, false).filter(|record| {

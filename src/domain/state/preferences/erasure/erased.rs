@@ -156,14 +156,14 @@ impl ErasedSubjects {
         erased.is_some_and(|erased| erased.revision > event.revision)
     }
 
-    /// Returns whether every subject of a personal event was erased after it, except for the devices
-    /// that accompany another identifier.
+    /// Returns whether every subject of a personal event was erased after it, except for the
+    /// devices that accompany another identifier.
     pub fn is_removable(&self, event: &Event) -> bool {
         self.remaining_devices(event, &[]).is_some()
     }
 
-    /// Returns the devices that would lose an event if `also` were erased too, or `None` if the event
-    /// would stay.
+    /// Returns the devices that would lose an event if `also` were erased too, or `None` if the
+    /// event would stay.
     pub fn remaining_devices<'a>(
         &self,
         event: &'a Event,

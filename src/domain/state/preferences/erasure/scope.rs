@@ -50,8 +50,9 @@ impl State {
         Ok(ErasureScope(scope))
     }
 
-    /// Returns the children in which an erasure covers an identifier only by the parent's token, and
-    /// which have unshared data that could be about it. This is a full scan, so call it on a clone.
+    /// Returns the children in which an erasure covers an identifier only by the parent's token,
+    /// and which have unshared data that could be about it. This is a full scan, so call it on a
+    /// clone.
     pub fn incompletely_erased(&self, scope: &TokensByNamespace) -> Vec<Namespace> {
         let mut open = BTreeMap::new();
         for (name, tokens) in scope {

@@ -1,5 +1,5 @@
-//! Ends the copies from before feature level 17 at later levels. They do not record their source, so
-//! any statement of a linked identifier for the same purpose counts as one.
+//! Ends the copies from before feature level 17 at later levels. They do not record their source,
+//! so any statement of a linked identifier for the same purpose counts as one.
 
 use super::super::people::{derived::Derived, graph::Graph, links::Identifier, sources::Source};
 use crate::state::{State, apply::Apply};

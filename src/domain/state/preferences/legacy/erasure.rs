@@ -8,7 +8,8 @@ use crate::{
 };
 
 impl State {
-    /// Applies an erasure to the records. Returns the revision of the opt-out if it must not propagate.
+    /// Applies an erasure to the records. Returns the revision of the opt-out if it must not
+    /// propagate.
     pub fn replace_with_opt_out(
         &mut self,
         id: NamespaceId,

@@ -57,8 +57,8 @@ impl Member {
         self.shared.into_iter().chain(self.own.iter().copied())
     }
 
-    /// Returns the tokens under which a namespace stores the member's opt-outs. A child uses the shared
-    /// token until it knows its own.
+    /// Returns the tokens under which a namespace stores the member's opt-outs. A child uses the
+    /// shared token until it knows its own.
     pub fn subjects(&self, state: &State, id: NamespaceId) -> SmallVec<[SubjectToken; 1]> {
         let subject = |key: &Key| SubjectToken {
             token: key.token(),

@@ -113,7 +113,8 @@ impl State {
         })
     }
 
-    /// Makes an opt-out a statement of an identifier, unless it has a newer one that cannot be undone.
+    /// Makes an opt-out a statement of an identifier, unless it has a newer one that cannot be
+    /// undone.
     fn keep(&self, changes: &mut Derived, id: NamespaceId, heir: &SubjectToken, source: &Source) {
         let is_permanent = |held: &Source| match held.record.layer() {
             Layer::Kept => true,
@@ -237,8 +238,8 @@ impl Apply<'_> {
         let (state, mut changes) = (&*self.state, Derived::default());
         let identity =
             |source: &Source| (source.key, source.topic.purpose.0, source.record.revision());
-        // A copy from before feature level 17 does not record its source, so it is lost itself unless a
-        // statement has its date.
+        // A copy from before feature level 17 does not record its source, so it is lost itself
+        // unless a statement has its date.
         let is_copy = |source: &Source| source.record.kind().is_linked();
         let (mut remaining, mut persons) = (Vec::new(), HashMap::new());
         for after in graph.inheritances(state) {

@@ -17,8 +17,8 @@ fn fits(graph: &Graph, members: impl Iterator<Item = usize> + Clone) -> bool {
 }
 
 impl Graph {
-    /// Joins the persons of the named `tokens`, smallest first, as far as the members that count fit.
-    /// Returns the members of each resulting person.
+    /// Joins the persons of the named `tokens`, smallest first, as far as the members that count
+    /// fit. Returns the members of each resulting person.
     fn join_persons(
         &self,
         tokens: &[SubjectToken],
@@ -207,7 +207,8 @@ impl Apply<'_> {
                 .filter_map(|key| graph.find(state.namespaces.owner(key.namespace()), key.token()));
             members.filter(|at| graph.is_old_device(*at)).collect()
         });
-        // Ages are comparable only within a ring, so the ring with the most devices gives way first.
+        // Ages are comparable only within a ring, so the ring with the most devices gives way
+        // first.
         let mut by_ring: Vec<Vec<usize>> = by_ring.collect();
         by_ring.sort_by_key(|devices| Reverse(devices.len()));
         let (devices, mut old) = (by_ring.concat(), Vec::new());

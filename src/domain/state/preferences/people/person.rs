@@ -11,7 +11,8 @@ use super::links::{Identifier, Person};
 use crate::state::{JournalScan, State, apply::Apply, registry::NamespaceId};
 use crate::{
     BackfillLinks, CommandOutcome, Detail, Event, EventId, EventKind, Feature, LinkIdentifiers,
-    ListRef, Namespace, Recorded, Rejection, Reply, ServiceName, SubjectToken, TokenRole, limits,
+    ListRef, Namespace, Recorded, Rejection, Reply, ServiceName, SubjectToken, Token, TokenRole,
+    limits,
 };
 
 /// The identifiers that a write names.
@@ -174,6 +175,24 @@ impl Apply<'_> {
     ) -> Result<(), Rejection> {
         if self.state.may_inherit(subject.partition, subject.tokens) {
             self.keep_orphans(&Graph::of(self.state, subject))?;
+        }
+        // The write may connect a number to its last digits.
+        for number in subject.tokens {
+            let digits = number.suffix.as_ref().map(|suffix| {
+                SubjectToken::new(
+                    number.identifier_type.clone(),
+                    Token {
+                        bytes: suffix.token,
+                        ..number.token
+                    },
+                )
+            });
+            if let Some(digits) = digits.filter(|digits| self.state.is_stored(digits)) {
+                self.keep_orphans(&Graph::of(
+                    self.state,
+                    &Subject::new(subject.partition, &[digits]),
+                ))?;
+            }
         }
         if makes_room && subject.tokens.len() > 1 {
             self.make_room(subject.partition, subject.tokens)?;

@@ -2,8 +2,8 @@
 //!
 //! A token cannot be converted to another namespace, but a write in a child carries the parent's
 //! token, which is the identifier's *shared token* in the family. In the child's partition, the
-//! shared token starts a chain of the child's tokens, and each of those points back to it. The chain
-//! has several tokens only if callers have used those of siblings.
+//! shared token starts a chain of the child's tokens, and each of those points back to it. The
+//! chain has several tokens only if callers have used those of siblings.
 //!
 //! Pointers are records, so gates receive them.
 
@@ -89,7 +89,8 @@ impl State {
         }
     }
 
-    /// Returns the given tokens, and the others under which a child has records of their identifiers.
+    /// Returns the given tokens, and the others under which a child has records of their
+    /// identifiers.
     pub fn stored_tokens(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Token> {
         let mut all: Vec<Token> = tokens.iter().map(|subject| subject.token).collect();
         let parent = self
@@ -109,8 +110,8 @@ impl State {
         all
     }
 
-    /// Returns the parent and the shared token, if the child has yet to store them. A pointer is never
-    /// replaced while the child has the same parent.
+    /// Returns the parent and the shared token, if the child has yet to store them. A pointer is
+    /// never replaced while the child has the same parent.
     fn new_pair(&self, child: NamespaceId, subject: &SubjectToken) -> Option<(NamespaceId, Token)> {
         let parent = self.namespaces.parent(child)?;
         let shared = subject.in_parent(parent.0)?.token;
@@ -192,7 +193,8 @@ impl State {
         }
     }
 
-    /// Points from each number to its ten digits. To save memory, this waits until they have a record.
+    /// Points from each number to its ten digits. To save memory, this waits until they have a
+    /// record.
     fn point_to_suffix(&mut self, id: NamespaceId, suffix: Token) {
         if self.records.of_token(suffix).next().is_some() {
             for number in self.records.numbers(suffix).collect::<Vec<_>>() {

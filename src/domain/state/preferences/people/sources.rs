@@ -96,7 +96,8 @@ pub fn newest<'a>(
 }
 
 impl State {
-    /// Returns `false` if the tokens have nothing to inherit and no heirs, which is the common case.
+    /// Returns `false` if the tokens have nothing to inherit and no heirs, which is the common
+    /// case.
     pub fn may_inherit(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
         let inherits = |(id, records): (NamespaceId, SubjectRecords<'_>)| {
             records.all().any(|record| {

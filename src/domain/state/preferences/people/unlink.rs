@@ -54,10 +54,9 @@ impl State {
     /// Returns whether any of the identifiers is linked to another one.
     pub fn are_linked(&self, unlink: &Unlink) -> Result<bool, Rejection> {
         let id = self.namespaces.id(&unlink.namespace)?;
-        let persons = self.persons(id, &unlink.tokens);
-        let are_linked = persons.iter().any(|person| person.len() > 1);
         if !self.supports(Feature::Inheritance) {
-            return Ok(are_linked);
+            let persons = self.persons(id, &unlink.tokens);
+            return Ok(persons.iter().any(|person| person.len() > 1));
         }
         let graph = Graph::unshared(self, id, &unlink.tokens, &[]);
         let has_own_link = graph.rings.iter().any(|ring| {
@@ -66,8 +65,9 @@ impl State {
         });
         let person = graph.linked_to(self, None, &graph.named[..1]);
         let mut named = unlink.tokens.iter().zip(&graph.named);
-        let why = if are_linked && !has_own_link {
-            "the identifiers were linked in a related namespace; unlink them in the parent"
+        let why = if !has_own_link && self.namespaces.parent(id).is_some() {
+            "this namespace has not linked the identifiers; if a related namespace has, unlink \
+             them in the parent"
         } else if unlink.together
             && named.any(|(one, at)| one.role == crate::TokenRole::Primary && !person.contains(at))
         {

@@ -285,7 +285,8 @@ impl<'a> RecordView<'a> {
 }
 
 impl<'a> SubjectRecords<'a> {
-    /// Like [`RecordView::deciding_record`], but ignores inherited opt-outs, lists and consent expiry.
+    /// Like [`RecordView::deciding_record`], but ignores inherited opt-outs, lists and consent
+    /// expiry.
     pub(crate) fn deciding_record(
         self,
         registry: &Registry,

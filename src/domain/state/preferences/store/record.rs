@@ -371,8 +371,8 @@ impl Record {
         self.stated_at().max(self.repeated_at())
     }
 
-    /// Returns whether this opt-in revokes `opt_out` and is not older than its last repeat. With equal
-    /// times the opt-in came last, because an opt-out that follows an opt-in is not a repeat.
+    /// Returns whether this opt-in revokes `opt_out` and is not older than its last repeat. With
+    /// equal times the opt-in came last, because an opt-out that follows an opt-in is not a repeat.
     pub fn outranks(&self, opt_out: &Self) -> bool {
         self.revokes(opt_out) && self.stated_at() >= opt_out.repeated_at()
     }

@@ -95,8 +95,8 @@ impl Records {
         Ok(())
     }
 
-    /// Stores a statement. An opt-in preserves the opt-out that it revokes, which others inherit. An
-    /// opt-out preserves an opt-in that would still deny under an override.
+    /// Stores a statement. An opt-in preserves the opt-out that it revokes, which others inherit.
+    /// An opt-out preserves an opt-in that would still deny under an override.
     fn put_statement(&mut self, registry: &Registry, key: Key, mut record: Record) {
         if let Some(&old) = self.get(&key).selected(record.selector()) {
             let can_deny = match old.kind() {

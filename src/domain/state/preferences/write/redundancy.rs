@@ -83,8 +83,8 @@ impl State {
         newest
     }
 
-    /// Returns whether no identifier that inherits the change's opt-outs has opted in since they were
-    /// last recorded.
+    /// Returns whether no identifier that inherits the change's opt-outs has opted in since they
+    /// were last recorded.
     pub fn all_linked_opted_out(&self, change: &SubjectChange<'_>) -> bool {
         if !self.supports(Feature::Inheritance) {
             return self.all_linked_have_copies(change);

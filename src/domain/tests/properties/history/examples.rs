@@ -44,6 +44,12 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             ByValue(Shop, vec![Account], OptIn(Mail, PLAIN)),
             ByValue(Shop, vec![Phone], UNLINK),
         ]),
+        // A hash passes on what it kept from a former parent.
+        (Brand, Email, OptedOut, vec![
+            ByValue(Company, vec![Id::Digits], OptOut(Mail, None)),
+            Detach(Brand),
+            ByValue(Brand, vec![Email, Phone], Link),
+        ]),
         // A revoked opt-out is still a source.
         (Shop, Email, OptedOut, vec![
             ByValue(Shop, vec![Email, Account, Phone], Link),

@@ -56,8 +56,8 @@ pub type Counts = [u64; 5];
 #[derive(Debug, Clone, Default)]
 struct Shard {
     first: CompactMap<FirstRecord>,
-    /// The subjects with exactly two records, such as an opt-in and an inherited opt-out. They are not
-    /// in `first`.
+    /// The subjects with exactly two records, such as an opt-in and an inherited opt-out. They are
+    /// not in `first`.
     pairs: CompactMap<[Record; 2]>,
     /// The second and later records of the subjects that have more.
     more: CompactMap<Vec<Record>>,

@@ -95,6 +95,7 @@ pub struct Model {
     imports: Vec<lists::Import>,
     /// Whether each namespace is a child of `Company`.
     is_child: [bool; SPACES.len()],
+    has_left: [bool; SPACES.len()],
     /// Whether each namespace has shared each identifier as a child.
     is_shared: [[bool; IDS.len()]; SPACES.len()],
     /// The namespaces that know that `Phone` ends in `Digits`.
@@ -119,9 +120,18 @@ impl Model {
     /// "Exceptions": returns the reason if the model cannot predict a step's effect.
     pub fn exception(&self, step: &Step) -> Option<&'static str> {
         match *step {
+            Step::Attach(_)
+                if IDS.iter().any(|id| {
+                    let holder = own(Space::Company, *id);
+                    self.is_forgotten(holder)
+                        && self.reach(self.member(holder)) != self.member(holder)
+                }) =>
+            {
+                Some("new child and linked erased identifier")
+            }
             Step::Attach(space) => (!self.is_child[space as usize]
-                && self.is_shared[space as usize].contains(&true))
-            .then_some("returning child"),
+                && self.has_left[space as usize])
+                .then_some("returning child"),
             Step::Detach(space) => self.is_inexact_detach(space).then_some("inexact detach"),
             Step::Undo(back) => self.is_inexact_undo(back).then_some("inexact undo"),
             Step::ByValue(space, ref ids, Action::OptIn(purpose, terms))
@@ -156,7 +166,10 @@ impl Model {
             }
             Step::Undo(back) => self.undo(back),
             Step::Attach(space) => self.is_child[space as usize] = true,
-            Step::Detach(space) => self.detach(space),
+            Step::Detach(space) => {
+                self.has_left[space as usize] |= self.is_child[space as usize];
+                self.detach(space);
+            }
             Step::Override(space, hours) => self.overrides.push((space, self.now + hours * HOUR)),
             Step::Wait(hours) => self.now += hours * HOUR,
         }
