@@ -74,8 +74,16 @@ impl Model {
                 && old.kept_at.is_none()
                 && !matches!(old.kind, Kind::Entry(..))
         };
+        // An erasure under the parent's token also makes the request redundant.
+        let is_redundant = request.holders().all(|holder| {
+            let borrowed = Holder {
+                is_borrowed: self.is_child[holder.space as usize],
+                ..holder
+            };
+            self.of(holder).chain(self.of(borrowed)).any(is_preference)
+        });
         for holder in request.holders() {
-            if !self.of(holder).any(is_preference) {
+            if !is_redundant && !self.of(holder).any(is_preference) {
                 self.state(holder, purpose, Kind::Unconfirmed, self.now);
             }
         }
