@@ -115,9 +115,7 @@ impl Apply<'_> {
         mut entries: Vec<(Key, PurposeId, Vec<Contribution>)>,
     ) {
         let state = &*self.state;
-        let opt_ins = LazyCell::new(|| {
-            state.opt_ins_of_person(state.namespaces.owner(row.partition), row.tokens)
-        });
+        let opt_ins = LazyCell::new(|| state.opt_ins_of_person(&row.subject()));
         for (key, purpose, rows) in &mut entries {
             let is_later =
                 state.records.get(key).at(*purpose).map(Record::stated_at) > entry_time(rows);
@@ -203,7 +201,7 @@ impl Apply<'_> {
         let owner = state.namespaces.owner(row.partition);
         let others = LazyCell::new(|| {
             if state.supports(Feature::Inheritance) {
-                state.opt_ins_of_person(owner, row.tokens)
+                state.opt_ins_of_person(&row.subject())
             } else {
                 Vec::new()
             }

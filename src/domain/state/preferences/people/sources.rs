@@ -8,6 +8,7 @@ use super::super::store::{
     records::SubjectRecords,
 };
 use super::graph::Graph;
+use super::person::Subject;
 use crate::state::{State, registry::NamespaceId};
 use crate::{ListName, Millis, SubjectToken, Token, calling_codes, registry::PurposeId};
 
@@ -115,15 +116,16 @@ impl State {
             })
     }
 
-    /// Returns the opt-ins of everyone who could inherit from the tokens, in arbitrary order.
-    pub fn opt_ins_of_person(&self, id: NamespaceId, tokens: &[SubjectToken]) -> Vec<Record> {
+    /// Returns the opt-ins of everyone who could inherit from a subject, in arbitrary order.
+    pub fn opt_ins_of_person(&self, subject: &Subject<'_>) -> Vec<Record> {
+        let (id, tokens) = (self.namespaces.owner(subject.partition), subject.tokens);
         if !self.may_inherit(id, tokens) {
             let own = tokens
                 .iter()
                 .flat_map(|one| self.records.get(&Key::new(id, one.token)).iter());
             return own.copied().filter(Record::opts_in).collect();
         }
-        let members = Graph::new(self, id, tokens, &[]).members;
+        let members = Graph::of(self, subject).members;
         let records = members.iter().flat_map(|member| member.records(self));
         let opt_ins =
             records.filter(|(key, record)| record.opts_in() && self.is_within(key.namespace(), id));

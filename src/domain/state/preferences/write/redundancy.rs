@@ -90,7 +90,7 @@ impl State {
             return self.all_linked_have_copies(change);
         }
         let id = change.namespace_id;
-        let opt_ins = LazyCell::new(|| self.opt_ins_of_person(id, change.tokens));
+        let opt_ins = LazyCell::new(|| self.opt_ins_of_person(&change.subject()));
         change.tokens.iter().all(|subject| {
             change.denied.iter().all(|purpose| {
                 let own = self.records.get(&Key::new(id, subject.token)).at(*purpose);

@@ -50,6 +50,14 @@ fn examples() -> Vec<(Space, Id, Reason, Vec<Step>)> {
             Detach(Brand),
             ByValue(Brand, vec![Email, Phone], Link),
         ]),
+        // An undated row follows an opt-in that only the row itself shares.
+        (Shop, Email, OptedOut, vec![
+            ByValue(Company, vec![Email], Import(Crm, Mail, None)),
+            ByValue(Shop, vec![Email], OptIn(Mail, PLAIN)),
+            Attach(Shop),
+            ByValue(Company, vec![Email], Import(Crm, Mail, None)),
+            Undo(1),
+        ]),
         // A revoked opt-out is still a source.
         (Shop, Email, OptedOut, vec![
             ByValue(Shop, vec![Email, Account, Phone], Link),
