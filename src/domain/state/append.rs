@@ -36,7 +36,7 @@ impl Apply<'_> {
                     keeps_time: append.keep_times,
                     ..row.in_list(namespace, partition, &list)
                 };
-                self.import_list_row(&list_row, row.children, &mut plan)
+                self.import_list_row(&list_row, &mut plan)
             });
             match result {
                 Ok(recorded) if recorded.changed => changed += 1,

@@ -134,9 +134,9 @@ impl Apply<'_> {
                 Some((partition, list)) => {
                     let list_row = row.in_list(&chunk.namespace, *partition, list);
                     if has_results {
-                        consents = self.state.consents_at_stake(&list_row, row.children);
+                        consents = self.state.consents_at_stake(&list_row);
                     }
-                    self.import_list_row(&list_row, row.children, &mut plan)
+                    self.import_list_row(&list_row, &mut plan)
                 }
                 None => self.import_stated_row(row, &chunk.namespace, namespace_id),
             };
@@ -284,7 +284,7 @@ pub(super) struct ValidRow<'a> {
     tokens: &'a [SubjectToken],
     purposes: Vec<PurposeId>,
     expressed_at: Option<Millis>,
-    pub children: &'a TokensByNamespace,
+    children: &'a TokensByNamespace,
 }
 
 impl ValidRow<'_> {
@@ -344,19 +344,18 @@ impl Apply<'_> {
     pub(super) fn import_list_row(
         &mut self,
         row: &ListRow<'_>,
-        children: &TokensByNamespace,
         plan: &mut Option<RowPlan>,
     ) -> Result<Recorded, Rejection> {
         let join = self.state.find_join(row.partition, row.tokens);
         let mut recorded = self.apply_planned_row(row, plan)?;
         recorded.joined_accounts = self.report_join(row.namespace, join);
-        if children.is_empty() {
+        if row.children.is_empty() {
             return Ok(recorded);
         }
         let parent = self.state.namespaces.id(row.namespace)?;
         // The other children inherit the row.
         let local = self.state.local_subjects(&row.subject());
-        for (child, tokens) in children {
+        for (child, tokens) in row.children {
             let needs_row = |id| {
                 !self.state.supports(Feature::Inheritance)
                     || local.iter().any(|one| one.partition == id)

@@ -73,7 +73,7 @@ impl Family {
 
     fn attach(&mut self, name: &str, parent: &str) {
         self.configure(name, |settings| {
-            settings.parent = Some(Parent::parse(parent).unwrap())
+            settings.parent = Some(Parent::parse(parent).unwrap());
         });
     }
 
@@ -417,10 +417,10 @@ fn ten_digit_hash_reaches_links_of_the_countrys_number() {
     for links_first in [false, true] {
         let mut family = Family::new();
         family.configure("b", |settings| {
-            settings.phone_country = Some(Region::parse("GB").unwrap())
+            settings.phone_country = Some(Region::parse("GB").unwrap());
         });
         let link = |family: &mut Family| {
-            assert!(family.link("a", "+12079460958 1") && family.link("a", "+442079460958 2"))
+            assert!(family.link("a", "+12079460958 1") && family.link("a", "+442079460958 2"));
         };
         if links_first {
             link(&mut family);

@@ -10,8 +10,7 @@ use crate::state::State;
 use crate::state::apply::Apply;
 use crate::state::registry::NamespaceId;
 use crate::{
-    command::TokensByNamespace, feature::Feature, names::Namespace, outcome::Recorded,
-    registry::PurposeId, token::SubjectToken,
+    feature::Feature, names::Namespace, outcome::Recorded, registry::PurposeId, token::SubjectToken,
 };
 
 /// Two accounts that linking a request's identifiers would join.
@@ -71,14 +70,10 @@ impl State {
 
     /// Returns the consents that `row` could revoke, including those of linked identifiers and
     /// those in child namespaces.
-    pub fn consents_at_stake(
-        &self,
-        row: &ListRow<'_>,
-        children: &TokensByNamespace,
-    ) -> Vec<Consent> {
+    pub fn consents_at_stake(&self, row: &ListRow<'_>) -> Vec<Consent> {
         let mut consents = Vec::new();
         let owner = self.namespaces.owner(row.partition);
-        let children = children.iter();
+        let children = row.children.iter();
         let children =
             children.filter_map(|(name, tokens)| Some((self.child(owner, name)?, &tokens[..])));
         for (namespace, tokens) in std::iter::once((owner, row.tokens)).chain(children) {

@@ -216,7 +216,7 @@ impl Generator {
             Action::Import(..) | Action::LeaveList(..) | Action::OptOut(..)
                 if self.has_digits && rng.random_bool(0.3) =>
             {
-                ids = vec![Id::Digits]
+                ids = vec![Id::Digits];
             }
             _ => ids.truncate(*[1, 1, 1, 1, 2, 2, 5].choose(rng).unwrap()),
         }

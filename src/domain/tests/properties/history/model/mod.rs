@@ -184,7 +184,7 @@ impl Model {
             Action::AskToConfirm(purpose) => self.ask_to_confirm(request, purpose),
             Action::Signal => self.signal(request),
             Action::Link if request.ids.iter().all(|id| id.is_linkable()) => {
-                self.share_and_link(request)
+                self.share_and_link(request);
             }
             Action::Link => return Err("LINK_INVALID"),
             Action::Unlink {
