@@ -113,24 +113,13 @@ impl State {
         let own = records.opt_outs(PurposeId::ROOT, false).filter(|record| {
             record.layer() != Layer::Inherited && self.is_inheritable(&key, record)
         });
-        let is_revoked = |at: &Millis| {
+        let is_revoked = |newest: &Record| {
             records
                 .at(PurposeId::ROOT)
-                .is_some_and(|own| own.opts_in() && own.stated_at() >= *at)
+                .is_some_and(|own| own.opts_in() && own.stated_at() >= newest.last_stated())
         };
-        let own = own
-            .map(Record::last_stated)
-            .max()
-            .filter(|at| !is_revoked(at));
-        let own = own.map(|at| {
-            Record::new(
-                PurposeId::ROOT,
-                RecordKind::Kept,
-                event.id,
-                event.revision,
-                at,
-            )
-        });
+        let own = Record::newest(own).filter(|newest| !is_revoked(newest));
+        let own = own.map(|own| own.with_kind(RecordKind::Kept).with_event(event));
         let pointers = records
             .all()
             .filter(|record| matches!(record.layer(), Layer::Pointer(_)));

@@ -347,6 +347,25 @@ impl Record {
         Self { kind, ..self }
     }
 
+    #[must_use]
+    pub fn with_event(self, event: &Event) -> Self {
+        Self {
+            event_id: event.id.0.into_bytes(),
+            revision: U48::new(event.revision),
+            ..self
+        }
+    }
+
+    /// Returns the newest opt-out, with the last repeat of any of them. A repeat may have no event,
+    /// so its time must not affect the hashed fields.
+    pub fn newest<'a>(opt_outs: impl Iterator<Item = &'a Self>) -> Option<Self> {
+        opt_outs.copied().reduce(|one, other| {
+            let mut newer = std::cmp::max_by_key(one, other, Self::recency);
+            newer.set_extra_time(one.repeated_at().max(other.repeated_at()));
+            newer
+        })
+    }
+
     /// Creates a pointer to a token. It has no event, so it stores the token in place of the event
     /// ID, and the namespace for which it is valid in place of the time.
     pub fn pointer(kind: RecordKind, to: Token, within: NamespaceId) -> Self {

@@ -95,6 +95,21 @@ fn gates_backups_and_snapshots_match_upgraded_node() {
     assert_all(seeds(128), |history| replicas_agree(start.clone(), history));
 }
 
+#[test]
+fn backup_matches_node_after_erasure_of_repeated_opt_out() {
+    let opt_out = Action::OptOut(steps::Purpose::All, None);
+    let erase = Action::Erase {
+        linked: false,
+        related: false,
+    };
+    let history =
+        [opt_out, opt_out, erase].map(|action| Step::ByValue(Space::Shop, vec![Id::Email], action));
+    assert_eq!(
+        replicas_agree(Cluster::at_level(FEATURE_LEVEL), &history),
+        Ok(())
+    );
+}
+
 /// The purposes that the watcher tracks. Both are allowed by default.
 const WATCHED: [steps::Purpose; 2] = [steps::Purpose::Marketing, steps::Purpose::Mail];
 
