@@ -473,7 +473,12 @@ pub fn unlink_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
             "A related namespace would still link the identifiers, so unlink them in the parent.",
         ),
     ];
-    ended
+    let unknown = effect
+        .unknown_types
+        .iter()
+        .map(|name| format!("A named {name} identifier has no links, so check its spelling."));
+    unknown
+        .chain(ended)
         .chain(notes.into_iter().flatten().map(String::from))
         .collect()
 }

@@ -128,6 +128,27 @@ async fn preview_reports_link_of_relative() {
 }
 
 #[tokio::test]
+async fn preview_reports_misspelled_identifier() {
+    let family = Family::start().await;
+    family.link_and_opt_out("default", &[]).await;
+    let text = family
+        .cli(&format!("identifiers unlink {EMAIL} --id account:4171"))
+        .await;
+    assert!(
+        text.contains("account identifier has no links") && !text.contains("email identifier"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn new_phone_country_asks_to_resend_links() {
+    let family = Family::start().await;
+    let line = "namespace configure brand --phone-country GB";
+    assert!(family.cli(line).await.contains("link --file"));
+    assert!(!family.cli(line).await.contains("link --file"));
+}
+
+#[tokio::test]
 async fn console_shows_effect_to_proposer_and_approver() {
     let family = Family::start().await;
     family.link_and_opt_out("default", &["default"]).await;

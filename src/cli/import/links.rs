@@ -31,8 +31,8 @@ pub struct LinkFileArgs {
     /// Link the identifiers in each row of a list, or `-` for standard input
     ///
     /// Accepts the formats of `refrain import`, with one person per row. Each row with a
-    /// problem is reported, and the exit status is then 65. It is safe to run the command
-    /// again. Account IDs are read only with `--column account=NAME`.
+    /// problem is reported, and the exit status is then 65. An old file restores links that were
+    /// removed since. Account IDs are read only with `--column account=NAME`.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["SubjectArgs", "request_id"])]
     pub file: Option<PathBuf>,
 

@@ -4,6 +4,7 @@ use clap::Subcommand;
 use refrain::proto::v1::{
     LinkIdentifiersRequest, UnlinkIdentifiers, UnlinkWithOptions, pending_change::Change,
 };
+use tonic::Code;
 
 use crate::cli::{
     import::links::LinkFileArgs,
@@ -129,7 +130,18 @@ impl IdentifiersCommand {
 
 /// Warns about each child with unshared links, if the caller may count them.
 async fn warn_of_unshared_links(session: &Session) {
-    let unshared = session.client.unshared_links().await.unwrap_or_default();
+    let unshared = match session.client.unshared_links().await {
+        Ok(unshared) => unshared,
+        Err(error) if [Code::PermissionDenied, Code::Unimplemented].contains(&error.code()) => {
+            return;
+        }
+        Err(error) => {
+            return session.output.note(format_args!(
+                "warning: cannot count unshared links: {}",
+                error.message()
+            ));
+        }
+    };
     for child in unshared.children {
         session.output.note(format_args!(
             "warning: {} has unshared links; in its family, links from before feature level 17 \

@@ -111,7 +111,16 @@ impl ChangesCommand {
 
 /// Prints the current effect of a pending unlink, if the caller can list it.
 async fn note_effect(id: &str, session: &Session) {
-    let listed = session.client.pending_changes().await.unwrap_or_default();
+    let listed = match session.client.pending_changes().await {
+        Ok(listed) => listed,
+        Err(error) if error.code() == tonic::Code::PermissionDenied => return,
+        Err(error) => {
+            return session.output.note(format_args!(
+                "warning: cannot show the effect of the change: {}",
+                error.message()
+            ));
+        }
+    };
     if let Some(pending) = listed.changes.into_iter().find(|one| one.change_id == id)
         && let Some(change) = pending.change.and_then(|wrapper| wrapper.change)
     {

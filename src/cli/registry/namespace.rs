@@ -233,6 +233,7 @@ impl ConfigureArgs {
             session.output.note(format_args!("warning: {text}"));
         }
         let sets_parent = !["", "-"].contains(&&*settings.parent);
+        let affects_links = !settings.linked_types.is_empty() || !settings.phone_country.is_empty();
         let sets_types = has_type_settings(&settings);
         let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
@@ -272,6 +273,12 @@ impl ConfigureArgs {
                  reach linked identifiers only after `refrain identifiers link`; to cover both, \
                  import those people again"
             ));
+        }
+        if affects_links && response.changed {
+            session.output.note(
+                "note: existing people inherit opt-outs under this setting only after their next \
+                 write, or after `refrain identifiers link --file`",
+            );
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));

@@ -34,6 +34,7 @@ impl State {
         });
         let mut effect = UnlinkEffect {
             stays_linked: after.stays_linked(home, unlink),
+            unknown_types: unknown_types(&graph, unlink),
             ..UnlinkEffect::default()
         };
         let mut remaining = limits::MAX_PREVIEWED_OPT_OUTS;
@@ -140,6 +141,20 @@ fn named_identifiers(graph: &Graph, unlink: &Unlink) -> Vec<usize> {
     let named = unlink.tokens.iter().zip(&graph.named);
     let primary = named.filter(|(one, _)| one.role == TokenRole::Primary);
     primary.map(|(_, index)| *index).collect()
+}
+
+/// Returns the type of each named identifier that is linked under none of its spellings.
+fn unknown_types(graph: &Graph, unlink: &Unlink) -> Vec<String> {
+    let named: Vec<_> = unlink.tokens.iter().zip(&graph.named).collect();
+    let identifiers = named.chunk_by(|_, (next, _)| next.role != TokenRole::Primary);
+    identifiers
+        .filter(|tokens| {
+            tokens
+                .iter()
+                .all(|(_, at)| graph.members[**at].type_number.is_none())
+        })
+        .map(|tokens| tokens[0].0.identifier_type.to_string())
+        .collect()
 }
 
 #[cfg(test)]
