@@ -156,7 +156,7 @@ impl Records {
         let mut person: Person = smallvec![one];
         let mut last = self.link(&one.key);
         while let Some(link) = last {
-            let key = link.next(one.key.namespace());
+            let key = link.next(&one.key);
             last = self.link(&key);
             match last {
                 Some(next) if key != one.key && person.len() < limits::MAX_LINKED_TOKENS => {
@@ -213,7 +213,7 @@ impl Records {
 
     pub fn successor(&self, one: Identifier) -> Key {
         let link = self.link(&one.key);
-        link.map_or(one.key, |link| link.next(one.key.namespace()))
+        link.map_or(one.key, |link| link.next(&one.key))
     }
 
     pub fn link_sections(&self) -> impl Iterator<Item = UsageSection> + '_ {
@@ -286,8 +286,8 @@ mod tests {
     }
 
     #[test]
-    fn link_entry_is_40_bytes() {
-        assert_eq!(size_of::<(Key, Link)>(), 40);
+    fn link_entry_is_37_bytes() {
+        assert_eq!(size_of::<(Key, Link)>(), 37);
     }
 
     #[test]

@@ -15,30 +15,32 @@ pub const LINK_ROW_BYTES: u64 = LINK_BYTES as u64;
 /// An entry in the circular list of a person's identifiers. Contains the key of the next identifier
 /// and the type code of the current one.
 ///
-/// Packed into 19 unaligned bytes, because there can be many millions of links.
+/// Packed into 17 unaligned bytes, because there can be many millions of links. All tokens of a
+/// ring have the same key generation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Link {
     next: [u8; 16],
-    generation: [u8; 2],
+
     pub type_number: u8,
 }
 
 impl Link {
     pub fn to(next: &Key, type_number: u8) -> Self {
-        let token = next.token();
         Self {
-            next: token.bytes,
-            generation: token.generation.to_be_bytes(),
+            next: next.token().bytes,
             type_number,
         }
     }
 
-    pub fn next(&self, namespace: NamespaceId) -> Key {
-        let token = Token {
-            generation: u16::from_be_bytes(self.generation),
-            bytes: self.next,
-        };
-        Key::new(namespace, token)
+    /// Returns the key that follows `from`, under which this link is stored.
+    pub fn next(&self, from: &Key) -> Key {
+        Key::new(
+            from.namespace(),
+            Token {
+                bytes: self.next,
+                ..from.token()
+            },
+        )
     }
 
     /// Encodes the link in big-endian order. The fields and their sizes in bytes are: this
@@ -51,7 +53,7 @@ impl Link {
         row[2..4].copy_from_slice(&token.generation.to_be_bytes());
         row[4..20].copy_from_slice(&token.bytes);
         row[20] = self.type_number;
-        row[21..23].copy_from_slice(&self.generation);
+        row[21..23].copy_from_slice(&token.generation.to_be_bytes());
         row[23..].copy_from_slice(&self.next);
         row
     }
@@ -69,7 +71,7 @@ impl Link {
         };
         let link = Self {
             next: sixteen(23),
-            generation: two(21),
+
             type_number: row[20],
         };
         let namespace = NamespaceId(u16::from_be_bytes(two(0)));

@@ -178,6 +178,7 @@ impl RecordKind {
 
 /// The lookup key of a subject: a token within a namespace or list partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[repr(Rust, packed)]
 pub struct Key {
     token: [u8; 16],
     generation: u16,
