@@ -2,15 +2,17 @@
 
 mod contributions;
 mod numbers;
+mod shard;
 mod snapshot;
 mod subject;
 
 use std::collections::BTreeMap;
-use std::iter;
+
 use std::sync::Arc;
 
 use refrain_sha256::Sha256;
 
+use self::shard::Shard;
 use super::link_row::Link;
 use super::record::{ImportRange, Key, Record, RecordKind, Selector, row};
 use super::region_row::region_hash;
@@ -51,36 +53,6 @@ pub struct Records {
 /// Record counts for one namespace and purpose, in this order: opt-outs, opt-ins, signal opt-outs,
 /// others (such as tombstones and unconfirmed opt-ins), and pointers.
 pub type Counts = [u64; 5];
-
-/// One shard of the table. Most subjects have a single record, which is stored inline in `first`.
-#[derive(Debug, Clone, Default)]
-struct Shard {
-    first: CompactMap<FirstRecord>,
-    /// The subjects with exactly two records, such as an opt-in and an inherited opt-out. They are
-    /// not in `first`.
-    pairs: CompactMap<[Record; 2]>,
-    /// The second and later records of the subjects that have more.
-    more: CompactMap<Vec<Record>>,
-    /// Maps each linked identifier to the next identifier in the person's ring.
-    links: CompactMap<Link>,
-    /// The imports that created each link in an imported list. Excluded from the state hash.
-    link_imports: CompactMap<ImportRange>,
-    /// The region of each subject, if one was recorded.
-    regions: CompactMap<Region>,
-    numbers: CompactMap<Number>,
-    contributions: CompactMap<Vec<Contribution>>,
-    contribution_count: u64,
-    records: u64,
-    /// The number of records whose `extra` field is set.
-    extra_count: u64,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct FirstRecord {
-    record: Record,
-    /// Whether the subject has further records in `Shard::more`.
-    more: bool,
-}
 
 impl Default for Records {
     fn default() -> Self {
@@ -472,75 +444,6 @@ fn hash(key: &Key, record: &Record) -> [u8; 32] {
     }
 }
 
-impl Shard {
-    fn get(&self, key: &Key) -> SubjectRecords<'_> {
-        match self.first.get(key) {
-            Some(first) => self.records(key, first),
-            None => SubjectRecords::of(self.pairs.get(key).map_or(&[], |pair| pair)),
-        }
-    }
-
-    fn subjects(&self) -> impl Iterator<Item = (&Key, SubjectRecords<'_>)> {
-        let pairs = self
-            .pairs
-            .iter()
-            .map(|(key, pair)| (key, SubjectRecords::of(pair)));
-        self.first
-            .iter()
-            .map(|(key, first)| (key, self.records(key, first)))
-            .chain(pairs)
-    }
-
-    fn records<'a>(&'a self, key: &Key, first: &'a FirstRecord) -> SubjectRecords<'a> {
-        let more = first.more.then(|| self.more.get(key)).flatten();
-        SubjectRecords {
-            first: Some(&first.record),
-            more: more.map_or(&[], Vec::as_slice),
-        }
-    }
-
-    fn find_mut(&mut self, key: &Key, selector: Selector) -> Option<&mut Record> {
-        let Some(first) = self.first.get_mut(key) else {
-            return self
-                .pairs
-                .get_mut(key)?
-                .iter_mut()
-                .find(|record| record.selector() == selector);
-        };
-        let more = first.more.then(|| self.more.get_mut(key)).flatten();
-        iter::once(&mut first.record)
-            .chain(more.into_iter().flatten())
-            .find(|record| record.selector() == selector)
-    }
-
-    /// Inserts a record and returns the previous record with the same selector.
-    fn put(&mut self, key: Key, record: Record) -> Option<Record> {
-        if let Some(existing) = self.find_mut(&key, record.selector()) {
-            return Some(std::mem::replace(existing, record));
-        }
-        self.records += 1;
-        if let Some(more) = self.more.get_mut(&key) {
-            more.reserve_exact(1);
-            more.push(record);
-        } else if let Some(first) = self.first.remove(&key) {
-            self.pairs.insert(key, [first.record, record]);
-        } else if let Some([first, second]) = self.pairs.remove(&key) {
-            self.first.insert(
-                key,
-                FirstRecord {
-                    record: first,
-                    more: true,
-                },
-            );
-            self.more.insert(key, vec![second, record]);
-        } else {
-            let more = false;
-            self.first.insert(key, FirstRecord { record, more });
-        }
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -570,7 +473,7 @@ mod tests {
 
     #[test]
     fn first_record_is_inline_and_put_replaces_it() {
-        assert_eq!(size_of::<(Key, FirstRecord)>(), 58);
+        assert_eq!(size_of::<(Key, shard::FirstRecord)>(), 58);
         let mut shard = Shard::default();
         assert_eq!(shard.put(key(1), record(1, 1)), None);
         assert_eq!(shard.put(key(1), record(1, 2)), Some(record(1, 1)));

@@ -10,7 +10,7 @@ use super::super::record::{
     Key, REPEAT_BYTES, ROW_BYTES, Record, Selector, from_repeat_row, from_row, repeat_row, row,
 };
 use super::super::region_row::REGION_ROW_BYTES;
-use super::{FirstRecord, Records, Shard, has_extra};
+use super::{Records, has_extra};
 use crate::encoding::DecodeError;
 use crate::state::{State, snapshot::batches};
 
@@ -125,37 +125,5 @@ impl State {
         }
         self.records.extend(&read);
         Ok(())
-    }
-}
-
-impl Shard {
-    /// Appends sorted records that replace no existing record.
-    fn extend(&mut self, records: &[(Key, Record)]) {
-        let (mut firsts, mut pairs, mut rests) = (Vec::new(), Vec::new(), Vec::new());
-        for subject in records.chunk_by(|(one, _), (other, _)| one == other) {
-            let (key, record) = subject[0];
-            // The input is sorted, and no input record sorts before an existing record. Only the
-            // first subject in the input can therefore already be in the table.
-            if key == records[0].0 && !self.get(&key).is_empty() {
-                for (key, record) in subject {
-                    self.put(*key, *record);
-                }
-                continue;
-            }
-            self.records += subject.len() as u64;
-            if let [_, (_, second)] = subject {
-                pairs.push((key, [record, *second]));
-                continue;
-            }
-            let rest: Vec<Record> = subject[1..].iter().map(|(_, record)| *record).collect();
-            let more = !rest.is_empty();
-            firsts.push((key, FirstRecord { record, more }));
-            if more {
-                rests.push((key, rest));
-            }
-        }
-        self.first.extend(firsts);
-        self.pairs.extend(pairs);
-        self.more.extend(rests);
     }
 }
