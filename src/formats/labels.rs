@@ -476,7 +476,7 @@ pub fn unlink_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<Stri
     let unknown = effect
         .unknown_types
         .iter()
-        .map(|name| format!("A named {name} identifier has no links, so check its spelling."));
+        .map(|name| format!("A named {name} identifier has no links here; check its spelling."));
     unknown
         .chain(ended)
         .chain(notes.into_iter().flatten().map(String::from))

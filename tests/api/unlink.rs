@@ -146,6 +146,8 @@ async fn new_phone_country_asks_to_resend_links() {
     let line = "namespace configure brand --phone-country GB";
     assert!(family.cli(line).await.contains("link --file"));
     assert!(!family.cli(line).await.contains("link --file"));
+    let line = "namespace configure brand --phone-country US --propose";
+    assert!(family.cli(line).await.contains("link --file"));
 }
 
 #[tokio::test]

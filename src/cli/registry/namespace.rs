@@ -209,6 +209,9 @@ fn has_type_settings(settings: &NamespaceSettings) -> bool {
     TypeReport::declares_types(settings) || settings.type_aliases.iter().any(|one| one != "none")
 }
 
+const RESEND_LINKS: &str = "note: existing people inherit opt-outs under this setting only after \
+    their next write, or after `refrain identifiers link --file`";
+
 impl ConfigureArgs {
     async fn run(self, session: &Session) -> CommandResult {
         let namespace = self.name.clone();
@@ -238,6 +241,9 @@ impl ConfigureArgs {
         let sets_aliases = settings.type_aliases.iter().any(|one| one != "none");
         let settings = Some(settings);
         if self.change.propose {
+            if affects_links {
+                session.output.note(RESEND_LINKS);
+            }
             let change = NamespaceChange {
                 namespace,
                 settings,
@@ -275,10 +281,7 @@ impl ConfigureArgs {
             ));
         }
         if affects_links && response.changed {
-            session.output.note(
-                "note: existing people inherit opt-outs under this setting only after their next \
-                 write, or after `refrain identifiers link --file`",
-            );
+            session.output.note(RESEND_LINKS);
         }
         let outcome = if response.changed { "" } else { " (unchanged)" };
         let (name, revision) = (&self.name, group_digits(response.revision));

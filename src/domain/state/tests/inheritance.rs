@@ -371,6 +371,40 @@ fn least_recent_device_makes_room_and_leaves_its_opt_out() {
 }
 
 #[test]
+fn device_that_is_linked_at_every_login_stays() {
+    let mut family = Family::new();
+    family.link_devices("solo");
+    for n in 0..15 {
+        family.link("solo", "1 d:laptop");
+        family.link("solo", &format!("1 d:tablet{n}"));
+    }
+    family.out("solo", "1");
+    assert_eq!(
+        ["d:laptop", "d:tablet0"].map(|who| family.denied(who)),
+        ["solo", ""]
+    );
+    let events = family.0.events.len();
+    family.link("solo", "1 d:laptop");
+    family.link("solo", "1 d:tablet14");
+    assert_eq!(family.0.events.len(), events);
+}
+
+#[test]
+fn device_that_connects_an_address_makes_room_last() {
+    let mut family = Family::new();
+    family.link_devices("solo");
+    family.import("solo", "ada@ d:tablet0", "sale");
+    for n in 0..20 {
+        assert!(family.link("solo", &format!("1 d:tablet{n}")));
+    }
+    family.out("solo", "1");
+    assert_eq!(
+        ["ada@", "d:tablet1"].map(|who| family.denied(who)),
+        ["solo", ""]
+    );
+}
+
+#[test]
 fn statements_survive_each_other() {
     let mut family = Family::new();
     family.out("solo", "ada@");

@@ -10,6 +10,9 @@ use super::links::{Identifier, Person};
 use crate::state::{State, apply::Apply, registry::NamespaceId};
 use crate::{Feature, Rejection, SubjectToken, TokenRole, limits};
 
+/// The number of newer devices from which a repeated link is recorded, to renew its device.
+const RENEWAL_DISTANCE: usize = 4;
+
 fn fits(graph: &Graph, members: impl Iterator<Item = usize> + Clone) -> bool {
     let is_primary = |at: &usize| graph.members[*at].subject.role == TokenRole::Primary;
     members.clone().filter(is_primary).count() <= limits::MAX_IDENTIFIERS
@@ -52,6 +55,21 @@ impl Graph {
             has_room
         });
         persons
+    }
+
+    /// Returns the number of persons that remain without some members.
+    fn count_persons_without(&self, removed: &[usize]) -> usize {
+        let remains = |at: &usize| !removed.contains(at);
+        let rings = self
+            .rings
+            .iter()
+            .map(|ring| ring.members.iter().copied().filter(remains));
+        let firsts = components(self.members.len(), rings)
+            .into_iter()
+            .enumerate();
+        firsts
+            .filter(|(at, first)| at == first && remains(at))
+            .count()
     }
 
     fn is_old_device(&self, at: usize) -> bool {
@@ -121,6 +139,23 @@ impl State {
         let first = oldest.or_else(|| ring.iter().position(|one| one.role() == TokenRole::Primary));
         ring.rotate_left(first.unwrap_or(0));
         ring
+    }
+
+    /// Returns whether a request names a device that would otherwise soon count as the oldest.
+    pub fn renews_device(&self, id: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        let is_named = |one: &Identifier| tokens.iter().any(|named| named.token == one.key.token());
+        let devices = tokens.iter().filter(|one| one.identifier_type.is_device());
+        devices
+            .filter_map(|one| self.namespaces.identifier(id, one))
+            .any(|device| {
+                let ring = self.records.person(device);
+                let end = ring.iter().position(|one| !self.is_device(*one));
+                let (newer, others) = ring.split_at(end.unwrap_or(0));
+                let newer = newer
+                    .iter()
+                    .filter(|one| one.role() == TokenRole::Primary && !is_named(one));
+                newer.count() >= RENEWAL_DISTANCE && others.iter().any(is_named)
+            })
     }
 
     /// Returns the ring that results from linking a group, unless it is too large or not needed.
@@ -212,17 +247,26 @@ impl Apply<'_> {
         let mut by_ring: Vec<Vec<usize>> = by_ring.collect();
         by_ring.sort_by_key(|devices| Reverse(devices.len()));
         let (devices, mut old) = (by_ring.concat(), Vec::new());
+        let devices =
+            devices.chunk_by(|_, next| graph.members[*next].subject.role != TokenRole::Primary);
         for person in graph.join_persons(&tokens, |at| !graph.is_old_device(*at)) {
-            for device in
-                devices.chunk_by(|_, next| graph.members[*next].subject.role != TokenRole::Primary)
-            {
-                if person.contains(&device[0])
-                    && !fits(
+            // A device that is the only connection between other identifiers gives way last.
+            for may_divide in [false, true] {
+                for device in devices.clone().filter(|device| person.contains(&device[0])) {
+                    if fits(
                         &graph,
                         person.iter().copied().filter(|at| !old.contains(at)),
-                    )
-                {
-                    old.extend(device);
+                    ) {
+                        break;
+                    }
+                    let more = [&old, device].concat();
+                    if !old.contains(&device[0])
+                        && (may_divide
+                            || graph.count_persons_without(&more)
+                                <= graph.count_persons_without(&old))
+                    {
+                        old = more;
+                    }
                 }
             }
         }

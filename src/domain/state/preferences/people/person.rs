@@ -212,7 +212,12 @@ impl Apply<'_> {
         }
         let namespace = self.state.namespace_name(id)?;
         let (new, shared) = self.state.would_link(subject.partition, tokens);
-        if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) {
+        let renews = || {
+            subject.list.is_none()
+                && self.state.supports(Feature::Inheritance)
+                && self.state.renews_device(id, tokens)
+        };
+        if new || tokens.iter().any(|one| self.state.adds_pointer(id, one)) || renews() {
             self.record_linked(&namespace, subject.list, vec![tokens.to_vec()])?;
         }
         if let Some(shared) = shared.filter(|_| !namespace.is_probe()) {

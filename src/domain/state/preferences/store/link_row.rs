@@ -20,7 +20,6 @@ pub const LINK_ROW_BYTES: u64 = LINK_BYTES as u64;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Link {
     next: [u8; 16],
-
     pub type_number: u8,
 }
 
@@ -71,7 +70,6 @@ impl Link {
         };
         let link = Self {
             next: sixteen(23),
-
             type_number: row[20],
         };
         let namespace = NamespaceId(u16::from_be_bytes(two(0)));
