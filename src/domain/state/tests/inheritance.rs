@@ -405,6 +405,43 @@ fn device_that_connects_an_address_makes_room_last() {
 }
 
 #[test]
+fn erasure_spares_evidence_of_an_unrelated_address() {
+    for (space, link, consent, named, is_refused) in [
+        (
+            "a",
+            "ada@ +12025550100",
+            "bob@ 1 +12025550100",
+            "ada@",
+            true,
+        ),
+        ("b", "ada@ 1 +12025550100", "bob@ +12025550100", "1", true),
+        ("b", "ada@ 1", "bob@ 1", "ada@", true),
+        ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", false),
+        ("a", "ada@ 1", "old@ 1", "ada@", false),
+        ("b", "ada@ 1", "ada@ +12025550100", "1", false),
+    ] {
+        let mut family = Family::new();
+        family.link(space, link);
+        family.opt_in("a", consent, 0);
+        let erase = ErasePerson {
+            namespace: ns("b"),
+            tokens: family.tokens("b", named),
+            linked: true,
+            related: ["a", "co"]
+                .map(|name| (ns(name), family.tokens(name, named)))
+                .into(),
+            ..family.0.erasure(&[])
+        };
+        let rejection = family.send(Body::ErasePerson(erase)).err();
+        assert_eq!(
+            rejection,
+            is_refused.then_some(Rejection::SeveralAccounts),
+            "{link}, {consent}"
+        );
+    }
+}
+
+#[test]
 fn statements_survive_each_other() {
     let mut family = Family::new();
     family.out("solo", "ada@");

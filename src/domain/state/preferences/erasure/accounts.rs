@@ -31,27 +31,18 @@ fn is_weak(subject: &SubjectToken) -> bool {
     subject.identifier_type.is_device() || subject.identifier_type == IdentifierType::PHONE
 }
 
-/// Returns whether only weak identifiers connect the evidence of `named` to that of another of the
-/// `addresses`.
-fn has_second_customer(
-    evidence: &[(Revision, Named)],
-    mut named: Named,
-    weak: &Named,
-    addresses: &Named,
-) -> bool {
-    let (mut others, mut shared): (Vec<&Named>, _) = (
-        evidence.iter().map(|(_, tokens)| tokens).collect(),
-        Named::new(),
-    );
-    while let Some(at) = others.iter().position(|tokens| !tokens.is_disjoint(&named)) {
-        let own = others.swap_remove(at);
-        named.extend(own - weak);
-        shared.extend(own & weak);
+/// Adds the tokens that evidence connects to `tokens`, without passing through `weak` ones.
+fn connected(evidence: &[(Revision, Named)], tokens: &Named, weak: &Named) -> Named {
+    let (mut found, mut count) = (tokens - weak, 0);
+    while count < found.len() {
+        count = found.len();
+        for (_, named) in evidence {
+            if !named.is_disjoint(&found) {
+                found.extend(named - weak);
+            }
+        }
     }
-    !named.is_disjoint(addresses)
-        && others
-            .iter()
-            .any(|tokens| !tokens.is_disjoint(&shared) && !tokens.is_disjoint(addresses))
+    found
 }
 
 impl State {
@@ -102,11 +93,11 @@ impl State {
                     .filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
                 own.extend(anchored.flat_map(|(_, tokens)| tokens & &accounts));
             }
-            let requested: Named = requested.iter().map(|one| one.token).collect();
             if own.len() > of_type(&erase.tokens, "account").len().max(1)
-                || has_second_customer(
+                || self.has_second_customer(
+                    id,
                     &evidence,
-                    &requested - &weak,
+                    requested,
                     &weak,
                     &of_type(covered, "email"),
                 )
@@ -132,6 +123,35 @@ impl State {
             }
         }
         Ok(kept)
+    }
+
+    /// Returns whether one of several `addresses` has evidence that may be connected to the request
+    /// only by a weak identifier, or by the links of another namespace.
+    fn has_second_customer(
+        &self,
+        id: NamespaceId,
+        evidence: &[(Revision, Named)],
+        requested: &[SubjectToken],
+        weak: &Named,
+        addresses: &Named,
+    ) -> bool {
+        let tokens =
+            |subjects: &[SubjectToken]| -> Named { subjects.iter().map(|one| one.token).collect() };
+        let (named, linked) = (
+            tokens(requested),
+            tokens(&self.covered_tokens(id, requested, true)),
+        );
+        addresses.iter().any(|address| {
+            let customer = connected(evidence, &Named::from([*address]), weak);
+            let mut own = evidence
+                .iter()
+                .filter(|(_, all)| !all.is_disjoint(&customer));
+            customer.is_disjoint(&named)
+                && !customer.is_superset(addresses)
+                && own.any(|(_, all)| {
+                    !all.is_disjoint(weak) || all.len() > 1 && all.is_disjoint(&linked)
+                })
+        })
     }
 
     /// Returns a token with the type that its links store.
