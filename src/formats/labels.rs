@@ -211,11 +211,24 @@ pub fn erasure(erasure: &ErasePersonResponse) -> Vec<(&'static str, String)> {
             format!("linked identifiers in {names}, where their link is not recorded"),
         ));
     }
-    let accounts = erasure.identifier_types.iter();
-    let accounts = accounts.filter(|name| *name == "account").count();
-    if accounts > 1 && erasure.revision == 0 {
-        let warning = format!("these {accounts} accounts may belong to different people");
-        fields.push(("Warning", warning));
+    let count = |name: &str| {
+        erasure
+            .identifier_types
+            .iter()
+            .filter(|one| *one == name)
+            .count()
+    };
+    let counts = [
+        (count("account"), "accounts"),
+        (count("email"), "addresses"),
+    ];
+    if let Some((count, noun)) = counts.iter().find(|(count, _)| *count > 1)
+        && erasure.revision == 0
+    {
+        fields.push((
+            "Warning",
+            format!("these {count} {noun} may belong to different people"),
+        ));
     } else if erasure.needs_several_accounts {
         let warning = "several accounts share these identifiers; also name the person's account";
         fields.push(("Warning", warning.to_owned()));
@@ -446,10 +459,14 @@ pub fn describe_pending(pending: &Pending) -> String {
     }
 }
 
-/// Describes the effect of a proposed unlink in sentences. Returns none for other changes.
-pub fn unlink_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
-    if !matches!(change, Change::Unlink(_) | Change::UnlinkWithOptions(_)) {
-        return Vec::new();
+/// Describes the effect of a proposed unlink or undo in sentences. Returns none for other changes.
+pub fn change_effect(change: &Change, effect: Option<&UnlinkEffect>) -> Vec<String> {
+    match change {
+        Change::Unlink(_) | Change::UnlinkWithOptions(_) => {}
+        Change::UndoImport(_) => {
+            return vec!["Opt-outs inherited through the import's links would end too.".to_owned()];
+        }
+        _ => return Vec::new(),
     }
     let Some(effect) = effect else {
         return vec!["Cannot determine which opt-outs would end.".to_owned()];

@@ -175,7 +175,10 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     let text = family
         .cli("namespace configure bought --parent default")
         .await;
-    assert!(text.contains(WARNING), "{text}");
+    assert!(
+        text.contains(WARNING) && text.contains("IDs overlap"),
+        "{text}"
+    );
     assert!(family.run("root", "doctor").await.1.contains(WARNING));
     assert!(text.contains("resend them in the parent"), "{text}");
     let text = family
@@ -195,6 +198,9 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
         format!("{good}bob@example.com,,subscribed\nbroken,7,subscribed\ncy@example.com,N/A,\n"),
     )
     .unwrap();
+    let (_, stdout, _) = family.run("root", &format!("{line} --dry-run")).await;
+    assert!(stdout.contains("would link 1 row"), "{stdout}");
+    assert!(family.run("root", "doctor").await.1.contains(WARNING));
     let (status, stdout, stderr) = family.run("root", &line).await;
     assert_eq!(status, 65, "{stderr}");
     assert!(
@@ -207,8 +213,65 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     );
     assert!(!family.run("root", "doctor").await.1.contains("not shared"));
 
+    let gift = "email,number,ShippingPhone\nada@example.com,4711,+12025550166\n";
+    std::fs::write(&path, gift).unwrap();
+    assert_eq!(family.run("root", &line).await.0, 65);
+    family
+        .cli(&format!("{line} --column ignore=ShippingPhone"))
+        .await;
+
     std::fs::write(&path, good).unwrap();
     assert_eq!(family.json("root", &line).await["linked"], 1);
     assert_ne!(family.run("owner", &line).await.0, 0);
     assert_eq!(family.run("root", &format!("{line} {EMAIL}")).await.0, 64);
+}
+
+#[tokio::test]
+async fn erasure_hints_say_what_remains() {
+    let family = Family::start().await;
+    family
+        .cli(&format!(
+            "identifiers link {BOTH} --id email:bob@example.com --namespace brand"
+        ))
+        .await;
+    let text = family
+        .cli(&format!("erase {EMAIL} --linked --dry-run"))
+        .await;
+    assert!(
+        text.contains("2 addresses may belong") && !text.contains("spelling"),
+        "{text}"
+    );
+    let text = family
+        .cli(&format!("erase {EMAIL} --namespace brand --yes"))
+        .await;
+    assert!(
+        text.contains("another customer's") && text.contains("name every identifier"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn console_omits_sibling_that_has_only_the_parents_opt_out() {
+    let family = Family::start().await;
+    family.link_and_opt_out("default", &["default"]).await;
+    let browser = Browser::signed_in(&family.0, "root").await;
+    let page = browser.post("/console/person", "who=ada%40example.com&namespace=brand");
+    page.await.assert_contains("a record in 1 other namespace");
+}
+
+#[tokio::test]
+async fn approver_of_an_undo_is_warned_about_links() {
+    let family = Family::start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("list.csv");
+    std::fs::write(&path, "email\nada@example.com\n").unwrap();
+    let line = format!("import {} --purpose sale", path.display());
+    let imported = family.json("root", &line).await;
+    family
+        .cli(&format!(
+            "import undo {}",
+            imported["import_id"].as_str().unwrap()
+        ))
+        .await;
+    assert!(family.cli("changes list").await.contains("would end too"));
 }

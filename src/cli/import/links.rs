@@ -11,7 +11,7 @@ use refrain::{
     client::Error,
     proto::v1::{LinkIdentifiersRequest, identifier::Form},
 };
-use refrain_lists::{Line, Question, Remark, Table, TableError};
+use refrain_lists::{Line, Mapping, Question, Remark, Table, TableError};
 use serde_json::json;
 
 use super::{
@@ -45,6 +45,10 @@ pub struct LinkFileArgs {
     )]
     mapping: Option<PathBuf>,
 
+    /// Show the columns and the unusable rows of the file, and link nothing
+    #[arg(long, requires = "file", conflicts_with = "SubjectArgs")]
+    dry_run: bool,
+
     #[command(flatten)]
     table: TableArgs,
 }
@@ -67,6 +71,7 @@ impl LinkFileArgs {
         for note in table.notes() {
             output.note(note);
         }
+        refuse_recipients(table.mapping(), &mapping)?;
         let mut receiver = spawn_reader(table);
         let mut end = Some(TableError::Unreadable(io::ErrorKind::UnexpectedEof.into()));
         let lines = stream::poll_fn(|context| {
@@ -78,7 +83,9 @@ impl LinkFileArgs {
                 }
             })
         });
-        let mut results = lines.map(|line| link(line, session)).buffered(CONCURRENCY);
+        let mut results = lines
+            .map(|line| link(line, self.dry_run, session))
+            .buffered(CONCURRENCY);
         let (mut linked, mut single, mut problems, mut previous) = (0, 0, 0, None);
         while let Some(result) = results.next().await {
             let (line, is_linked, messages) = result.map_err(|error| {
@@ -98,10 +105,11 @@ impl LinkFileArgs {
         }
         drop(results);
         let text = format!(
-            "linked {}; {single} with nothing to link; {problems} with problems",
+            "{} {}; {single} with nothing to link; {problems} with problems",
+            if self.dry_run { "would link" } else { "linked" },
             pluralize(linked, "row"),
         );
-        let counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems });
+        let counts = json!({ "linked": linked, "nothing_to_link": single, "problems": problems, "dry_run": self.dry_run });
         output.show(text, counts)?;
         if linked == 0 && single > 0 {
             output.note("a link needs two identifiers; map other columns with --column");
@@ -125,8 +133,31 @@ impl LinkFileArgs {
     }
 }
 
+/// Fails for a shipping column that was detected rather than chosen.
+fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Failure> {
+    for (name, kind) in &resolved.columns {
+        if kind != "ignore"
+            && name.to_lowercase().contains("shipping")
+            && !chosen
+                .columns
+                .keys()
+                .any(|one| one.eq_ignore_ascii_case(name))
+        {
+            let message = format!("nothing was linked: `{name}` may name the recipient of a gift");
+            return Err(Failure::data(message).advise(format!(
+                "pass --column 'ignore={name}', or --column '{kind}={name}' if it is the customer's"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Sends one line. Returns its number, whether it was linked (if it is a row), and its problems.
-async fn link(line: Line, session: &Session) -> Result<(u64, Option<bool>, Vec<String>), Error> {
+async fn link(
+    line: Line,
+    dry_run: bool,
+    session: &Session,
+) -> Result<(u64, Option<bool>, Vec<String>), Error> {
     let (number, mut identifiers, remarks) = match line {
         Line::Row(number, row, remarks) => (number, row.identifiers, remarks),
         Line::Remark(number, remark) => (number, Vec::new(), vec![remark]),
@@ -157,6 +188,9 @@ async fn link(line: Line, session: &Session) -> Result<(u64, Option<bool>, Vec<S
     });
     let mut problems: Vec<_> = problems.map(String::from).collect();
     if identifiers.len() > 1 {
+        if dry_run {
+            return Ok((number, Some(true), problems));
+        }
         let request = LinkIdentifiersRequest {
             identifiers,
             ..Default::default()

@@ -53,9 +53,9 @@ pub struct EraseArgs {
 }
 
 const SEVERAL_ACCOUNTS: &str = "this erasure requires --several-accounts; to erase only one \
-    account, name it and its identifiers without --linked";
+    customer, name all of their identifiers without --linked";
 
-fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
+fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();
     let mut lines: Vec<_> = fields
         .map(|(name, value)| format!("  {:<17} {value}", name.to_lowercase()))
@@ -64,7 +64,8 @@ fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
         let advice = if is_preview {
             "--linked also covers the linked identifiers; an erasure deletes the links"
         } else {
-            "the linked identifiers were not erased; name them in a separate erasure"
+            "the linked identifiers were not erased; they may be another customer's, so erase them \
+             only if they are this person's"
         };
         lines.push(advice.to_owned());
     }
@@ -72,7 +73,13 @@ fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
         lines.push(SEVERAL_ACCOUNTS.to_owned());
     }
     if erasure.other_namespaces > 0 {
-        lines.push("--related-namespaces also covers the related namespaces".to_owned());
+        let advice = if is_preview {
+            "--related-namespaces also covers the related namespaces"
+        } else {
+            "the links are gone, so to cover the related namespaces, name every identifier of the \
+             person with --related-namespaces"
+        };
+        lines.push(advice.to_owned());
     }
     if !erasure.incomplete_namespaces.is_empty() {
         lines.push(
@@ -80,9 +87,10 @@ fn describe(erasure: &ErasePersonResponse, is_preview: bool) -> String {
                 .to_owned(),
         );
     }
-    if erasure
-        .events
-        .is_some_and(|counts| counts.removed + counts.kept == 0)
+    if erasure.identifier_types.len() <= named
+        && erasure
+            .events
+            .is_some_and(|counts| counts.removed + counts.kept == 0)
     {
         lines.push(
             "warning: no earlier events were found; check the spelling and the namespace"
@@ -102,7 +110,7 @@ impl EraseArgs {
             several_accounts: self.several_accounts,
             ..Default::default()
         };
-        let path = self.confirmation.as_deref();
+        let (path, named) = (self.confirmation.as_deref(), request.identifiers.len());
         if path.is_some_and(std::path::Path::is_file) {
             return Err(Failure::usage("the --confirmation file already exists")
                 .advise("choose another path"));
@@ -117,7 +125,10 @@ impl EraseArgs {
                     ..request.clone()
                 })
                 .await?;
-            let text = format!("the erasure would cover:\n{}", describe(&preview, true));
+            let text = format!(
+                "the erasure would cover:\n{}",
+                describe(&preview, named, true)
+            );
             if self.dry_run {
                 return output.show(text, json(&preview));
             }
@@ -144,7 +155,7 @@ impl EraseArgs {
             "{}, revision {}: only an opt-out of all purposes remains\n{}",
             output.paint.text(Good, "erased"),
             group_digits(erased.revision),
-            describe(&erased, false),
+            describe(&erased, named, false),
         );
         match file {
             Some(file) => {

@@ -66,10 +66,7 @@ impl ProposeArgs {
             }
             response => response?,
         };
-        let mut lines = labels::unlink_effect(&change, response.unlink_effect.as_ref());
-        if matches!(change, Change::UndoImport(_)) {
-            lines.push("Opt-outs inherited through the import's links would end too.".to_owned());
-        }
+        let mut lines = labels::change_effect(&change, response.unlink_effect.as_ref());
         lines.push(format!(
             "proposed; another principal must approve the change:\n  refrain changes approve {}",
             response.change_id
@@ -124,7 +121,7 @@ async fn note_effect(id: &str, session: &Session) {
     if let Some(pending) = listed.changes.into_iter().find(|one| one.change_id == id)
         && let Some(change) = pending.change.and_then(|wrapper| wrapper.change)
     {
-        for line in labels::unlink_effect(&change, pending.unlink_effect.as_ref()) {
+        for line in labels::change_effect(&change, pending.unlink_effect.as_ref()) {
             session.output.note(line);
         }
     }
@@ -157,7 +154,7 @@ async fn list(session: &Session) -> CommandResult {
     );
     let effects = response.changes.iter().filter_map(|pending| {
         let change = pending.change.as_ref()?.change.as_ref()?;
-        let lines = labels::unlink_effect(change, pending.unlink_effect.as_ref());
+        let lines = labels::change_effect(change, pending.unlink_effect.as_ref());
         (!lines.is_empty()).then(|| format!("\n\n{}:\n  {}", pending.change_id, lines.join("\n  ")))
     });
     let effects: String = effects.collect();

@@ -257,6 +257,10 @@ impl ConfigureArgs {
         };
         let response = session.client.configure_namespace(request).await?;
         if sets_parent {
+            session.output.note(
+                "note: an account ID must mean the same person in all related namespaces; if their \
+                 IDs overlap, send them with a prefix",
+            );
             for text in unshared_links(Some(&self.name), session).await {
                 session.output.note(format_args!("warning: {text}"));
             }

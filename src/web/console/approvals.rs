@@ -171,7 +171,7 @@ async fn change(visitor: &Visitor, pending: &Pending, titles: &Titles) -> Result
                 dt { "Effect" }
                 dd {
                     (changes::effect(visitor, change, titles).await?)
-                    @for line in labels::unlink_effect(change, pending.unlink_effect.as_ref()) {
+                    @for line in labels::change_effect(change, pending.unlink_effect.as_ref()) {
                         p { (line) }
                     }
                 }

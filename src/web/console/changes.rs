@@ -141,7 +141,7 @@ pub async fn propose(
         .await?;
     Ok(html! {
         p { "Approval requested. The change takes effect once someone else approves it." }
-        @for line in labels::unlink_effect(&change, response.unlink_effect.as_ref()) {
+        @for line in labels::change_effect(&change, response.unlink_effect.as_ref()) {
             p { (line) }
         }
     })

@@ -112,7 +112,10 @@ pub async fn submit(visitor: Visitor, fields: Fields) -> Response {
             p { strong { "The person was erased." } " Only an opt-out of all purposes remains." }
             (details(&erasure))
             @if erasure.other_identifiers > 0 {
-                p { "The linked identifiers were not erased. Look up each of them to erase it." }
+                p { "The linked identifiers were not erased. They may be another customer's, so erase them only if they are this person's." }
+            }
+            @if erasure.other_namespaces > 0 {
+                p { "The links are gone. To cover the related namespaces, erase each of the person's identifiers there." }
             }
             p {
                 (download("erasure.html", erasure.confirmation.as_bytes(), "Download the signed confirmation"))

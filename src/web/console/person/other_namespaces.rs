@@ -25,6 +25,7 @@ const MAX_EVENTS: usize = 400;
 pub struct Found {
     pub name: String,
     pub is_child: bool,
+    is_sibling: bool,
     /// Each token with the revision of its latest event.
     heads: Vec<(Token, u64)>,
 }
@@ -106,6 +107,7 @@ pub async fn search(
                 found.push(Found {
                     name: namespace.to_string(),
                     is_child,
+                    is_sibling,
                     heads,
                 });
             }
@@ -120,7 +122,7 @@ pub async fn notice(visitor: &Visitor, person: &PersonQuery) -> Result<Markup, F
     let (records, skipped) = search(visitor, person, None).await?;
     let (mut found, mut budget) = (Vec::new(), MAX_EVENTS);
     for record in records {
-        if !record.is_child || !record.is_copy(visitor, &mut budget).await {
+        if !(record.is_child || record.is_sibling) || !record.is_copy(visitor, &mut budget).await {
             found.push(record.name);
         }
     }
