@@ -8,7 +8,6 @@ use smallvec::SmallVec;
 
 use super::super::store::record::{Key, Record, RecordKind};
 use super::links::Person;
-use super::person::Subject;
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Namespace, SubjectToken, Token, limits};
 
@@ -117,15 +116,6 @@ impl State {
 }
 
 impl Graph {
-    pub fn of(state: &State, subject: &Subject<'_>) -> Self {
-        Self::new(
-            state,
-            state.namespaces.owner(subject.partition),
-            subject.tokens,
-            subject.children,
-        )
-    }
-
     /// Searches from tokens in a namespace and in its relatives.
     pub fn new(
         state: &State,

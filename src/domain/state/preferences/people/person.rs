@@ -41,6 +41,17 @@ impl<'a> Subject<'a> {
 /// it is far above any import row number and below the ordinals used for anomaly events.
 const DERIVED_ORDINAL_BASE: u64 = 1 << 62;
 
+impl Graph {
+    pub fn of(state: &State, subject: &Subject<'_>) -> Self {
+        Self::new(
+            state,
+            state.namespaces.owner(subject.partition),
+            subject.tokens,
+            subject.children,
+        )
+    }
+}
+
 impl State {
     /// Returns the progress of the link backfill.
     pub fn link_backfill(&self) -> JournalScan {
