@@ -229,9 +229,10 @@ rejections! {
             "the person's identifiers or namespaces have changed since the preview; request a new \
              preview",
         SEVERAL_ACCOUNTS SeveralAccounts
-            "the erasure would reach several accounts, which may belong to different people; name \
-             only the person's own account and identifiers, without the linked ones, or set \
-             `several_accounts` (--several-accounts) if all of the accounts are meant",
+            "the erasure would reach several accounts or addresses, which may belong to different \
+             people; name only the person's own identifiers, without the linked ones or namespaces \
+             that reuse their ID, or set `several_accounts` (--several-accounts) if all of them \
+             are meant, as after a change of address",
         OPTED_OUT_SINCE OptedOutSince
             "the person opted out after this request was created; read the preferences again and \
              send the person's current choice with a new request ID. If the new request is also \

@@ -213,6 +213,12 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
     );
     assert!(!family.run("root", "doctor").await.1.contains("not shared"));
 
+    std::fs::write(
+        &path,
+        "email,number,Recipient Email\nada@example.com,4711,bob@example.com\n",
+    )
+    .unwrap();
+    assert!(family.run("root", &line).await.2.contains("gift"));
     let gift = "email,number,ShippingPhone\nada@example.com,4711,+12025550166\n";
     std::fs::write(&path, gift).unwrap();
     assert_eq!(family.run("root", &line).await.0, 65);

@@ -133,11 +133,13 @@ impl LinkFileArgs {
     }
 }
 
-/// Fails for a shipping column that was detected rather than chosen.
+/// Fails for a recipient's column that was detected rather than chosen.
 fn refuse_recipients(resolved: &Mapping, chosen: &Mapping) -> Result<(), Failure> {
     for (name, kind) in &resolved.columns {
         if kind != "ignore"
-            && name.to_lowercase().contains("shipping")
+            && ["shipping", "recipient"]
+                .iter()
+                .any(|word| name.to_lowercase().contains(word))
             && !chosen
                 .columns
                 .keys()

@@ -27,7 +27,7 @@ pub struct EraseArgs {
     #[arg(long)]
     related_namespaces: bool,
 
-    /// Confirm that all accounts that share the identifiers are meant
+    /// Confirm that all accounts and addresses that share the identifiers are meant
     ///
     /// Without this flag, other accounts keep their consents and evidence.
     #[arg(long)]
@@ -52,8 +52,9 @@ pub struct EraseArgs {
     subject: SubjectArgs,
 }
 
-const SEVERAL_ACCOUNTS: &str = "this erasure requires --several-accounts; to erase only one \
-    customer, name all of their identifiers without --linked";
+const SEVERAL_ACCOUNTS: &str = "pass --several-accounts if all of these are meant, as after a \
+    change of address; otherwise name only the person's own identifiers, without --linked, and \
+    without --related-namespaces if another brand reuses their ID";
 
 fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();

@@ -229,6 +229,13 @@ fn other_account_keeps_its_evidence_unless_it_is_meant() {
         ([ADA, BOB], "email:1", true, false, None),
         ([ADA, BOB], "email:1 account:2", true, false, None),
         ([ADA, BOB], "phone:3", false, false, None),
+        (
+            [ADA, "email:4 phone:3"],
+            "phone:3",
+            false,
+            false,
+            Some([true; 2]),
+        ),
         ([ADA, "email:1 account:5"], "email:1", false, false, None),
         ([ADA, "email:1 account:5"], ADA, false, false, only_ada),
         ([ADA, BOB], ADA, false, false, only_ada),

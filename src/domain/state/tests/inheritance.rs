@@ -416,6 +416,7 @@ fn erasure_spares_evidence_of_an_unrelated_address() {
         ),
         ("b", "ada@ 1 +12025550100", "bob@ +12025550100", "1", true),
         ("b", "ada@ 1", "bob@ 1", "ada@", true),
+        ("a", "ada@ +12025550100 bob@", "bob@", "ada@", true),
         ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", false),
         ("a", "ada@ 1", "old@ 1", "ada@", false),
         ("b", "ada@ 1", "ada@ +12025550100", "1", false),

@@ -104,6 +104,12 @@ impl State {
             {
                 return Err(Rejection::SeveralAccounts);
             }
+            // A number that several customers gave identifies none of them.
+            let first = addresses.first().copied().into_iter().collect();
+            if weak == all && !connected(&evidence, &first, &weak).is_superset(&addresses) {
+                anchors.clear();
+                own.clear();
+            }
             for (revision, tokens) in evidence {
                 // An earlier erasure kept this evidence, and may have deleted its owner's last
                 // link.
@@ -143,14 +149,10 @@ impl State {
         );
         addresses.iter().any(|address| {
             let customer = connected(evidence, &Named::from([*address]), weak);
-            let mut own = evidence
-                .iter()
-                .filter(|(_, all)| !all.is_disjoint(&customer));
-            customer.is_disjoint(&named)
+            evidence.iter().any(|(_, all)| all.contains(address))
+                && customer.is_disjoint(&named)
                 && !customer.is_superset(addresses)
-                && own.any(|(_, all)| {
-                    !all.is_disjoint(weak) || all.len() > 1 && all.is_disjoint(&linked)
-                })
+                && (!weak.is_empty() || customer.is_disjoint(&linked))
         })
     }
 
