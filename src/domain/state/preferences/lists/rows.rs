@@ -88,7 +88,7 @@ impl Apply<'_> {
             .filter_map(|ring| state.link_rows(&ring))
             .flat_map(|ring| ring.rows)
             .collect();
-        self.prepare_write(&row.subject(), false)?;
+        let graph = self.prepare_write(&row.subject(), false)?;
         let first = self.events.len();
         let recorded = self.record_entries(row)?;
         self.add_to_entries(row, entries);
@@ -104,7 +104,7 @@ impl Apply<'_> {
                 self.state.set_link_rows(&ring, &links);
             }
         }
-        self.inherit(&row.subject(), first)?;
+        self.inherit(&row.subject(), first, graph)?;
         Ok(recorded)
     }
 

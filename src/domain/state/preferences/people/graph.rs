@@ -11,6 +11,9 @@ use super::links::Person;
 use crate::state::{State, registry::NamespaceId};
 use crate::{IdentifierType, Namespace, SubjectToken, Token, limits};
 
+/// The initial capacity of the tables of a search.
+const USUAL_TOKENS: usize = 7;
+
 /// One spelling of an identifier, with its tokens in the family.
 pub struct Member {
     /// Its type and role, with any of its tokens.
@@ -126,6 +129,7 @@ impl Graph {
         let root = state.namespaces.parent(id).unwrap_or(id);
         let mut graph = Self {
             namespaces: vec![root],
+            index: HashMap::with_capacity(USUAL_TOKENS),
             ..Self::default()
         };
         graph
@@ -228,7 +232,7 @@ impl Graph {
     }
 
     fn search(mut self, state: &State, limit: usize) -> Self {
-        let (mut next, mut walked) = (0, HashSet::new());
+        let (mut next, mut walked) = (0, HashSet::with_capacity(USUAL_TOKENS));
         while next < self.members.len().min(limit) {
             for key in self.members[next].keys().collect::<SmallVec<[Key; 2]>>() {
                 let (id, token) = (key.namespace(), key.token());

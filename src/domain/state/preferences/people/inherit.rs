@@ -132,8 +132,14 @@ impl State {
 
 impl Apply<'_> {
     /// Derives the inherited opt-outs after a write, whose events start at index `first`.
-    pub fn inherit(&mut self, subject: &Subject<'_>, first: usize) -> Result<(), Rejection> {
-        if !self.state.may_inherit(subject.partition, subject.tokens) {
+    /// `graph` is the result of [`Self::prepare_write`].
+    pub fn inherit(
+        &mut self,
+        subject: &Subject<'_>,
+        first: usize,
+        graph: Option<Graph>,
+    ) -> Result<(), Rejection> {
+        if graph.is_none() && !self.state.may_inherit(subject.partition, subject.tokens) {
             return Ok(());
         }
         let id = self.state.namespaces.owner(subject.partition);
@@ -149,7 +155,8 @@ impl Apply<'_> {
         {
             self.record_pointers(*id, tokens)?;
         }
-        let changes = self.state.derive(&Graph::of(self.state, subject), None);
+        let graph = graph.unwrap_or_else(|| Graph::of(self.state, subject));
+        let changes = self.state.derive(&graph, None);
         self.record_derived(
             changes,
             Some(Derivation::Inherited),

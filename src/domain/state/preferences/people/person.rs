@@ -178,14 +178,22 @@ impl State {
 }
 
 impl Apply<'_> {
-    /// Runs before a write changes the subject's statements or links.
+    /// Runs before a write changes the subject's statements or links. Returns the subject's graph if
+    /// it was needed, and the write cannot change it.
     pub fn prepare_write(
         &mut self,
         subject: &Subject<'_>,
         makes_room: bool,
-    ) -> Result<(), Rejection> {
+    ) -> Result<Option<Graph>, Rejection> {
         if self.state.may_inherit(subject.partition, subject.tokens) {
-            self.keep_orphans(&Graph::of(self.state, subject))?;
+            let graph = Graph::of(self.state, subject);
+            self.keep_orphans(&graph)?;
+            if graph.namespaces.len() == 1
+                && graph.suffixes.is_empty()
+                && matches!(subject.tokens, [one] if one.suffix.is_none())
+            {
+                return Ok(Some(graph));
+            }
         }
         // The write may connect a number to its last digits.
         for number in subject.tokens {
@@ -208,7 +216,7 @@ impl Apply<'_> {
         if makes_room && subject.tokens.len() > 1 {
             self.make_room(subject.partition, subject.tokens)?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Records the links and pointers that a write's own event did not create. It may have had no
@@ -250,7 +258,7 @@ impl Apply<'_> {
         tokens: &[SubjectToken],
     ) -> Result<(), Rejection> {
         if self.state.supports(Feature::Inheritance) {
-            self.inherit(&Subject::new(partition, tokens), self.events.len())
+            self.inherit(&Subject::new(partition, tokens), self.events.len(), None)
         } else {
             self.propagate(partition, namespace, tokens, &ServiceName::none())
         }
@@ -304,7 +312,7 @@ impl Apply<'_> {
             self.prepare_write(&subject, true)?;
             let first = self.events.len();
             self.record_links(&subject)?;
-            self.inherit(&subject, first)?;
+            self.inherit(&subject, first, None)?;
             self.events.get(first).map(|(event, _)| event.id)
         } else {
             self.link_and_copy(id, link, new)?

@@ -109,10 +109,29 @@ impl State {
                     || is_repeated && records.iter().any(Record::opts_in)
             })
         };
-        self.may_have_links(partition, tokens)
+        self.may_have_links(partition, tokens) && !self.is_uniform_person(partition, tokens)
             || tokens.iter().any(|one| {
                 self.records.numbers(one.token).next().is_some()
                     || self.records.of_token(one.token).any(inherits)
+            })
+    }
+
+    /// Returns whether the tokens are linked only to each other and have the same records, as the
+    /// spellings of a phone number usually do.
+    fn is_uniform_person(&self, partition: NamespaceId, tokens: &[SubjectToken]) -> bool {
+        let is_named = |key: Key| tokens.iter().any(|one| one.token == key.token());
+        let mut pairs = tokens.iter().zip(tokens.iter().cycle().skip(1));
+        tokens.len() > 1
+            && !self.is_in_family(self.namespaces.owner(partition))
+            && pairs.all(|(one, next)| {
+                one.suffix.is_none()
+                    && self.records.successors(one.token).all(is_named)
+                    && self.records.of_token(one.token).all(|(id, records)| {
+                        let others = self.records.get(&Key::new(id, next.token));
+                        records
+                            .all()
+                            .all(|record| others.all().any(|other| other == record))
+                    })
             })
     }
 

@@ -50,7 +50,7 @@ impl Apply<'_> {
         if change.denied.is_empty() || self.state.still_opted_out(&change) {
             self.state.track_repeat(&change);
             if self.state.supports(Feature::Inheritance) {
-                self.inherit(&change.subject(), self.events.len())?;
+                self.inherit(&change.subject(), self.events.len(), None)?;
             }
             return Ok(cached);
         }

@@ -113,9 +113,11 @@ impl Apply<'_> {
             self.state.supports(Feature::Inheritance),
             !change.awaits_confirmation(),
         );
-        if inherits {
-            self.prepare_write(&change.subject(), links)?;
-        }
+        let graph = if inherits {
+            self.prepare_write(&change.subject(), links)?
+        } else {
+            None
+        };
         let first = self.events.len();
         let mut recorded = match self.state.find_redundant(&change) {
             Some(existing) => self.repeat_change(&change, &existing),
@@ -126,7 +128,7 @@ impl Apply<'_> {
                 self.record_links(&change.subject())?;
                 self.opt_out_local_numbers(&change, recorded.event_id)?;
             }
-            self.inherit(&change.subject(), first)?;
+            self.inherit(&change.subject(), first, graph)?;
         } else if self.state.supports(Feature::LinkedIdentifiers) && links {
             self.link_and_propagate(&change)?;
         }

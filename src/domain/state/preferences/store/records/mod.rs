@@ -124,6 +124,12 @@ impl Records {
         links.map(|(key, _)| key.namespace())
     }
 
+    /// Returns the key that follows a token in each of its rings, in arbitrary order.
+    pub fn successors(&self, token: Token) -> impl Iterator<Item = Key> {
+        let links = self.token_shard(token).links.of_token(token);
+        links.map(|(key, link)| link.next(key))
+    }
+
     fn token_shard(&self, token: Token) -> &Shard {
         &self.shards[self.shard_of(&Key::new(NamespaceId(0), token))]
     }
