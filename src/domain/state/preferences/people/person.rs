@@ -178,8 +178,8 @@ impl State {
 }
 
 impl Apply<'_> {
-    /// Runs before a write changes the subject's statements or links. Returns the subject's graph if
-    /// it was needed, and the write cannot change it.
+    /// Runs before a write changes the subject's statements or links. Returns the subject's graph
+    /// if it was needed, and the write cannot change it.
     pub fn prepare_write(
         &mut self,
         subject: &Subject<'_>,
