@@ -64,6 +64,14 @@ impl State {
         for ((namespace, covered), requested) in scope.0.iter().zip(requested) {
             let id = self.namespaces.id(namespace)?;
             let evidence = self.evidence_naming(id, covered);
+            // Accounts that share no other identifier were linked deliberately.
+            let is_bare_account = |one: &SubjectToken| {
+                one.identifier_type.as_str() == "account"
+                    && !self.has_opt_in(&Key::new(id, one.token))
+            };
+            if evidence.is_empty() && covered.iter().all(is_bare_account) {
+                continue;
+            }
             let mentioned: Named = evidence
                 .iter()
                 .flat_map(|(_, tokens)| tokens)

@@ -119,7 +119,7 @@ impl State {
         }
     }
 
-    fn has_opt_in(&self, key: &Key) -> bool {
+    pub(crate) fn has_opt_in(&self, key: &Key) -> bool {
         self.records.get(key).iter().any(Record::opts_in)
     }
 
