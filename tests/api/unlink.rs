@@ -233,7 +233,7 @@ async fn file_shares_earlier_links_and_reports_bad_rows() {
 }
 
 #[tokio::test]
-async fn erasure_hints_say_what_remains() {
+async fn erasure_hints_describe_remaining_data() {
     let family = Family::start().await;
     family
         .cli(&format!(
