@@ -105,7 +105,7 @@ pub enum AuthenticationError {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Principals {
     entries: HashMap<Principal, Arc<PrincipalEntry>>,
-    by_token: HashMap<TokenHash, Arc<PrincipalEntry>>,
+    by_token: HashMap<TokenHash, (Arc<PrincipalEntry>, Credential)>,
     by_certificate: HashMap<String, Arc<PrincipalEntry>>,
     /// The principals that authenticate through OIDC.
     oidc_entries: Vec<Arc<PrincipalEntry>>,
@@ -173,7 +173,7 @@ impl Principals {
         self.override_count += usize::from(entry.has_permission(Permission::Override));
         let tokens = entry.tokens.iter();
         self.by_token
-            .extend(tokens.map(|token| (*token, Arc::clone(&entry))));
+            .extend(tokens.map(|token| (*token, (Arc::clone(&entry), token.credential()))));
         let names = entry.certificate.iter();
         self.by_certificate
             .extend(names.map(|name| (name.clone(), Arc::clone(&entry))));
@@ -244,8 +244,8 @@ impl Principals {
             Bearer::Token(token) => {
                 let token = TokenHash::of(token);
                 let entry = self.by_token.get(&token);
-                let entry = entry.ok_or(AuthenticationError::TokenUnknown)?;
-                Ok(self.authenticated_caller(entry, token.credential()))
+                let (entry, credential) = entry.ok_or(AuthenticationError::TokenUnknown)?;
+                Ok(self.authenticated_caller(entry, *credential))
             }
         }
     }
