@@ -230,9 +230,9 @@ rejections! {
              preview",
         SEVERAL_ACCOUNTS SeveralAccounts
             "the erasure would reach several accounts or addresses, which may belong to different \
-             people; name only the person's own identifiers, without the linked ones or namespaces \
-             that reuse their ID, or set `several_accounts` (--several-accounts) if all of them \
-             are meant, as after a change of address",
+             people; name the person's account and own identifiers, without the linked ones or \
+             namespaces that reuse their ID, or set `several_accounts` (--several-accounts) if all \
+             of them are meant, as after a merge or a change of address",
         OPTED_OUT_SINCE OptedOutSince
             "the person opted out after this request was created; read the preferences again and \
              send the person's current choice with a new request ID. If the new request is also \

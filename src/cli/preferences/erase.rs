@@ -53,8 +53,8 @@ pub struct EraseArgs {
 }
 
 const SEVERAL_ACCOUNTS: &str = "pass --several-accounts if all of these are meant, as after a \
-    change of address; otherwise name only the person's own identifiers, without --linked, and \
-    without --related-namespaces if another brand reuses their ID";
+    merge or a change of address; otherwise name the person's account and own identifiers, without \
+    --linked, and without --related-namespaces if another brand reuses their ID";
 
 fn describe(erasure: &ErasePersonResponse, named: usize, is_preview: bool) -> String {
     let fields = labels::erasure(erasure).into_iter();

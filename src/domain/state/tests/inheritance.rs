@@ -416,6 +416,8 @@ fn erasure_spares_evidence_of_an_unrelated_address() {
         ),
         ("b", "ada@ 1 +12025550100", "bob@ +12025550100", "1", true),
         ("b", "ada@ 1", "bob@ 1", "ada@", true),
+        ("a", "ada@ +12025550100 bob@ 1", "1", "ada@", true),
+        ("a", "ada@ +12025550100 1", "1", "ada@", false),
         ("a", "ada@ +12025550100 bob@", "bob@", "ada@", true),
         ("b", "ada@ 1", "old@ 1 +12025550100", "ada@ 1", false),
         ("a", "ada@ 1", "old@ 1", "ada@", false),
@@ -438,6 +440,38 @@ fn erasure_spares_evidence_of_an_unrelated_address() {
             rejection,
             is_refused.then_some(Rejection::SeveralAccounts),
             "{link}, {consent}"
+        );
+    }
+}
+
+#[test]
+fn erasure_in_parent_spares_the_customer_of_another_brand() {
+    for (other, named, linked, related, is_refused) in [
+        ("bob@ +12025550100", "ada@", true, &[][..], true),
+        ("bob@ +12025550100", "ada@", false, &[], false),
+        ("ada@ 2", "ada@", false, &["a", "b"], true),
+        ("ada@ 2", "ada@ 1", false, &["a", "b"], false),
+        ("ada@ 1", "ada@", false, &["a", "b"], false),
+        ("ada@ 1", "ada@", true, &[], false),
+    ] {
+        let mut family = Family::new();
+        family.opt_in("a", "ada@ 1 +12025550100", 0);
+        family.opt_in("b", other, 0);
+        let erase = ErasePerson {
+            namespace: ns("co"),
+            tokens: family.tokens("co", named),
+            linked,
+            related: related
+                .iter()
+                .map(|name| (ns(name), family.tokens(name, named)))
+                .collect(),
+            ..family.0.erasure(&[])
+        };
+        let rejection = family.send(Body::ErasePerson(erase)).err();
+        assert_eq!(
+            rejection,
+            is_refused.then_some(Rejection::SeveralAccounts),
+            "{other}, {named}"
         );
     }
 }

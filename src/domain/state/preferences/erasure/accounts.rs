@@ -31,6 +31,14 @@ fn is_weak(subject: &SubjectToken) -> bool {
     subject.identifier_type.is_device() || subject.identifier_type == IdentifierType::PHONE
 }
 
+fn weak_tokens(subjects: &[SubjectToken]) -> Named {
+    subjects
+        .iter()
+        .filter(|one| is_weak(one))
+        .map(|one| one.token)
+        .collect()
+}
+
 /// Adds the tokens that evidence connects to `tokens`, without passing through `weak` ones.
 fn connected(evidence: &[(Revision, Named)], tokens: &Named, weak: &Named) -> Named {
     let (mut found, mut count) = (tokens - weak, 0);
@@ -58,10 +66,17 @@ impl State {
         if erase.several_accounts || !self.supports(Feature::Inheritance) {
             return Ok(kept);
         }
+        self.check_children(erase)?;
+        let linked = self.erasure_scope(&ErasePerson {
+            linked: true,
+            ..erase.clone()
+        })?;
         let requested = [&erase.tokens]
             .into_iter()
             .chain(erase.related.iter().map(|(_, tokens)| tokens));
-        for ((namespace, covered), requested) in scope.0.iter().zip(requested) {
+        for (((namespace, covered), requested), (_, linked)) in
+            scope.0.iter().zip(requested).zip(&linked.0)
+        {
             let id = self.namespaces.id(namespace)?;
             let evidence = self.evidence_naming(id, covered);
             // Accounts that share no other identifier were linked deliberately.
@@ -83,11 +98,7 @@ impl State {
                 .collect();
             let (accounts, addresses) = (of_type(&typed, "account"), of_type(&typed, "email"));
             let all: Named = covered.iter().map(|one| one.token).collect();
-            let weak: Named = covered
-                .iter()
-                .filter(|one| is_weak(one))
-                .map(|one| one.token)
-                .collect();
+            let weak = weak_tokens(covered);
             let mut anchors = if weak == all {
                 all.clone()
             } else {
@@ -100,15 +111,18 @@ impl State {
                     .iter()
                     .filter(|(_, tokens)| !tokens.is_disjoint(&anchors));
                 own.extend(anchored.flat_map(|(_, tokens)| tokens & &accounts));
+                // The request may come from an account that has no evidence here.
+                let told_apart = if weak == all {
+                    1
+                } else {
+                    of_type(linked, "email").len().max(1)
+                };
+                if !own.is_empty() && of_type(linked, "account").len() > told_apart {
+                    return Err(Rejection::SeveralAccounts);
+                }
             }
             if own.len() > of_type(&erase.tokens, "account").len().max(1)
-                || self.has_second_customer(
-                    id,
-                    &evidence,
-                    requested,
-                    &weak,
-                    &of_type(covered, "email"),
-                )
+                || self.has_second_customer(id, requested, covered)
             {
                 return Err(Rejection::SeveralAccounts);
             }
@@ -139,27 +153,49 @@ impl State {
         Ok(kept)
     }
 
-    /// Returns whether one of several `addresses` has evidence that may be connected to the request
-    /// only by a weak identifier, or by the links of another namespace.
+    /// Fails if an erasure in a parent would opt out another customer in a child.
+    fn check_children(&self, erase: &ErasePerson) -> Result<(), Rejection> {
+        let id = self.namespaces.id(&erase.namespace)?;
+        let named = self.denied_in_children(
+            id,
+            &ErasePerson {
+                linked: false,
+                ..erase.clone()
+            },
+        );
+        for ((child, covered), (_, named)) in self.denied_in_children(id, erase).iter().zip(&named)
+        {
+            if self.has_second_customer(self.namespaces.id(child)?, named, covered) {
+                return Err(Rejection::SeveralAccounts);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether several addresses are covered, and an address or account has evidence that
+    /// may be connected to the request only by a weak identifier or another namespace's links.
     fn has_second_customer(
         &self,
         id: NamespaceId,
-        evidence: &[(Revision, Named)],
         requested: &[SubjectToken],
-        weak: &Named,
-        addresses: &Named,
+        covered: &[SubjectToken],
     ) -> bool {
+        let addresses = of_type(covered, "email");
+        if addresses.len() < 2 {
+            return false;
+        }
+        let (evidence, weak) = (self.evidence_naming(id, covered), weak_tokens(covered));
         let tokens =
             |subjects: &[SubjectToken]| -> Named { subjects.iter().map(|one| one.token).collect() };
         let (named, linked) = (
             tokens(requested),
             tokens(&self.covered_tokens(id, requested, true)),
         );
-        addresses.iter().any(|address| {
-            let customer = connected(evidence, &Named::from([*address]), weak);
-            evidence.iter().any(|(_, all)| all.contains(address))
+        addresses.union(&of_type(covered, "account")).any(|token| {
+            let customer = connected(&evidence, &Named::from([*token]), &weak);
+            evidence.iter().any(|(_, all)| all.contains(token))
                 && customer.is_disjoint(&named)
-                && !customer.is_superset(addresses)
+                && !customer.is_superset(&addresses)
                 && (!weak.is_empty() || customer.is_disjoint(&linked))
         })
     }
