@@ -1,10 +1,12 @@
 # A three-node cluster on one machine, for evaluation. Client traffic is neither encrypted nor
 # authenticated, and the nodes share one disk. In production, run one node per machine.
 #
-# Build the image, create the token key, start the nodes and initialize the cluster (once):
+# Build the image, create the keys, start the nodes and initialize the cluster (once):
 #
 #   deploy/build-image.sh
-#   (umask 027 && openssl rand -hex 32 > deploy/token.key) && echo "KEY_GROUP=$(id -g)" > deploy/.env
+#   (umask 027 && for key in token peer link; do openssl rand -hex 32 > deploy/$key.key; done)
+#   printf '%s\n' "KEY_GROUP=$(id -g)" REFRAIN_PEER_KEY_FILE=peer.key \
+#       REFRAIN_LINK_KEY_FILE=link.key > deploy/.env
 #   docker compose -f deploy/compose.yaml up --detach
 #   docker compose -f deploy/compose.yaml run --rm init
 #
@@ -15,13 +17,15 @@ x-node: &node
   restart: unless-stopped
   read_only: true
   user: "65532:65532"
-  # The key file is readable by its creator's group, so the nodes join that group.
+  # The key files are readable by their creator's group, so the nodes join that group.
   group_add: ["${KEY_GROUP:-65532}"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   # Must exceed drain_delay_ms plus drain_timeout_ms.
   stop_grace_period: 20s
-  secrets: [token_key]
+  secrets: [token_key, peer.key, link.key]
+  # Lets the file names in .env resolve both here and on the host.
+  working_dir: /run/secrets
   healthcheck:
     test: ["CMD", "/refrain", "health", "--timeout", "2s"]
     interval: 5s
@@ -38,6 +42,9 @@ x-settings: &settings
   REFRAIN_INSECURE: "true"
   REFRAIN_JOIN: "true"
   REFRAIN_TOKEN_KEY_FILE: /run/secrets/token_key
+  # From .env. Without them, the nodes use the token key.
+  REFRAIN_PEER_KEY_FILE:
+  REFRAIN_LINK_KEY_FILE:
   REFRAIN_REFLECTION: "true"
   REFRAIN_LOG_FORMAT: json
   # Uncomment to send traces to an OTLP/gRPC collector defined as a service in this file.
@@ -96,6 +103,10 @@ services:
 secrets:
   token_key:
     file: ./token.key
+  peer.key:
+    file: ./${REFRAIN_PEER_KEY_FILE:-token.key}
+  link.key:
+    file: ./${REFRAIN_LINK_KEY_FILE:-token.key}
 
 volumes:
   node1-data:

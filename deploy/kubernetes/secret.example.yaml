@@ -1,8 +1,12 @@
-# Example only. Create the real Secret without writing the key to a manifest:
+# Example only. Create the real objects without writing the keys to a manifest:
 #
-#   openssl rand -hex 32 | kubectl create secret generic refrain-token-key --from-file=token.key=/dev/stdin
+#   (umask 077 && for key in token peer link; do openssl rand -hex 32 > $key.key; done)
+#   kubectl create secret generic refrain-token-key --from-file=token.key,peer.key,link.key
+#   kubectl create configmap refrain-key-files \
+#       --from-literal=REFRAIN_PEER_KEY_FILE=/secrets/peer.key \
+#       --from-literal=REFRAIN_LINK_KEY_FILE=/secrets/link.key
 #
-# Back up the key outside the cluster. Stored preferences cannot be looked up without it.
+# Back up the keys outside the cluster. Stored preferences cannot be looked up without them.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -11,5 +15,17 @@ metadata:
     app.kubernetes.io/name: refrain
 type: Opaque
 stringData:
-  # Must be 64 hex digits. This placeholder is deliberately invalid.
+  # Each must be 64 hex digits. These placeholders are deliberately invalid.
   token.key: replace-with-the-output-of-openssl-rand-hex-32
+  peer.key: replace-with-the-output-of-openssl-rand-hex-32
+  link.key: replace-with-the-output-of-openssl-rand-hex-32
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: refrain-key-files
+  labels:
+    app.kubernetes.io/name: refrain
+data:
+  REFRAIN_PEER_KEY_FILE: /secrets/peer.key
+  REFRAIN_LINK_KEY_FILE: /secrets/link.key

@@ -70,6 +70,12 @@ spec:
               containerPort: 7400
             - name: peers
               containerPort: 7401
+          # Names the peer and link key files (see secret.example.yaml). Without it, the nodes use
+          # the token key.
+          envFrom:
+            - configMapRef:
+                name: refrain-key-files
+                optional: true
           env:
             - name: POD_NAME
               valueFrom:
@@ -162,9 +168,6 @@ spec:
             secretName: refrain-token-key
             # 0440 (group-readable). The node rejects a world-readable key.
             defaultMode: 288
-            items:
-              - key: token.key
-                path: token.key
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -102,6 +102,12 @@ pub struct ServeArgs {
     #[arg(long, value_name = "FILE")]
     pub peer_key_file: Option<String>,
 
+    /// File with up to four keys for unsubscribe links (64 hex digits per line). The first key
+    /// signs, and all keys verify. List the token key too, to keep accepting the links that it
+    /// signed [default: the token key]
+    #[arg(long, value_name = "FILE")]
+    pub link_key_file: Option<String>,
+
     /// File with this node's sealing key (64 hex digits) [default: `sealing.key` in the data
     /// directory, generated on first start]
     #[arg(long, value_name = "FILE")]

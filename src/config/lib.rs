@@ -81,6 +81,8 @@ pub struct Config {
     /// The file with the keys that nodes use to authenticate each other. If `None`, the token key
     /// is used.
     pub peer_key_file: Option<PathBuf>,
+    /// The file with the keys for unsubscribe links. If `None`, the token key is used.
+    pub link_key_file: Option<PathBuf>,
     /// This node's sealing key, which is never replicated.
     pub sealing_key: SecretSource,
     /// Whether gRPC server reflection is enabled.
@@ -194,6 +196,7 @@ impl Config {
             join: false,
             token_key: SecretSource::Generated(data.join("token.key")),
             peer_key_file: None,
+            link_key_file: None,
             sealing_key: SecretSource::Generated(data.join("sealing.key")),
             reflection: true,
             log: LogSettings {

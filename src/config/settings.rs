@@ -67,6 +67,7 @@ impl Config {
             boolean("join", &mut self.join).per_node(),
             key_file("token_key_file", &mut self.token_key).per_node(),
             optional_path("peer_key_file", &mut self.peer_key_file).per_node(),
+            optional_path("link_key_file", &mut self.link_key_file).per_node(),
             key_file("sealing_key_file", &mut self.sealing_key).per_node(),
             boolean("reflection", &mut self.reflection),
             log_filter("log", &mut self.log.filter),

@@ -1,6 +1,6 @@
 //! TLS setup: the certificate presented to clients and the keys that authenticate peers.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::Context as _;
 use refrain_config::{Config, Secret, read_keys};
@@ -32,10 +32,9 @@ pub(super) fn certificate(config: &Config) -> anyhow::Result<Option<Certificate>
     ))
 }
 
-/// Returns the peer keys, with the active key first. Falls back to the token key if `peer_key_file`
-/// is not set.
-pub(super) fn peer_keys(config: &Config, token: &Secret) -> anyhow::Result<Vec<[u8; 32]>> {
-    let keys = match &config.peer_key_file {
+/// Returns the keys in `file`, with the active key first, or the token key if no file is set.
+pub(super) fn listed_keys(file: Option<&Path>, token: &Secret) -> anyhow::Result<Vec<[u8; 32]>> {
+    let keys = match file {
         Some(path) => read_keys(path)?,
         None => vec![token.clone()],
     };

@@ -6,6 +6,7 @@ mod first_start;
 mod issuers;
 mod keys;
 mod limits;
+mod loading;
 mod log_sink;
 mod logging;
 mod reload;
@@ -119,7 +120,8 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
     let proxies = config.proxies.as_deref().map(proxies::read).transpose()?;
     let keys = Keys::load(&config, &*deps.entropy, deps.disk.is_new)?;
     let certificate = encryption::certificate(&config)?;
-    let peer_keys = encryption::peer_keys(&config, &keys.secret)?;
+    let peer_keys = encryption::listed_keys(config.peer_key_file.as_deref(), &keys.secret)?;
+    let link_keys = encryption::listed_keys(config.link_key_file.as_deref(), &keys.secret)?;
     let peers = encryption::peers(&peer_keys)?;
     let only_encrypted = Arc::new(AtomicBool::new(false));
     let plain = {
@@ -149,7 +151,7 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         sealing_key: keys.sealing,
         timing: timing(&config),
         meters: meters.clone(),
-        settings: active_config.settings(),
+        settings: active_config.settings(&link_keys),
         accept_loss: config.accept_loss,
         report_retention: report_retention(&config),
     })
@@ -165,8 +167,8 @@ async fn start_node(config: Config, deps: NodeDependencies) -> anyhow::Result<Ru
         token_key: keys.token,
         token_key_admits_peers: peer_keys.contains(keys.secret.expose()),
         decision_key: keys.decision,
-        link_key: LinkKey::derive(keys.secret.expose()),
-        opt_in_link_key: LinkKey::derive(peer_key),
+        link_key: LinkKey::derive_all(&link_keys, "link", &meters).context("no link key")?,
+        opt_in_link_key: LinkKey::derive_all(&peer_keys, "peer", &meters).context("no peer key")?,
         pages: active_config.pages(),
         proxies: proxies.unwrap_or_default(),
         clock: deps.clock,
@@ -237,6 +239,7 @@ fn timing(config: &Config) -> consensus::Timing {
         log_entries_kept: config.log_entries_kept,
         usage_report_ms: milliseconds(config.usage_report),
         stamp_key_ms: milliseconds(config.stamp_key_life),
+        erasure_period_ms: milliseconds(config.erasure_period),
     }
 }
 
@@ -358,8 +361,8 @@ impl Node {
                 cluster_id = hex::encode(cluster_id),
                 "formed a new single-node cluster with no opt-outs. To join an existing cluster \
                  instead, first stop this node. If the node has accepted any opt-outs, copy them \
-                 to the existing cluster with `refrain cluster bring-in`. Then empty the data \
-                 directory and restart the node with --join"
+                 to the existing cluster with `refrain cluster bring-in`. Keep this data \
+                 directory, and restart the node with --join and a new data directory"
             );
         }
         let fatal = self.consensus.failed();

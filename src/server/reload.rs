@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use refrain_api::LinkKey;
 use refrain_auth::{NoPrincipalsLeft, PrincipalStore};
 use refrain_base::{clock::Clock, ignore_poison};
 use refrain_config::{
@@ -93,7 +94,15 @@ impl ActiveConfig {
     }
 
     /// Returns a callback that produces the settings reported to other nodes.
-    pub(super) fn settings(&self) -> SettingsFn {
+    pub(super) fn settings(&self, link_keys: &[[u8; 32]]) -> SettingsFn {
+        // A node that lacks a key rejects other nodes' links. The order of the keys may differ.
+        let mut fingerprints: Vec<_> = link_keys.iter().map(LinkKey::fingerprint).collect();
+        fingerprints.sort();
+        let link_keys = Setting {
+            name: "set of link keys".to_owned(),
+            value: fingerprints.join(", "),
+            own: false,
+        };
         let this = self.clone();
         Arc::new(move || {
             let state = this.state();
@@ -110,7 +119,8 @@ impl ActiveConfig {
                     own: true,
                 })
             });
-            state.settings.iter().cloned().chain(problems).collect()
+            let settings = state.settings.iter().chain([&link_keys]);
+            settings.cloned().chain(problems).collect()
         })
     }
 
@@ -344,7 +354,7 @@ mod tests {
 
     /// Returns the value of a setting as reported to other nodes.
     fn reported(active_config: &ActiveConfig, name: &str) -> Option<String> {
-        let settings = active_config.settings()();
+        let settings = active_config.settings(&[])();
         let found = settings.into_iter().find(|setting| setting.name == name);
         found.map(|setting| setting.value)
     }

@@ -33,6 +33,7 @@ mod identifiers;
 mod import;
 mod journal;
 mod late_opt_in;
+mod link_keys;
 mod list_mistakes;
 mod lists;
 mod membership;

@@ -113,7 +113,13 @@ class Kubelet:
     def _environment(self, pod):
         (container,), variables = pod["spec"]["containers"], {}
         for source in container.get("envFrom", []):
-            entries = self._entries(pod["metadata"]["namespace"], {"secret": source["secretRef"]})
+            ((kind, reference),) = source.items()
+            try:
+                entries = self._entries(pod["metadata"]["namespace"], {kind.removesuffix("Ref"): reference})
+            except KeyError:
+                if reference.get("optional"):
+                    continue
+                raise
             variables |= {name: value.decode() for name, value in entries.items()}
         for variable in container.get("env", []):
             if source := variable.get("valueFrom"):

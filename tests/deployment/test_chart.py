@@ -32,6 +32,13 @@ def test_pod_labels_reach_every_pod_and_no_selector() -> None:
         assert "team" not in str(one["spec"]["selector"])
 
 
+def test_only_new_keys_include_a_link_key() -> None:
+    (keys,) = (one["data"] for one in render("", "Secret") if one["metadata"]["name"] == "refrain-keys")
+    assert len({keys[f"{name}.key"] for name in ("token", "peer", "link")}) == 3
+    assert "REFRAIN_LINK_KEY_FILE" in str(pods("")["node"])
+    assert "REFRAIN_LINK_KEY_FILE" not in str(pods("keys.existingSecret=own")["node"])
+
+
 def test_changed_pages_restart_no_node() -> None:
     assert pods("pages.company.name=Other")["node"] == pods("")["node"]
 

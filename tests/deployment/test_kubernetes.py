@@ -256,7 +256,8 @@ def test_insecure_cluster_moves_to_the_overlay_and_to_helm(deployment):
     assert deployment.cli("opt-out", *ADA, token=None, scheme="http").returncode == 0
 
     script = block("kubernetes.md", "kubernetes-secure").replace("> peer.key", f"> peer.key; echo {key} >> peer.key")
-    lines = [line for line in script.splitlines() if not re.search("token.key|init|create namespace", line)]
+    skipped = "token.key|link.key|key-files|init|create namespace"
+    lines = [line for line in script.splitlines() if not re.search(skipped, line)]
     deployment.run_script("\n".join(lines))
     deployment.wait_for_rollout()
     deployment.credentials = home / "refrain-setup"

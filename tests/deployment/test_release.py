@@ -49,8 +49,10 @@ def test_debian_package_serves_checks_and_keeps_its_key(root):
     key = root / "etc/refrain/token.key"
     generated = key.read_text()
     assert key.stat().st_mode & 0o077 == 0
+    assert len({path.read_text() for path in key.parent.glob("*.key")}) == 3
 
-    unit = (root / "lib/systemd/system/refrain.service").read_text().replace("%d", "/etc/refrain")
+    files = ["lib/systemd/system/refrain.service", "etc/systemd/system/refrain.service.d/10-keys.conf"]
+    unit = "".join((root / file).read_text() for file in files).replace("%d", "/etc/refrain")
     command = [*re.findall("^Environment=(.*)", unit, re.MULTILINE), "chroot", root]
     command += re.search("^ExecStart=(.*)", unit, re.MULTILINE)[1].split()
     with running("unshare", "--net", "sh", "-c", 'ip link set lo up && exec env "$@"', "-", *command) as node:

@@ -8,6 +8,7 @@ use refrain_domain::{
     Suffix, Token,
 };
 use refrain_proto::v1::GetTokensRequest;
+use refrain_telemetry::metrics::{Counter, Meters};
 use sha2::Sha256;
 
 use crate::limits;
@@ -52,16 +53,35 @@ pub struct PageLink {
     pub for_site: bool,
 }
 
-/// HMAC key for signing and verifying links.
-pub struct LinkKey(DerivedKey);
+/// A rotatable HMAC key: one or more keys, each with the number of links that it has verified. The
+/// first key signs, and all keys verify.
+pub struct LinkKey(Vec<(DerivedKey, Counter)>);
 
 impl LinkKey {
     pub fn derive(secret: &[u8; 32]) -> Self {
-        Self(DerivedKey::new(secret, KEY_CONTEXT))
+        Self(vec![(
+            DerivedKey::new(secret, KEY_CONTEXT),
+            Counter::default(),
+        )])
+    }
+
+    /// Derives a key from each secret, and counts its uses under the label `kind`. Returns `None`
+    /// if there are no secrets.
+    pub fn derive_all(secrets: &[[u8; 32]], kind: &'static str, meters: &Meters) -> Option<Self> {
+        let keys = secrets.iter().zip(1..).map(|(secret, position)| {
+            let uses = meters.link_key_uses(kind, position, Self::fingerprint(secret));
+            (DerivedKey::new(secret, KEY_CONTEXT), uses)
+        });
+        (!secrets.is_empty()).then(|| Self(keys.collect()))
+    }
+
+    /// Returns a public name for a secret.
+    pub fn fingerprint(secret: &[u8; 32]) -> String {
+        hex::encode(&Self::derive(secret).blind([0; 16])[..4])
     }
 
     pub fn mac(&self) -> Hmac<Sha256> {
-        self.0.mac()
+        self.0[0].0.mac()
     }
 
     /// Returns a keyed hash of an evidence digest. The input is prefixed with a zero byte for
@@ -87,9 +107,8 @@ impl LinkKey {
 
     /// Verifies and decodes a confirmation link. Returns `None` unless it was signed with this key.
     pub fn verify_confirmation(&self, text: &str) -> Option<Proposal> {
-        let payload = self.verify(text)?;
-        let (tag, opt_in) = payload.split_first()?;
-        (*tag == FORMAT_CONFIRMATION).then(|| Proposal::decode(opt_in).ok())?
+        let payload = self.verify(text, &[FORMAT_CONFIRMATION])?;
+        Proposal::decode(payload.get(1..)?).ok()
     }
 
     pub fn sign_page(&self, link: &PageLink) -> Option<String> {
@@ -111,11 +130,9 @@ impl LinkKey {
     /// Verifies and decodes a preference center link, without checking its expiry. Returns `None`
     /// unless it was signed with this key.
     pub fn verify_page(&self, text: &str) -> Option<PageLink> {
-        let payload = self.verify(text)?;
+        let payload = self.verify(text, &[FORMAT_PAGE, FORMAT_SITE])?;
         let mut reader = PayloadReader(&payload);
-        let tag = reader
-            .byte()
-            .filter(|tag| [FORMAT_PAGE, FORMAT_SITE].contains(tag))?;
+        let tag = reader.byte()?;
         Some(PageLink {
             expires_at: Millis(u64::from_be_bytes(reader.array()?)),
             subject: GetTokensRequest::decode(reader.0).ok()?,
@@ -132,17 +149,21 @@ impl LinkKey {
 
     /// Verifies and decodes an unsubscribe link. Returns `None` unless it was signed with this key.
     pub fn verify_unsubscribe(&self, text: &str) -> Option<UnsubscribeLink> {
-        decode(&self.verify(text)?)
+        decode(&self.verify(text, &[FORMAT_UNSUBSCRIBE, FORMAT_WITH_PARENT])?)
     }
 
-    fn verify(&self, text: &str) -> Option<Vec<u8>> {
+    fn verify(&self, text: &str, formats: &[u8]) -> Option<Vec<u8>> {
         if text.len() > limits::MAX_LINK_BYTES {
             return None;
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (payload, mac) = bytes.split_last_chunk::<MAC_BYTES>()?;
-        let verify = self.mac().chain_update(payload).verify_truncated_left(mac);
-        verify.ok()?;
+        payload.first().filter(|tag| formats.contains(tag))?;
+        let (_, uses) = self.0.iter().find(|(key, _)| {
+            let expected = key.mac().chain_update(payload);
+            expected.verify_truncated_left(mac).is_ok()
+        })?;
+        uses.inc();
         Some(payload.to_vec())
     }
 }

@@ -83,12 +83,20 @@ struct DecisionLabels {
     reason: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct KeyLabels {
+    kind: &'static str,
+    position: u64,
+    fingerprint: String,
+}
+
 /// All counters and timers of a node. Clones share the same metrics.
 #[derive(Debug, Clone)]
 pub struct Meters {
     calls: Family<Call, Counter>,
     call_seconds: Family<MethodLabels, Histogram, fn() -> Histogram>,
     decisions: Family<DecisionLabels, Counter>,
+    link_key_uses: Family<KeyLabels, Counter>,
     /// Whether the most recently loaded configuration was rejected.
     config_refused: Gauge,
     /// Time taken to make a log batch durable.
@@ -109,6 +117,7 @@ impl Default for Meters {
             calls: Family::default(),
             call_seconds: Family::new_with_constructor(|| Histogram::new(CALL_SECONDS)),
             decisions: Family::default(),
+            link_key_uses: Family::default(),
             config_refused: Gauge::default(),
             log_sync: Timer::default(),
             spans: SpanCounters::default(),
@@ -147,6 +156,16 @@ impl Meters {
             .inc_by(count);
     }
 
+    /// Returns the counter of the links that a key has verified, and exports it even if it is 0.
+    pub fn link_key_uses(&self, kind: &'static str, position: u64, fingerprint: String) -> Counter {
+        let labels = KeyLabels {
+            kind,
+            position,
+            fingerprint,
+        };
+        self.link_key_uses.get_or_create(&labels).clone()
+    }
+
     /// Counts a request to another node, and its response.
     pub fn record_peer_exchange(&self) {
         self.peer_messages.inc_by(2);
@@ -180,6 +199,12 @@ impl Meters {
             "decisions",
             "Number of decisions returned, counting each item of a batch separately",
             self.decisions.clone(),
+        );
+        registry.register(
+            "link_key_uses",
+            "Number of links that each link key or peer key has verified. Position 1 is the first \
+             key in its file",
+            self.link_key_uses.clone(),
         );
         registry.register(
             "peer_messages",

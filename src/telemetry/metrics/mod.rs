@@ -9,6 +9,8 @@
 mod meters;
 mod page;
 
+pub use prometheus_client::metrics::counter::Counter;
+
 pub use self::{
     meters::{Call, Meters, SpanCounters, Timer},
     page::MetricsPage,

@@ -12,7 +12,7 @@ use refrain_config::pages::{Brand, Color};
 use refrain_domain::{PurposeName, Rejection};
 use sha2::{Digest as _, Sha256};
 
-use super::context::PageContext;
+use super::{context::PageContext, form};
 use crate::sanitize;
 
 /// Headers set on every response, including non-HTML responses.
@@ -167,6 +167,9 @@ impl PageContext {
     pub fn error_page(&self, failure: &Failure) -> Response {
         let code = failure.info().status;
         let name = match failure {
+            Failure::Input(Input::LinkUnknown) if !self.for_site => {
+                return self.page(code, "unknown", &form::links(self));
+            }
             Failure::Input(Input::LinkUnknown)
             | Failure::Rejected(
                 Rejection::NamespaceUnknown { .. } | Rejection::PurposeUnknown { .. },

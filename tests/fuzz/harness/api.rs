@@ -107,6 +107,7 @@ async fn service() -> Service {
             log_entries_kept: limits::RETAINED_LOG_ENTRIES,
             usage_report_ms: 3_600_000,
             stamp_key_ms: 3_600_000,
+            erasure_period_ms: 0,
         },
         meters: Meters::default(),
         settings: Arc::new(Vec::new),

@@ -28,6 +28,12 @@ labels:
 {{- (get (first .).Values (last .)).existingSecret | default (printf "%s-%s" (include "refrain.name" (first .)) (last .)) -}}
 {{- end }}
 
+{{/* link.key, unless the keys' Secret lacks it. Adding one would break the links already sent. */}}
+{{- define "refrain.linkKey" -}}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace (include "refrain.secretName" (list . "keys"))).data | default dict -}}
+{{- if or (hasKey $data "link.key") (not (or $data .Values.keys.existingSecret)) }}link.key{{ end -}}
+{{- end }}
+
 {{/* Empty for the namespace's default account. With `--reuse-values`, the value may be missing. */}}
 {{- define "refrain.serviceAccountName" -}}
 {{- with .Values.serviceAccount -}}

@@ -13,7 +13,7 @@ metadata:
 # A tool that renders the chart without cluster access generates new keys. It cannot apply them.
 immutable: true
 data:
-  {{- range list "token.key" "peer.key" }}
+  {{- range compact (list "token.key" "peer.key" (include "refrain.linkKey" .)) }}
   {{ . }}: {{ get ($data | default dict) . | default (randBytes 32 | sha256sum | b64enc) }}
   {{- end }}
 {{- end }}

@@ -15,6 +15,9 @@
   "token_key_file" "/etc/refrain/keys/token.key"
   "peer_key_file" "/etc/refrain/keys/peer.key"
   "log_format" "json" }}
+{{- if include "refrain.linkKey" . }}
+{{- $_ := set $settings "link_key_file" "/etc/refrain/keys/link.key" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
