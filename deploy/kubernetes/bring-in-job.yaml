@@ -1,7 +1,8 @@
-# Replays spooled opt-outs from the volume of a node that can no longer start. Replace the 1 in both
+# Recovers the opt-outs from the volume of a node that can no longer start. Replace the 1 in both
 # occurrences of `refrain-1` below with that node's ordinal, and apply this Job before deleting the
 # volume. It is not part of the kustomization. If principals are configured, give it an access token
-# with the `opt_out` permission (see docs/guides/access-control.md).
+# with the `backup`, `cluster`, `import` and `opt_out` permissions (see
+# docs/guides/access-control.md).
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -65,9 +66,10 @@ spec:
           resources:
             requests:
               cpu: 50m
-              memory: 64Mi
+              memory: 512Mi
             limits:
-              memory: 256Mi
+              # The Job loads the node's state, so use the limit in statefulset.yaml.
+              memory: 2Gi
           volumeMounts:
             - name: data
               mountPath: /data

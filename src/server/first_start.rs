@@ -70,10 +70,11 @@ pub(super) fn begin(files: &dyn Files, dir: &Path, join: bool) -> anyhow::Result
              ({}). Without --join, this node would form a new, empty cluster that ignores all \
              existing opt-outs.\n  To rejoin the existing cluster: start this node with --join, \
              and run `refrain cluster add` on a healthy node.\n  To form a new, empty cluster \
-             anyway: first run `refrain cluster bring-in`, which copies any opt-outs queued in \
-             this directory to the existing cluster. Then move the listed files out of the \
-             directory. To reuse an existing key, pass the key file with --token-key-file or \
-             --sealing-key-file.",
+             anyway: use a different data directory. To reuse an existing key, pass the key file \
+             with --token-key-file or --sealing-key-file.\n  If this was the only node: run \
+             `refrain restore` into a new directory.\nKeep the listed files, because backups are \
+             useless without the token key. If they include {SPOOL_FILE} and this node does not \
+             rejoin, run `refrain cluster bring-in` on this directory.",
             dir.display(),
             leftovers.join(", ")
         );

@@ -61,8 +61,9 @@ impl RestoreWriter {
         {
             anyhow::bail!(
                 "{} is not empty and will not be overwritten: choose a new directory, or rename \
-                 the existing one. Before deleting an old data directory, run `refrain cluster \
-                 bring-in` to copy any unreplicated opt-outs from that directory to the cluster",
+                 the existing one. Keep an old data directory until `refrain cluster bring-in` has \
+                 copied its opt-outs to the restored cluster and exited with status 0. If it \
+                 contains token.key, also keep that file",
                 dir.display()
             );
         }

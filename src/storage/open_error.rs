@@ -35,10 +35,11 @@ pub enum Cause {
 /// An error for a corrupt file in the data directory.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{} is damaged: {reason}. To recover, stop this node and run `refrain cluster bring-in` on \
-     its data directory to copy any unreplicated opt-outs to the cluster. Then move the directory \
-     elsewhere. Start the node with --join and an empty data directory, and add the node back to \
-     the cluster. The node will fetch the data from its peers",
+    "{} is damaged: {reason}. Keep the data directory. If the other nodes are healthy, stop this \
+     node, run `refrain cluster bring-in` on the directory and move it elsewhere. Then run \
+     `refrain cluster remove`, start the node with --join, and add the node back to the cluster. \
+     If this is the only node, run `refrain restore` into a new directory instead, and then run \
+     `refrain cluster bring-in` on the old one",
     .file.display()
 )]
 pub struct DamagedFile {
@@ -111,6 +112,19 @@ impl OpenError {
         }
     }
 
+    /// Returns the file and the cause, without advice for starting the node.
+    pub fn summary(&self) -> String {
+        let cause = match &self.cause {
+            Cause::Damaged(reason) => format!("it is damaged: {reason}"),
+            Cause::Hung(timeout) => format!("no progress for {} s", timeout.as_secs()),
+            Cause::InUse => "it is in use by another process".to_owned(),
+            Cause::NewerFormat(format) => format!("format {format} needs a newer refrain"),
+            Cause::DiskFull(error) | Cause::Io(error) => error.to_string(),
+        };
+        let path = self.data_dir.clone().unwrap_or_default().join(&self.path);
+        format!("cannot read {}: {cause}", path.display())
+    }
+
     /// Returns instructions that the operator can follow to recover a node with damaged data.
     fn recovery_steps(&self) -> String {
         let data_dir = self.data_dir.as_ref().map_or_else(
@@ -135,8 +149,9 @@ impl OpenError {
              {data_dir}. Restore a backup into a new directory with `refrain restore`. If the \
              file is in journal/tile or journal/evidence and the restored directory has \
              it, copy that file into {data_dir} and start this node again. Otherwise, run step 2 \
-             with --endpoint set to the restored node. That loses the writes that were committed \
-             after the backup."
+             with --endpoint set to the restored node. That recovers the readable opt-outs, but \
+             loses the writes of other kinds that followed the backup. Without a backup, start a \
+             node in a new directory with the same token key, and run step 2 before clients use it."
         )
     }
 }

@@ -270,6 +270,7 @@ async fn disaster_procedure_keeps_spooled_opt_outs() {
     let recipient = String::from_utf8(key.stdout).unwrap();
     let backup = format!("backup {at}/backup --recipient {}", recipient.trim());
     run(old, &backup, 0);
+    opt_out_of_marketing(old, "cy");
     let unsubscribe = link(old, "ada@example.com");
 
     cluster.nodes[1].kill();
@@ -291,7 +292,7 @@ async fn disaster_procedure_keeps_spooled_opt_outs() {
     node.until_ready().await;
 
     let output = bring_in(&node, &old.data, 65);
-    assert!(output.contains("replayed 7 opt-outs"), "{output}");
+    assert!(output.contains("replayed 8 opt-outs"), "{output}");
     assert!(output.contains("newsletter"), "{output}");
     run(&node, "purpose put newsletter --default-deny", 0);
     assert!(bring_in(&node, &old.data, 0).contains("replayed 1 opt-out"));
@@ -300,6 +301,7 @@ async fn disaster_procedure_keeps_spooled_opt_outs() {
     assert_eq!(not_denied(&node, &addresses(0)).await, [""; 0]);
     for check in [
         "check --email ada@example.com --purpose sale",
+        "check --email cy@example.com --purpose marketing",
         "check --id device:d-1 --purpose sale",
         "check --email bo@example.com --purpose newsletter",
     ] {
@@ -308,4 +310,140 @@ async fn disaster_procedure_keeps_spooled_opt_outs() {
     for advice in [occupied, restored] {
         assert!(advice.contains("refrain cluster bring-in"), "{advice}");
     }
+}
+
+fn opt_in(node: &Node, name: &str, purpose: &str) {
+    run(
+        node,
+        &format!("opt-in --email {name}@example.com --purpose {purpose} --evidence agreed"),
+        0,
+    );
+}
+
+fn opt_out_of_marketing(node: &Node, name: &str) {
+    run(
+        node,
+        &format!("opt-out --email {name}@example.com --purpose marketing"),
+        0,
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_recovers_lone_node_and_keeps_later_opt_ins() {
+    let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (node, mut lone) =
+        tokio::join!(Node::start_single(&homes[0]), Node::start_single(&homes[1]));
+    opt_in(&node, "earlier", "marketing");
+    run(
+        &lone,
+        "identifiers link --email plain@example.com --email linked@example.com",
+        0,
+    );
+    for name in [
+        "plain", "earlier", "later", "revoked", "partial", "repeated",
+    ] {
+        opt_out_of_marketing(&lone, name);
+    }
+    opt_in(&lone, "revoked", "marketing");
+    opt_in(&lone, "partial", "marketing.email");
+    for name in ["later", "repeated", "spooled"] {
+        opt_in(&node, name, "marketing");
+    }
+    opt_out_of_marketing(&lone, "repeated");
+    opt_out_of_marketing(&lone, "erased");
+    run(&node, "erase --email erased@example.com --yes", 0);
+    assert!(bring_in(&node, &lone.data, 1).contains("in use"));
+    lone.kill();
+    spool(&lone.data, &["spooled@example.com".to_owned()], "marketing");
+
+    // The count includes neither `revoked` nor `erased`.
+    assert!(bring_in(&node, &lone.data, 0).contains("replayed 7 opt-outs"));
+    let (denied, allowed) = (
+        ["plain", "linked", "earlier", "repeated"],
+        ["later", "revoked", "partial", "spooled"],
+    );
+    for (names, status) in [(denied, 3), (allowed, 0)] {
+        for name in names {
+            run(
+                &node,
+                &format!("check --email {name}@example.com --purpose marketing.email"),
+                status,
+            );
+        }
+    }
+    run(
+        &node,
+        "check --email partial@example.com --purpose marketing.sms",
+        3,
+    );
+    assert!(bring_in(&node, &lone.data, 0).contains("no opt-outs to replay"));
+    // A second run does not reverse a removal from the list.
+    opt_in(&node, "plain", "marketing --list recovered");
+    assert!(bring_in(&node, &lone.data, 0).contains("no opt-outs to replay"));
+
+    fs::remove_dir_all(lone.data.join("log")).unwrap();
+    let output = bring_in(&node, &lone.data, 65);
+    assert!(
+        output.contains("cannot read") && output.contains("Keep the directory"),
+        "{output}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_adapts_tokens_to_parent_in_other_slot() {
+    let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (node, mut lone) =
+        tokio::join!(Node::start_single(&homes[0]), Node::start_single(&homes[1]));
+    for (own, other) in [("company", "brand"), ("brand", "company")] {
+        run(&node, &format!("namespace add {own}"), 0);
+        run(&lone, &format!("namespace add {other}"), 0);
+    }
+    let configure = "namespace configure brand --parent company";
+    run(&lone, configure, 0);
+    for name in ["company", "brand"] {
+        run(
+            &lone,
+            &format!("opt-out --namespace {name} --id account:{name} --all"),
+            0,
+        );
+    }
+    lone.kill();
+    assert!(bring_in(&node, &lone.data, 65).contains(configure));
+    run(&node, configure, 0);
+    bring_in(&node, &lone.data, 0);
+    for name in ["company", "brand"] {
+        run(
+            &node,
+            &format!("check --namespace brand --id account:{name} --purpose sale"),
+            3,
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_rejects_other_token_key_and_keeps_spool() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Node::start_single(&home).await;
+    let key = home.path().join("other.key");
+    fs::copy(home.path().join("token.key"), &key).unwrap();
+    fs::write(&key, "7c".repeat(32)).unwrap();
+    let mut other = Node::start(&home.path().join("other"), &key, &[]).await;
+    other.until_ready().await;
+    other.kill();
+    spool(&other.data, &addresses(0), "analytics");
+    let before = fs::read(other.data.join(SPOOL)).unwrap();
+    assert!(bring_in(&node, &other.data, 65).contains("different token key"));
+    assert_eq!(fs::read(other.data.join(SPOOL)).unwrap(), before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bring_in_accepts_stale_or_damaged_member() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    opt_out_of_marketing(&cluster.nodes[2], "ada");
+    cluster.nodes[2].kill();
+    let (node, stale) = (&cluster.nodes[0], &cluster.nodes[2].data);
+    opt_in(node, "ada", "marketing");
+    assert!(bring_in(node, stale, 0).contains("no opt-outs to replay"));
+    fs::remove_dir_all(stale.join("log")).unwrap();
+    assert!(bring_in(node, stale, 0).contains("not needed"));
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use refrain_domain::{Body, Command, RequestId};
+use refrain_domain::{Body, Command, ImportRow, RequestId};
 use refrain_storage::{files::Files, replaced::ReplacedEntries};
 
 use super::resend::opt_outs;
@@ -13,7 +13,7 @@ use crate::raft::replaced::commands;
 
 #[derive(Default)]
 pub struct Salvaged {
-    /// The recovered opt-outs. Their request IDs are placeholders.
+    /// The recovered opt-outs. Their request IDs are placeholders with the original time.
     pub opt_outs: Vec<Body>,
     /// The paths of the damaged files, relative to the data directory.
     pub damaged_files: Vec<PathBuf>,
@@ -29,7 +29,14 @@ pub fn salvage_replaced(files: &Arc<dyn Files>) -> io::Result<Salvaged> {
             salvaged.damaged_files.push(path);
             scan(&bytes).collect()
         });
-        for command in commands {
+        for mut command in commands {
+            if let Body::AppendRows(append) = &mut command.body {
+                for row in &mut append.rows {
+                    if let ImportRow::OptOut { expressed_at, .. } = row {
+                        expressed_at.get_or_insert(command.received_at);
+                    }
+                }
+            }
             let placeholder = || RequestId::new(command.received_at, [0; 10]);
             salvaged.opt_outs.extend(opt_outs(&command, placeholder));
         }

@@ -14,10 +14,11 @@ pub enum JournalError {
     Damaged(#[from] DamagedFile),
     /// The local journal is intact but differs from the cluster's. The node must shut down.
     #[error(
-        "this node's journal has diverged from the cluster's journal: {}: {reason}. Run `refrain \
-         cluster bring-in` on the data directory to copy any unreplicated opt-outs to the \
-         cluster. Keep the directory for investigation. Then start this node with --join and \
-         an empty data directory, and add the node back to the cluster",
+        "this node's journal has diverged from the cluster's journal: {}: {reason}. Keep the data \
+         directory. If the other nodes are healthy, stop this node, run `refrain cluster bring-in` \
+         on the directory and move it elsewhere. Then run `refrain cluster remove`, start the node \
+         with --join, and add the node back to the cluster. If this is the only node, run `refrain \
+         restore` into a new directory instead, and then `refrain cluster bring-in` on the old one",
         .file.display()
     )]
     Diverged { file: PathBuf, reason: String },

@@ -29,7 +29,8 @@ kind: Job
 metadata:
   {{- include "refrain.metadata" (list . "bring-in" (printf "-bring-in-%d" (int .Values.bringIn))) | nindent 2 }}
 spec:
-  # The failed node locks its data directory briefly on each attempt to start.
+  # The failed node locks its data directory briefly on each attempt to start, and the other nodes
+  # can take a minute to load the Job's permissions.
   backoffLimit: 20
   # Corruption and rejected opt-outs require manual intervention.
   podFailurePolicy:
@@ -54,6 +55,7 @@ spec:
                     statefulset.kubernetes.io/pod-name: {{ $failed }}
       {{- include "refrain.clientPod" (dict "root" . "principal" "jobs"
         "args" (list "cluster" "bring-in" "/data" "--timeout=60s")
+        "resources" (dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (.Values.resources.limits | default dict))
         "mounts" (list (dict "name" "data" "mountPath" "/data"))
         "volumes" (list (dict "name" "data" "persistentVolumeClaim" (dict "claimName" (printf "data-%s" $failed))))) | nindent 6 }}
 {{- end }}

@@ -202,6 +202,17 @@ impl State {
         records.filter_map(|(key, record)| self.resolve_record(&key, &record))
     }
 
+    /// Returns the time at which the person last repeated a stated opt-out, if they did.
+    pub fn repeated_at(&self, stored: &StoredPreference) -> Option<Millis> {
+        let key = Key::new(self.namespaces.id(&stored.namespace).ok()?, stored.token);
+        let purpose = self.registry.id(&stored.purpose)?;
+        let mut records = self.records.get(&key).visible();
+        records
+            .find(|record| record.revision() == stored.revision && record.purpose() == purpose)
+            .map(Record::repeated_at)
+            .filter(|at| *at > stored.stated_at && !stored.from_signal)
+    }
+
     fn resolve_record(&self, key: &Key, record: &Record) -> Option<StoredPreference> {
         if !record.is_active() {
             return None;
