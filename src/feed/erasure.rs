@@ -14,7 +14,10 @@ use refrain_proof::path::WIDTH;
 use refrain_storage::journal::Journal;
 use tokio::time::Instant;
 
-use super::{Batch, Feed, FeedError, Head, events, feed_error, statistics::mentions::Fingerprint};
+use super::{
+    Batch, Feed, FeedError, Head, events, feed_error,
+    statistics::mentions::{Fingerprint, is_history},
+};
 use crate::limits;
 
 /// Finds any of many tokens in encoded events.
@@ -186,7 +189,9 @@ impl Feed {
     ) -> Result<Vec<Event>, FeedError> {
         let keys = tokens.iter().copied().map(Fingerprint::from).collect();
         let mut found = self.find_mentions(keys, deadline).await?;
-        found.retain(|event| event.mentions().any(|token| tokens.contains(&token)));
+        found.retain(|event| {
+            !is_history(event) && event.mentions().any(|token| tokens.contains(&token))
+        });
         let proposals = found
             .iter()
             .filter(|event| matches!(event.detail, Detail::Proposed(_)));

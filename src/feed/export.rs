@@ -1,7 +1,5 @@
 //! Audit export: a filtered, resumable stream of events in revision order.
 
-use std::ops::Range;
-
 use futures::Stream;
 use refrain_domain::{
     Detail, Event, EventId, EventKind, Millis, Namespace, OverrideTerms, Parent, ProposedChange,
@@ -9,7 +7,10 @@ use refrain_domain::{
 };
 use refrain_storage::journal::Journal;
 
-use super::{Feed, FeedError, event, events};
+use super::{
+    Batch, Feed, FeedError, events,
+    span::{Span, first_since, monotonic_ranges},
+};
 use crate::limits;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,6 +21,8 @@ pub struct ExportFilter {
     /// Include only events that refer to one of these subject tokens. If empty, events are not
     /// filtered by subject.
     pub tokens: Vec<Token>,
+    /// The latest revision of each of `tokens` in `namespace`. If empty, the journal is scanned.
+    pub heads: Vec<Revision>,
     /// The revisions at which some of `tokens` were erased. Earlier events do not match that token.
     pub erased: Vec<(Token, Revision)>,
     /// Include only events that involve this service. `None` means no restriction.
@@ -28,6 +31,8 @@ pub struct ExportFilter {
     pub since: Millis,
     /// Exclusive upper bound on the time at which an event was received. `None` means no bound.
     pub until: Option<Millis>,
+    /// The revisions at which log time was reset, in order.
+    pub time_resets: Vec<Revision>,
 }
 
 /// One batch of an export.
@@ -43,16 +48,19 @@ pub struct ExportBatch {
 }
 
 impl ExportFilter {
-    /// Returns `true` if an event matches the `since`, namespace and token filters. `service` and
-    /// `until` are checked separately.
-    fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
-        let named = |token: &Token| {
-            let mut erased = self.erased.iter();
-            event.subjects().any(|subject| subject.token == *token)
-                && !erased.any(|(erased, at)| erased == token && event.revision < *at)
-        };
+    /// Returns `true` if the filter has `token`, unless that was erased after `revision`.
+    pub(crate) fn includes_token(&self, token: Token, revision: Revision) -> bool {
+        let mut erased = self.erased.iter();
+        self.tokens.contains(&token)
+            && !erased.any(|(erased, at)| *erased == token && revision < *at)
+    }
+
+    /// Returns `true` if an event matches everything but `service`, which is checked separately.
+    pub(crate) fn matches(&self, journal: &Journal, event: &Event) -> Result<bool, FeedError> {
+        let is_included = |token| self.includes_token(token, event.revision);
         Ok(event.received_at >= self.since
-            && (self.tokens.is_empty() || self.tokens.iter().any(named))
+            && self.until.is_none_or(|until| event.received_at < until)
+            && (self.tokens.is_empty() || event.subjects().any(|own| is_included(own.token)))
             && (self.namespace.is_none()
                 || event.namespace == self.namespace
                 || self.concerns_child(journal, event)?))
@@ -77,7 +85,7 @@ impl ExportFilter {
         let Some(change) = event.change_id.filter(|_| ends_proposal) else {
             return Ok(false);
         };
-        let proposal = find_by_id(journal, change, event.revision)?;
+        let proposal = find_by_id(journal, change, event.revision, &self.time_resets)?;
         Ok(proposal.as_ref().is_some_and(names_parent))
     }
 }
@@ -91,6 +99,7 @@ pub(super) fn select_event(
     journal: &Journal,
     event: Event,
     service: Option<&ServiceName>,
+    time_resets: &[Revision],
 ) -> Result<Option<(Event, Option<OverrideTerms>)>, FeedError> {
     let is_wanted =
         |event: &Event| service.is_none_or(|service| references_service(event, service));
@@ -108,7 +117,7 @@ pub(super) fn select_event(
     };
     // The services that an override covers are listed only in its proposal event. If the proposal
     // cannot be found, include the event to be safe.
-    let proposal = find_by_id(journal, change, event.revision)?;
+    let proposal = find_by_id(journal, change, event.revision, time_resets)?;
     let is_wanted = is_wanted(&event) || proposal.as_ref().is_none_or(is_wanted);
     let mut terms = None;
     if let Some(Detail::Proposed(change)) = proposal.map(|proposal| proposal.detail)
@@ -121,21 +130,24 @@ pub(super) fn select_event(
 
 /// Finds an event by ID. The ID contains a timestamp, and the event was logged at that time or
 /// shortly afterward. The search therefore starts at that timestamp and scans a limited number of
-/// events.
+/// events, in each period between resets of log time.
 fn find_by_id(
     journal: &Journal,
     id: EventId,
     before: Revision,
+    time_resets: &[Revision],
 ) -> Result<Option<Event>, FeedError> {
-    let mut next = first_since(journal, 1, before, id.timestamp())?;
-    for _ in 0..limits::MAX_READS_PER_EXPORT_BATCH {
-        if next >= before {
-            break;
-        }
-        let batch = events(journal, next, before)?;
-        next = batch.next;
-        if let Some(event) = batch.events.into_iter().find(|event| event.id == id) {
-            return Ok(Some(event));
+    for range in monotonic_ranges(1..before, time_resets) {
+        let mut next = first_since(journal, range.clone(), id.timestamp())?;
+        for _ in 0..limits::MAX_READS_PER_EXPORT_BATCH {
+            if next >= range.end {
+                break;
+            }
+            let batch = events(journal, next, range.end - 1)?;
+            next = batch.next;
+            if let Some(event) = batch.events.into_iter().find(|event| event.id == id) {
+                return Ok(Some(event));
+            }
         }
     }
     Ok(None)
@@ -160,42 +172,22 @@ fn references_service(event: &Event, service: &ServiceName) -> bool {
 }
 
 impl Feed {
-    /// Returns the range of revisions whose events were received within the filter's time bounds.
-    /// The range ends no later than `to`.
-    pub async fn span(
-        &self,
-        filter: &ExportFilter,
-        to: Revision,
-    ) -> Result<Range<Revision>, FeedError> {
-        let ExportFilter { since, until, .. } = *filter;
-        self.read(move |journal| {
-            let end = until.map_or(Ok(to + 1), |until| first_since(journal, 1, to, until))?;
-            Ok(first_since(journal, 1, to, since)?..end)
-        })
-        .await
-    }
-
-    /// Streams the matching events from revision `from` through `to` in batches. The last batch has
-    /// `complete` set.
+    /// Streams the matching events of a span in batches. The last batch has `complete` set.
     pub fn export(
         &self,
-        from: Revision,
-        to: Revision,
+        mut span: Span,
         filter: ExportFilter,
     ) -> impl Stream<Item = Result<ExportBatch, FeedError>> + Send + use<> {
         let feed = self.clone();
         async_stream::try_stream! {
-            let since = filter.since;
-            let first = feed.read(move |journal| first_since(journal, from.max(1), to, since));
-            let mut next = first.await?;
             loop {
                 if feed.stop.is_cancelled() {
                     Err(FeedError::Stopping)?;
                 }
-                let batch_filter = filter.clone();
-                let mut batch =
-                    feed.read(move |journal| scan_batch(journal, next, to, &batch_filter)).await?;
-                next = batch.next;
+                let filter = filter.clone();
+                let read = feed.read(move |journal| scan_batch(journal, span, &filter));
+                let (mut batch, rest) = read.await?;
+                span = rest;
                 let complete = batch.complete;
                 while let Some((first, _)) = batch.events.get(limits::MAX_EXPORT_BATCH_EVENTS) {
                     let next = first.revision;
@@ -211,74 +203,41 @@ impl Feed {
     }
 }
 
-/// Returns the first revision in `from..=to` that was received at or after `since`, or `to + 1` if
-/// there is none. Binary search works because log time is monotonic.
-fn first_since(
-    journal: &Journal,
-    from: Revision,
-    to: Revision,
-    since: Millis,
-) -> Result<Revision, FeedError> {
-    let (mut low, mut high) = (from, to.saturating_add(1));
-    if since == Millis::default() {
-        return Ok(low);
-    }
-    while low < high {
-        let middle = low + (high - low) / 2;
-        match first_present(journal, middle..high)? {
-            Some(event) if event.received_at < since => low = event.revision + 1,
-            _ => high = middle,
-        }
-    }
-    Ok(low)
-}
-
-/// Returns the first event in a range that was not removed.
-fn first_present(journal: &Journal, range: Range<Revision>) -> Result<Option<Event>, FeedError> {
-    let (mut found, mut next) = (event(journal, range.start)?, range.start + 1);
-    while found.is_none() && next < range.end {
-        let batch = events(journal, next, range.end - 1)?;
-        (found, next) = (batch.events.into_iter().next(), batch.next);
-    }
-    Ok(found)
-}
-
-/// Scans the journal for the next batch. Stops as soon as a read finds a matching event or the read
-/// budget is exhausted.
+/// Returns the next batch and the rest of the span. Stops as soon as a read finds a matching event
+/// or the read budget is exhausted.
 fn scan_batch(
     journal: &Journal,
-    mut next: Revision,
-    to: Revision,
+    mut span: Span,
     filter: &ExportFilter,
-) -> Result<ExportBatch, FeedError> {
-    let mut matched = Vec::new();
+) -> Result<(ExportBatch, Span), FeedError> {
+    let (mut matched, service) = (Vec::new(), filter.service.as_ref());
     for _ in 0..limits::MAX_READS_PER_EXPORT_BATCH {
-        if next > to {
+        let Some(range) = span.ranges.pop_front() else {
             break;
+        };
+        let batch = match span.events.remove(&range.start) {
+            Some(event) => Batch {
+                events: vec![event],
+                next: range.start + 1,
+            },
+            None => events(journal, range.start, range.end - 1)?,
+        };
+        if batch.next < range.end {
+            span.ranges.push_front(batch.next..range.end);
         }
-        let batch = events(journal, next, to)?;
         for event in batch.events {
-            let until = filter.until;
-            if until.is_some_and(|until| event.received_at >= until) {
-                return Ok(ExportBatch {
-                    events: matched,
-                    next,
-                    complete: true,
-                });
-            }
-            next = event.revision + 1;
             if filter.matches(journal, &event)? {
-                matched.extend(select_event(journal, event, filter.service.as_ref())?);
+                matched.extend(select_event(journal, event, service, &filter.time_resets)?);
             }
         }
-        next = batch.next;
         if !matched.is_empty() {
             break;
         }
     }
-    Ok(ExportBatch {
+    let batch = ExportBatch {
         events: matched,
-        next,
-        complete: next > to,
-    })
+        next: span.ranges.front().map_or(span.next, |range| range.start),
+        complete: span.ranges.is_empty(),
+    };
+    Ok((batch, span))
 }

@@ -7,8 +7,11 @@ mod follow;
 mod history;
 mod limits;
 mod proofs;
+mod span;
 mod statistics;
 mod stored;
+#[cfg(test)]
+mod tests;
 mod violations;
 
 use std::sync::Arc;

@@ -18,6 +18,10 @@ pub const MAX_EXPORT_BATCH_EVENTS: usize = 256;
 /// Maximum number of journal reads for one export batch. If no event matches by then, an empty
 /// batch is returned.
 pub const MAX_READS_PER_EXPORT_BATCH: usize = 64;
+/// Maximum number of a person's events that an export looks up. It scans for any older ones.
+pub const MAX_EXPORT_CHAIN_EVENTS: usize = 1_024;
+/// Time that the export of a person waits for the index before it scans the journal instead.
+pub const EXPORT_INDEX_TIMEOUT: Duration = Duration::from_secs(1);
 
 // Statistics
 

@@ -1,7 +1,5 @@
 //! `AuditService`: event export and newest-first event search.
 
-use std::ops::Range;
-
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use refrain_auth::{Permission, Requirement};
 use refrain_authority::Unavailable;
@@ -43,7 +41,8 @@ impl Api {
         let slot = slot.ok_or(Unavailable::Overloaded)?;
         let person_tokens =
             Some(selection.tokens.clone()).filter(|tokens| for_person && !tokens.is_empty());
-        let batches = self.parts().feed.export(from, newest, selection);
+        let feed = &self.parts().feed;
+        let batches = feed.export(feed.span(from, newest, &selection).await?, selection);
         Ok(batches.map(move |batch| {
             // The stream owns the slot.
             let _ = &slot;
@@ -82,14 +81,12 @@ impl Api {
         let newest = before
             .checked_sub(1)
             .map_or(newest, |last| last.min(newest));
-        let Range { start, mut end } = feed.span(&selection, newest).await?;
-        let last = start.max(end.saturating_sub(limits::SEARCH_SCAN_EVENTS));
-        while end > last {
-            let from = last.max(end.saturating_sub(limits::SEARCH_BATCH_EVENTS));
-            let batches: Vec<_> = feed
-                .export(from, end - 1, selection.clone())
-                .try_collect()
-                .await?;
+        let mut span = feed.span(1, newest, &selection).await?;
+        for _ in 0..limits::SEARCH_SCAN_EVENTS.div_ceil(limits::SEARCH_BATCH_EVENTS) {
+            let Some(part) = span.pop_newest(limits::SEARCH_BATCH_EVENTS) else {
+                break;
+            };
+            let batches: Vec<_> = feed.export(part, selection.clone()).try_collect().await?;
             let events = batches.into_iter().flat_map(|batch| batch.events).rev();
             for event in events.map(responses::audit_event) {
                 let revision = event.revision;
@@ -97,9 +94,8 @@ impl Api {
                     return Ok(revision + 1);
                 }
             }
-            end = from;
         }
-        Ok(if end > start { end } else { 0 })
+        Ok(span.end())
     }
 
     /// Authorizes and validates an export request, and returns its event selection and the current
@@ -111,7 +107,7 @@ impl Api {
         linked: bool,
     ) -> Result<(ExportFilter, Revision), Failure> {
         let mut namespace = convert::optional_namespace(&request.namespace)?;
-        let (mut tokens, mut erased) = (Vec::new(), Vec::new());
+        let (mut tokens, mut heads, mut erased) = (Vec::new(), Vec::new(), Vec::new());
         let identifiers = convert::RawIdentifiers(request.identifiers);
         if !identifiers.is_empty() {
             namespace.get_or_insert_with(Namespace::default_namespace);
@@ -135,8 +131,7 @@ impl Api {
                 super::check_namespace(state, namespace)?;
                 let (all, _) =
                     resolve_tokens(state, namespace, &named, linked && !named.is_empty())?;
-                let stored = state.local_revisions(namespace, &all).into_iter();
-                tokens = stored.map(|(token, _)| token).collect();
+                (tokens, heads) = state.local_revisions(namespace, &all).into_iter().unzip();
                 let erasures = state.erased_subjects();
                 let erasure = |&token| Some((token, erasures.get(namespace, token)?.revision));
                 erased = tokens.iter().filter_map(erasure).collect();
@@ -149,9 +144,9 @@ impl Api {
                     reached,
                 });
             }
-            Ok(reached)
+            Ok((reached, state.time_resets().to_vec()))
         });
-        let newest = newest.await?;
+        let (newest, time_resets) = newest.await?;
         let feed = &self.parts().feed;
         let (requested, earliest) = (request.from_revision.max(1), feed.earliest());
         if requested < earliest {
@@ -164,10 +159,12 @@ impl Api {
         let selection = ExportFilter {
             namespace,
             tokens,
+            heads,
             erased,
             service,
             since,
             until,
+            time_resets,
         };
         Ok((selection, newest))
     }

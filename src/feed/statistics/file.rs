@@ -4,7 +4,7 @@
 //! it is damaged or belongs to another journal. Change its format number whenever the encoding or a
 //! counting rule changes.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use refrain_domain::{
     Change, Channel, EventId, ListName, Millis, Namespace, Principal, PurposeName, RequestId,
@@ -23,7 +23,7 @@ use super::index::{
 pub const FILE: &str = "statistics";
 pub const ENVELOPE: Envelope = Envelope {
     kind: b"RFST",
-    format: 1,
+    format: 2,
 };
 
 /// A namespace and its purposes.
@@ -45,6 +45,7 @@ struct StoredIndex {
     id_ranges: Vec<(u64, u64)>,
     mentions: Vec<u64>,
     skipped: Vec<u64>,
+    time_resets: BTreeMap<u64, u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -179,6 +180,7 @@ impl Index {
                 .collect(),
             mentions: self.mentions.0.clone(),
             skipped: self.skipped.iter().copied().collect(),
+            time_resets: self.time_resets.clone(),
         })
     }
 
@@ -207,6 +209,7 @@ impl Index {
             .map(|(first, last)| (Millis(first), Millis(last)))
             .collect();
         (index.mentions.0, index.skipped) = (stored.mentions, stored.skipped.into_iter().collect());
+        index.time_resets = stored.time_resets;
         Some((index, stored.leaf_hash))
     }
 

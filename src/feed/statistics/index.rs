@@ -61,7 +61,8 @@ pub struct Day {
     pub requests: HashMap<RequestKey, RequestTally>,
     /// The day's requests that were violated on any later day, by event ID.
     pub violated: HashMap<EventId, ViolatedRequest>,
-    /// Whether a violated opt-out of this day could not be traced to its request.
+    /// Whether a violated opt-out of this day could not be traced to its request, or part of the
+    /// day was discarded.
     pub has_untraced: bool,
     /// The number of rows and the time of the first one.
     pub imports: HashMap<(Arc<Scope>, ImportKey), (u64, Millis)>,
@@ -73,6 +74,27 @@ pub struct Day {
 }
 
 impl Day {
+    fn merge(&mut self, other: Self) {
+        for (key, tally) in other.requests {
+            let sum = self.requests.entry(key).or_default();
+            sum.count += tally.count;
+            sum.delay_sum += tally.delay_sum;
+        }
+        for (key, (rows, at)) in other.imports {
+            self.imports.entry(key).or_insert((0, at)).0 += rows;
+        }
+        for (key, (count, at)) in other.violations {
+            let (sum, last_at) = self.violations.entry(key).or_default();
+            (*sum, *last_at) = (sum.saturating_add(count), at.max(*last_at));
+        }
+        for (scope, count) in other.erasures {
+            *self.erasures.entry(scope).or_default() += count;
+        }
+        self.violated.extend(other.violated);
+        self.undone.extend(other.undone);
+        self.has_untraced |= other.has_untraced;
+    }
+
     fn len(&self) -> usize {
         self.requests.len()
             + self.violated.len()
@@ -113,6 +135,8 @@ pub struct Index {
     pub mentions: Mentions,
     /// The revisions that had been removed when they were read, until their tallies follow.
     pub skipped: BTreeSet<Revision>,
+    /// The day of each reset of log time, by revision.
+    pub time_resets: BTreeMap<Revision, u64>,
     scopes: HashSet<Arc<Scope>>,
     /// The number of entries in `days`, plus the number of purposes in `scopes`.
     entries: usize,
@@ -129,6 +153,7 @@ impl Default for Index {
             id_ranges: IdRanges::default(),
             mentions: Mentions::default(),
             skipped: BTreeSet::new(),
+            time_resets: BTreeMap::new(),
             scopes: HashSet::new(),
             entries: 0,
             max_entries: limits::MAX_STATISTICS_ENTRIES,
@@ -216,8 +241,12 @@ impl Index {
         if let Some(request) = tally(event) {
             self.add_request(&request);
         }
-        if event.kind == EventKind::Restored {
+        if event.kind == EventKind::TimeReset {
+            self.reset_time(day_of(event.received_at));
+        }
+        if matches!(event.kind, EventKind::Restored | EventKind::TimeReset) {
             for active in self.overrides.values_mut() {
+                active.began_at = active.began_at.min(event.received_at);
                 active.ends_at = active.ends_at.min(event.received_at);
             }
         }
@@ -268,6 +297,25 @@ impl Index {
         self.evict();
     }
 
+    /// Moves the counts of all later days to the day on which log time was reset.
+    fn reset_time(&mut self, today: u64) {
+        self.time_resets.insert(self.revision, today);
+        if self.first_day > today {
+            self.first_day = today;
+            self.update(today, |day| day.has_untraced = true);
+        }
+        for later in self.days.split_off(&(today + 1)).into_values() {
+            self.entries -= later.len();
+            self.update(today, |day| day.merge(later));
+        }
+    }
+
+    /// Returns the day on which a request counts, which is not after any later reset of log time.
+    fn day_of_request(&self, request: &Tally) -> u64 {
+        let resets = self.time_resets.range(request.revision..);
+        resets.map(|(_, day)| *day).fold(request.day, u64::min)
+    }
+
     fn add_request(&mut self, request: &Tally) {
         let changes = [
             (Change::OptOut, &request.opt_outs, request.delay_ms),
@@ -278,7 +326,7 @@ impl Index {
             .filter(|(_, purposes, _)| !purposes.is_empty())
         {
             let scope = self.scope(&request.namespace, purposes.clone());
-            self.update(request.day, |day| {
+            self.update(self.day_of_request(request), |day| {
                 if let Some(principal) = &request.principal {
                     let list = request.list.as_ref();
                     let import = (
@@ -329,7 +377,7 @@ impl Index {
     /// Returns the contribution of a request, including the violations that are known so far.
     pub fn tally_with_violations(&self, event: &Event) -> Option<Tally> {
         let mut request = tally(event)?;
-        let day = self.days.get(&request.day);
+        let day = self.days.get(&self.day_of_request(&request));
         if let Some(known) = day.and_then(|day| day.violated.get(&event.id)) {
             (request.violated_id, request.violated) =
                 (Some(event.id), known.scope.purposes.clone());
@@ -372,7 +420,7 @@ impl Index {
         let mut purposes = request.violated.clone();
         if let Some(known) = self
             .days
-            .get(&request.day)
+            .get(&self.day_of_request(request))
             .and_then(|day| day.violated.get(&id))
         {
             purposes.extend_from_slice(&known.scope.purposes);
@@ -384,12 +432,14 @@ impl Index {
             signal: request.signal,
             channel: request.channel,
         };
-        self.update(request.day, |day| drop(day.violated.insert(id, violated)));
+        self.update(self.day_of_request(request), |day| {
+            day.violated.insert(id, violated);
+        });
     }
 
-    /// Records that the request behind a violated opt-out is unknown.
-    pub fn mark_untraced(&mut self, opt_out: EventId) {
-        self.update(day_of(opt_out.timestamp()), |day| day.has_untraced = true);
+    /// Records that the request behind a violated opt-out of time `at` is unknown.
+    pub fn mark_untraced(&mut self, at: Millis) {
+        self.update(day_of(at), |day| day.has_untraced = true);
     }
 
     fn end_override(&mut self, event: &Event) {

@@ -15,6 +15,9 @@ pub struct Mentions(pub Vec<u64>);
 pub struct Fingerprint(u64);
 
 impl Fingerprint {
+    /// The key under which restores are indexed.
+    pub const RESTORE: Self = Self(0);
+
     fn of([.., first, second, third]: [u8; 16]) -> Self {
         Self(u32::from_be_bytes([0, first, second, third]).into())
     }
@@ -36,16 +39,27 @@ fn revision(entry: u64) -> Revision {
     entry & ((1 << REVISION_BITS) - 1)
 }
 
+/// Returns whether an event is of a kind that histories contain.
+pub fn is_history(event: &Event) -> bool {
+    use EventKind::{OptIn, OptOut, Preferences, Released};
+    matches!(event.kind, OptOut | OptIn | Preferences | Released)
+}
+
 impl Mentions {
     pub fn add(&mut self, event: &Event) {
-        use EventKind::{OptIn, OptOut, Preferences, Released};
-        if matches!(event.kind, OptOut | OptIn | Preferences | Released) {
+        // A history reaches an event only through a record. A backdated opt-in writes none for a
+        // token with a newer consent, and a released record is lost if its list's slot is reused.
+        let is_backdated = event.opted_in_at().is_some() && event.expressed_at.is_some();
+        let may_be_unreachable =
+            is_backdated && event.tokens.len() > 1 || event.kind == EventKind::Released;
+        if is_history(event) && !may_be_unreachable {
             return;
         }
         let keys = event
             .mentions()
             .map(Fingerprint::from)
-            .chain(event.change_id.map(Fingerprint::from));
+            .chain(event.change_id.map(Fingerprint::from))
+            .chain((event.kind == EventKind::Restored).then_some(Fingerprint::RESTORE));
         self.0
             .extend(keys.map(|key| key.0 << REVISION_BITS | revision(event.revision)));
     }

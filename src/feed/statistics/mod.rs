@@ -231,7 +231,8 @@ fn count_batch(journal: &Journal, index: &mut Index, to: Revision) -> Result<(),
         index.skip_to(event.revision);
         reads += trace_violations(journal, index, &mut revisions, event)?;
         let terms = if event.kind == EventKind::OverrideBegan {
-            select_event(journal, event.clone(), None)?.and_then(|(_, terms)| terms)
+            let resets: Vec<_> = index.time_resets.keys().copied().collect();
+            select_event(journal, event.clone(), None, &resets)?.and_then(|(_, terms)| terms)
         } else {
             None
         };
@@ -267,7 +268,7 @@ fn trace_violations(
         let requests = trace.requests(opt_out, sample.token.token, &found.purpose)?;
         reads += trace.reads;
         if requests.is_none() || trace.is_exhausted() {
-            index.mark_untraced(opt_out);
+            index.mark_untraced(opt_out.timestamp().min(event.received_at));
         }
         for request in requests.iter().flatten() {
             index.mark_violated(request, &found.purpose);

@@ -13,7 +13,7 @@ use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{DAY_MS, Index, Statistics, StatisticsQuery, load};
-use crate::{Feed, limits::STATISTICS_SAVE_INTERVAL};
+use crate::{Feed, limits::STATISTICS_SAVE_INTERVAL, tests::time_reset};
 
 fn summarize(harness: &StateHarness, mut index: Index, events: &[Event]) -> GetStatisticsResponse {
     for event in events {
@@ -84,6 +84,49 @@ fn full_index_discards_the_oldest_days_and_says_so() {
     assert!(partial.truncated && (10..20).contains(&partial.days.len()));
     assert!(complete.days.ends_with(&partial.days));
     assert_eq!(partial.since, partial.days[0].day);
+}
+
+/// Returns opt-outs on `days` future days, followed by a reset and one more opt-out.
+fn clock_jump(days: u8) -> StateHarness {
+    let mut harness = StateHarness::new();
+    for person in 0..=days {
+        harness.now += DAY_MS;
+        harness.opt_out(&[person], &["sale"]).unwrap();
+    }
+    harness.now = START;
+    let last = harness.events.pop().unwrap();
+    harness.events.push(time_reset(last.revision, START));
+    harness.events.push(Event {
+        revision: last.revision + 1,
+        received_at: Millis(START),
+        ..last
+    });
+    harness
+}
+
+#[test]
+fn future_requests_count_on_the_day_of_the_time_reset() {
+    let (harness, mut index) = (clock_jump(3), Index::default());
+    for event in &harness.events {
+        index.add(event, None);
+    }
+    let (mut index, _) = Index::decode(&index.encode([7; 32]).unwrap()).unwrap();
+    index.mark_violated(&harness.events[2], &name("sale"));
+    assert_eq!(index.days.len(), 1);
+    let statistics = summarize(&harness, index, &[]);
+    let total = statistics.total.unwrap();
+    assert_eq!(
+        (total.opt_outs, total.violated, statistics.truncated),
+        (4, 1, false)
+    );
+}
+
+#[test]
+fn index_filled_by_future_days_counts_today_after_time_reset() {
+    let (harness, mut small) = (clock_jump(50), Index::default());
+    small.max_entries = 20;
+    let statistics = summarize(&harness, small, &harness.events);
+    assert!(statistics.truncated && statistics.total.unwrap().opt_outs > 10);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use std::{
 use refrain_auth::{AccessScope, Permission, Requirement, Requirements};
 use refrain_authority::Unavailable;
 use refrain_base::off_thread;
-use refrain_domain::{Event, Millis, ProcessingReport, Rejection, ReportVerdict, State};
+use refrain_domain::{Event, Millis, ProcessingReport, Rejection, ReportVerdict, Revision, State};
 use refrain_feed::Head;
 use tokio::{
     runtime::Handle,
@@ -98,6 +98,8 @@ struct BatchEvaluation {
     /// preferences changed after the data was processed. Each entry includes the latest revision of
     /// each subject token, which is the starting point for loading that history.
     awaiting_history: VecDeque<(usize, ProcessingReport, Vec<Head>)>,
+    /// The revisions at which log time was reset.
+    time_resets: Vec<Revision>,
 }
 
 impl Api {
@@ -119,6 +121,7 @@ impl Api {
             evaluated: Vec::with_capacity(reports.len()),
             rejected: Vec::new(),
             awaiting_history: VecDeque::new(),
+            time_resets: Vec::new(),
         };
         tokio::spawn(evaluation.run(reports).in_current_span())
             .await
@@ -153,8 +156,13 @@ impl BatchEvaluation {
             }
         }
         let until = self.halfway_to_deadline();
+        let mut resets = Vec::new();
+        if !self.awaiting_history.is_empty() && !self.time_resets.is_empty() {
+            let feed = &self.api.parts().feed;
+            resets = feed.events(self.time_resets.clone()).await?;
+        }
         while !self.awaiting_history.is_empty() {
-            let chunk = self.load_histories(until).await;
+            let chunk = self.load_histories(&resets, until).await;
             if !chunk.is_empty() {
                 self.evaluate_chunk(chunk).await?;
             }
@@ -186,8 +194,12 @@ impl BatchEvaluation {
             (verdicts, chunk) = evaluated.map_err(|_| Failure::Panicked)?;
             verdicts
         } else {
-            let query = |state: &State, at| Ok(evaluate(state, at, &chunk));
-            api.read_with_deadline(call, deadline, needs, query).await?
+            let query =
+                |state: &State, at| Ok((evaluate(state, at, &chunk), state.time_resets().to_vec()));
+            let verdicts;
+            (verdicts, self.time_resets) =
+                api.read_with_deadline(call, deadline, needs, query).await?;
+            verdicts
         };
         self.slot.busy_for(elapsed);
         for ((index, report, _), verdict) in chunk.into_iter().zip(verdicts) {
@@ -206,7 +218,7 @@ impl BatchEvaluation {
     /// Loads the event histories for the next chunk of reports. To bound memory use, stops adding
     /// reports once the combined size of the histories reaches `MAX_EVALUATED_EVENTS`, which is
     /// also the limit for a single history.
-    async fn load_histories(&mut self, until: Deadline) -> Vec<PendingReport> {
+    async fn load_histories(&mut self, resets: &[Event], until: Deadline) -> Vec<PendingReport> {
         let (mut chunk, mut total_weight) = (Vec::new(), 0);
         while total_weight < limits::MAX_EVALUATED_EVENTS
             && chunk.len() < limits::REPORTS_PER_LOCK
@@ -214,10 +226,13 @@ impl BatchEvaluation {
         {
             let started_at = Instant::now();
             let feed = &self.api.parts().feed;
-            let page = feed
+            let mut page = feed
                 .history(heads, 0, limits::MAX_EVALUATED_EVENTS, until)
                 .await;
             self.slot.busy_for(started_at.elapsed());
+            if let Ok(page) = &mut page {
+                clamp_times(&mut page.events, resets);
+            }
             // The verdict depends on the opt-outs from before the grace period.
             let since = Millis(report.at.0.saturating_sub(limits::VIOLATION_GRACE_MS));
             let erases = |event: &Event| event.is_erasure() && event.received_at > since;
@@ -236,6 +251,22 @@ impl BatchEvaluation {
             }
         }
         chunk
+    }
+}
+
+/// Limits the time of each event to that of any later reset of log time, because the evaluation
+/// requires a history with monotonic times. As in the state, an opt-in gets the last correct time.
+fn clamp_times(events: &mut [Event], resets: &[Event]) {
+    for event in events {
+        for reset in resets
+            .iter()
+            .filter(|reset| reset.revision > event.revision)
+        {
+            if event.opted_in_at().is_some_and(|at| at > reset.received_at) {
+                event.expressed_at = reset.expressed_at;
+            }
+            event.received_at = event.received_at.min(reset.received_at);
+        }
     }
 }
 
@@ -272,7 +303,27 @@ fn weight(event: &Event) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use refrain_domain::{Detail, EventId, EventKind, Principal};
+
     use super::*;
+
+    #[test]
+    fn history_is_monotonic_across_time_resets() {
+        let event = |(revision, at)| {
+            let (at, kind) = (Millis(at), EventKind::TimeReset);
+            let id = EventId::new(at, [0; 10]);
+            Event::cluster_wide(id, revision, Principal::cluster(), at, kind, Detail::None)
+        };
+        let mut history = [(1, 10), (2, 900), (4, 30), (5, 800), (7, 50)].map(event);
+        let mut resets = [(3, 20), (6, 40)].map(event);
+        (history[1].kind, resets[0].expressed_at) = (EventKind::OptIn, Some(Millis(10)));
+        clamp_times(&mut history, &resets);
+        assert_eq!(history[1].opted_in_at(), Some(Millis(10)));
+        assert_eq!(
+            history.map(|event| event.received_at.0),
+            [10, 20, 30, 40, 50]
+        );
+    }
 
     #[tokio::test(start_paused = true)]
     async fn next_batch_waits_for_pause_even_after_cancellation() {
