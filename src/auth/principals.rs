@@ -13,7 +13,7 @@ use super::{
     bearer::Bearer,
     caller::{AuthLevel, Caller},
     entry::{PrincipalEntry, PrincipalEntryError, TokenHash, certificate_credential},
-    oidc::{Issuer, JwtError, VerifiedJwt},
+    oidc::{Issuer, JwtError, VerifiedJwt, has_claims},
     permission::{Permission, Permissions},
     requirement::Grant,
 };
@@ -279,17 +279,20 @@ impl Principals {
         issuer: &Issuer,
         jwt: &VerifiedJwt,
     ) -> Result<Caller, AuthenticationError> {
-        let matches_claims = |entry: &&Arc<PrincipalEntry>| {
-            let oidc = entry.oidc.as_ref();
-            oidc.is_some_and(|oidc| *oidc.issuer == *issuer && oidc.matches(&jwt.claims))
+        let find = |split_scopes| {
+            let mut found = self.oidc_entries.iter().filter(|entry| {
+                let oidc = entry.oidc.as_ref().filter(|oidc| *oidc.issuer == *issuer);
+                oidc.is_some_and(|oidc| has_claims(&jwt.claims, &oidc.claims, split_scopes))
+            });
+            Some((found.next()?, found.next()))
         };
-        let mut found = self.oidc_entries.iter().filter(matches_claims);
-        match (found.next(), found.next()) {
-            (Some(entry), None) => Ok(self
+        // Exact matches come first, so that rules for `read` and `read write` do not overlap.
+        match find(false).or_else(|| find(true)) {
+            Some((entry, None)) => Ok(self
                 .authenticated_caller(entry, jwt.credential)
                 .with_expiry(jwt.expires)),
-            (Some(_), Some(_)) => Err(AuthenticationError::Ambiguous),
-            (None, _) => Err(AuthenticationError::ClaimsUnknown),
+            Some(_) => Err(AuthenticationError::Ambiguous),
+            None => Err(AuthenticationError::ClaimsUnknown),
         }
     }
 

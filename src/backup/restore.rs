@@ -67,6 +67,16 @@ impl RestorePoint {
         if self.includes_state(&base) {
             return Ok(base.0);
         }
+        if matches!(self, Self::Time(_)) && !base.0.time_resets().is_empty() {
+            return Err(Failure::usage(
+                "the restore point cannot be a time, because log time was reset and the backup \
+                 lacks the events of erased people",
+            )
+            .advise(format!(
+                "pass revision {} or a later one to --until",
+                base.0.revision()
+            )));
+        }
         // Round up, so that the printed time is itself reachable.
         let time = Millis(base.0.log_time().0.next_multiple_of(1_000));
         Err(Failure::usage(format!(
@@ -78,11 +88,11 @@ impl RestorePoint {
         .advise("choose a later point with --until, or use an older backup"))
     }
 
-    /// Returns whether `state` contains no events after the restore point.
+    /// Returns whether `state` is known to contain no events after the restore point.
     fn includes_state(self, state: &StoredState) -> bool {
         match self {
             Self::Revision(last) => state.0.revision() <= last,
-            Self::Time(last) => state.0.log_time() <= last,
+            Self::Time(last) => state.0.time_resets().is_empty() && state.0.log_time() <= last,
         }
     }
 }
@@ -92,7 +102,7 @@ struct StateRebuilder {
     restoring: RestoreWriter,
     /// State up to the restore point.
     state: State,
-    /// The backup's state snapshot, if it is newer than the restore point.
+    /// The backup's state snapshot, if it may be newer than the restore point.
     later: Option<State>,
     forget_later: bool,
     /// The revision of the restore point, and the state used to replay the events that follow it.
@@ -129,8 +139,10 @@ pub async fn restore(options: &RestoreOptions) -> Result<RestoreSummary, Failure
         replayed_erasures: 0,
         evidence_erased_at: None,
     };
+    let is_later = |event: &Event| options.until.is_some_and(|until| !until.includes(event));
     let read = reader.events(snapshot_revision, |stored, event| match event {
-        Some(event) if options.until.is_some_and(|until| !until.includes(&event)) => {
+        // Timestamps decrease after a reset of log time.
+        Some(event) if rebuilder.rewind.is_some() || is_later(&event) => {
             rebuilder.replay_later_event(event)
         }
         event => rebuilder.restore_event(stored, event.as_ref(), snapshot_revision),
@@ -198,6 +210,13 @@ impl StateRebuilder {
         let Some(event) = event.filter(|event| event.revision > snapshot_revision) else {
             return Ok(());
         };
+        // After a reset of log time, the snapshot can turn out to precede the restore point.
+        if let Some(stored) = self
+            .later
+            .take_if(|later| later.revision() < event.revision)
+        {
+            self.state = stored;
+        }
         let followed = self.state.fold_from_backup(event);
         followed.map_err(|error| damaged(format!("revision {}: {error}", event.revision)))
     }

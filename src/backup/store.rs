@@ -8,15 +8,18 @@ use object_store::{
     path::Path,
 };
 use refrain_cli_support::{Failure, with_causes};
+use tokio::sync::OnceCell;
 use url::Url;
 
 /// Prefixes of the environment variables that configure endpoints and credentials.
 const ENV_PREFIXES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
+const CHECKSUM_SETTING: &str = "aws_checksum_algorithm";
 
 pub struct RemoteStore {
     objects: Box<dyn ObjectStore>,
-    /// Path prefix of all objects in the backup.
-    root: Path,
+    /// Path prefix in the URL.
+    prefix: Path,
+    root: OnceCell<Path>,
     /// URL as given by the user.
     pub url: String,
 }
@@ -29,9 +32,9 @@ impl RemoteStore {
         let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let failed = |error: &dyn std::fmt::Display| {
             Failure::usage(format!("{url}: {error}")).advise(
-                "use a directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH; set \
-                 the endpoint and credentials with the AWS_*, GOOGLE_* or AZURE_* environment \
-                 variables",
+                "use a directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH, and \
+                 write `%` as `%25` in PATH; set the endpoint and credentials with the AWS_*, \
+                 GOOGLE_* or AZURE_* environment variables",
             )
         };
         let parsed = Url::parse(url).map_err(|error| failed(&error))?;
@@ -46,19 +49,49 @@ impl RemoteStore {
             prefixes.any(|prefix| name.starts_with(prefix))
         });
         let settings = settings.map(|(name, value)| (name.to_ascii_lowercase(), value));
-        let settings: Vec<(String, String)> = settings.collect();
+        let mut settings: Vec<(String, String)> = settings.collect();
+        // S3 Object Lock rejects uploads without a checksum.
+        if !settings.iter().any(|(name, _)| name == CHECKSUM_SETTING) {
+            settings.push((CHECKSUM_SETTING.to_owned(), "sha256".to_owned()));
+        }
+        settings.retain(|(name, value)| name != CHECKSUM_SETTING || value != "none");
         check_endpoint(&parsed, &settings)?;
         let opened = open(&parsed, settings.into_iter());
-        let (objects, at) = opened.map_err(|error| failed(&with_causes(&error)))?;
+        let (objects, prefix) = opened.map_err(|error| failed(&with_causes(&error)))?;
         Ok(Self {
             objects,
-            root: at,
+            prefix,
+            root: OnceCell::new(),
             url: url.to_owned(),
         })
     }
 
-    fn path(&self, name: &str) -> Path {
-        Path::from(format!("{}/{name}", self.root))
+    /// Returns the prefix of all objects. Earlier versions percent-encoded characters such as `~`
+    /// and `ü` in it, and their backups stay in that place.
+    async fn root(&self) -> Result<&Path, Failure> {
+        let find = || async {
+            let encoded = Path::from(self.prefix.as_ref());
+            if encoded == self.prefix {
+                return Ok(encoded);
+            }
+            match self
+                .objects
+                .get(&encoded.clone().join("manifest.json"))
+                .await
+            {
+                Ok(_) => Ok(encoded),
+                // The credentials may be limited to the prefix.
+                Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => {
+                    Ok(self.prefix.clone())
+                }
+                Err(error) => Err(self.failed(&error)),
+            }
+        };
+        self.root.get_or_try_init(find).await
+    }
+
+    async fn path(&self, name: &str) -> Result<Path, Failure> {
+        Ok(name.split('/').fold(self.root().await?.clone(), Path::join))
     }
 
     fn failed(&self, error: &Error) -> Failure {
@@ -72,7 +105,8 @@ impl RemoteStore {
     }
 
     pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
-        let bytes = async { self.objects.get(&self.path(name)).await?.bytes().await };
+        let path = self.path(name).await?;
+        let bytes = async { self.objects.get(&path).await?.bytes().await };
         match bytes.await {
             Ok(bytes) => Ok(Some(bytes.into())),
             Err(Error::NotFound { .. }) => Ok(None),
@@ -81,17 +115,18 @@ impl RemoteStore {
     }
 
     pub async fn put(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        let path = self.path(name);
+        let path = self.path(name).await?;
         let put = self.objects.put(&path, bytes.to_vec().into());
         put.await.map(drop).map_err(|error| self.failed(&error))
     }
 
     pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
-        let objects = self.objects.list(Some(&self.path(prefix)));
+        let root = self.root().await?;
+        let objects = self.objects.list(Some(&self.path(prefix).await?));
         let objects = objects.map_ok(|object| {
             let name: Path = object
                 .location
-                .prefix_match(&self.root)
+                .prefix_match(root)
                 .into_iter()
                 .flatten()
                 .collect();
@@ -104,7 +139,7 @@ impl RemoteStore {
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), Failure> {
-        match self.objects.delete(&self.path(name)).await {
+        match self.objects.delete(&self.path(name).await?).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed(&error)),
         }
@@ -188,4 +223,42 @@ fn open(
         _ => return parse_url(url),
     };
     Ok((store, path))
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn prefix_is_literal_unless_an_encoded_backup_exists() {
+        for (prefix, encoded) in [
+            ("", ""),
+            ("a b+c/d", "a b+c/d"),
+            ("100%", "100%25"),
+            ("~a/zürich", "%7Ea/z%C3%BCrich"),
+        ] {
+            for root in [prefix, encoded] {
+                let path = |name| Path::parse(format!("{root}/{name}")).unwrap();
+                let url = format!("s3://bucket/{prefix}");
+                let store = RemoteStore {
+                    objects: Box::new(InMemory::new()),
+                    prefix: ObjectStoreScheme::parse(&url.parse().unwrap()).unwrap().1,
+                    root: OnceCell::new(),
+                    url,
+                };
+                if root != prefix {
+                    let manifest = path("manifest.json");
+                    store.objects.put(&manifest, "{}".into()).await.unwrap();
+                }
+                store.put("keys/1.age", b"key").await.unwrap();
+                store.objects.head(&path("keys/1.age")).await.unwrap();
+                let listed = store.list("keys").await.unwrap();
+                assert_eq!(listed, [("keys/1.age".to_owned(), 3)]);
+                store.remove("keys/1.age").await.unwrap();
+                assert_eq!(store.get("keys/1.age").await.unwrap(), None);
+            }
+        }
+    }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use refrain_cli_support::Failure;
 use refrain_domain::Evidence;
-use refrain_proof::{Checkpoint, VerifierKeys};
+use refrain_proof::{Checkpoint, NoteInvalid, VerifierKeys};
 
 use super::{error::damaged, reader::BackupSource};
 
@@ -71,11 +71,25 @@ pub async fn verify(
         Some(path) => read_trusted_keys(path)?,
         None => state.journal_keys(),
     };
-    verify_checkpoint(
-        &keys,
-        &journal.checkpoint,
-        (journal.revision, &journal.root),
-    )?;
+    let expected = (journal.revision, journal.root.as_str());
+    let unknown_signer = Err(NoteInvalid::SignedByNobodyKnown.into());
+    if let Some(path) = keys_file
+        && Checkpoint::verify(&journal.checkpoint, &keys) == unknown_signer
+    {
+        verify_checkpoint(&state.journal_keys(), &journal.checkpoint, expected)?;
+        return Err(Failure::data(format!(
+            "the backup of cluster {} is consistent, but its signing key is not in {}: either that \
+             file is outdated or belongs to another cluster, or the backup is forged",
+            reader.manifest.cluster_id,
+            path.display()
+        ))
+        .advise(
+            "new nodes and key rotations add keys; save the output of `refrain journal keys` from \
+             a node that you trust to a new file, and retry with it. `refrain restore` does not \
+             need these keys",
+        ));
+    }
+    verify_checkpoint(&keys, &journal.checkpoint, expected)?;
     Ok(VerifiedBackup {
         cluster_id: reader.manifest.cluster_id,
         revision: journal.revision,

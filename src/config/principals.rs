@@ -249,14 +249,32 @@ impl<'a> PrincipalParser<'a> {
             self.report(", issuer", describe_invalid(issuer.as_deref()), expected);
             return Err(Reported);
         };
-        let Some(claims) = claims.filter(|claims| (1..=limits::MAX_CLAIMS).contains(&claims.len()))
+        Ok(Some(OidcIdentity {
+            issuer: Arc::clone(issuer),
+            claims: self.claims(claims, ", claims")?,
+        }))
+    }
+
+    fn claims(
+        &mut self,
+        claims: Option<&Table>,
+        location: &str,
+    ) -> Result<BTreeMap<String, Claim>, Reported> {
+        fn count(claims: &Table) -> usize {
+            claims
+                .values()
+                .map(|value| value.as_table().map_or(1, count))
+                .sum()
+        }
+        let Some(claims) =
+            claims.filter(|claims| (1..=limits::MAX_CLAIMS).contains(&count(claims)))
         else {
             let expected = format!(
                 "expected a table of 1 to {} claims, such as {{ sub = \"...\" }}",
                 limits::MAX_CLAIMS
             );
             self.report(
-                ", claims",
+                location,
                 "the value is not a table, is empty, or has too many claims",
                 expected,
             );
@@ -264,7 +282,9 @@ impl<'a> PrincipalParser<'a> {
         };
         let mut parsed = BTreeMap::new();
         for (name, value) in claims {
+            let location = format!("{location}, {name}");
             let claim = match value {
+                Value::Table(inner) => Some(Claim::Nested(self.claims(Some(inner), &location)?)),
                 Value::Boolean(flag) => Some(Claim::Truth(*flag)),
                 // Reject `*`, because it looks like a wildcard but would be matched literally.
                 Value::String(text) if !text.trim().is_empty() && !text.contains('*') => {
@@ -276,7 +296,6 @@ impl<'a> PrincipalParser<'a> {
                 let expected = "expected true, false, or a string to match exactly against the \
                     claim (or against any element of an array claim); `*` wildcards are not \
                     supported";
-                let location = format!(", claims, {name}");
                 self.report(
                     &location,
                     describe_invalid(scalar_text(value).as_deref()),
@@ -286,10 +305,7 @@ impl<'a> PrincipalParser<'a> {
             };
             parsed.insert(name.clone(), claim);
         }
-        Ok(Some(OidcIdentity {
-            issuer: Arc::clone(issuer),
-            claims: parsed,
-        }))
+        Ok(parsed)
     }
 
     fn grants(&mut self, table: &Table) -> Option<Vec<Grant>> {

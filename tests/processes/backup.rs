@@ -340,7 +340,7 @@ async fn s3_backup_can_be_verified_and_restored() {
     let drill = Drill::start().await;
     let (mut opted_out, _) = drill.opt_out(0..10).await;
     let node = drill.cluster.nodes[0].client.clone();
-    let location = "s3://backups/refrain";
+    let location = "s3://backups/~zürich/100% refrain";
     let back_up = ["backup", location, "--recipient", &drill.recipient];
     expect(&s3.refrain(&node, &back_up), 0);
     opted_out.extend(drill.opt_out(10..15).await.0);

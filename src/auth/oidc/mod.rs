@@ -109,6 +109,8 @@ pub enum Claim {
     /// Matches this string, or an array that contains it.
     Text(String),
     Truth(bool),
+    /// Matches an object that has all of these claims.
+    Nested(BTreeMap<String, Claim>),
 }
 
 impl Issuer {
@@ -178,19 +180,29 @@ fn host(url: &str, scheme: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-impl OidcIdentity {
-    pub(super) fn matches(&self, claims: &Map<String, Value>) -> bool {
-        let matches = |(name, required): (&String, &Claim)| match (required, claims.get(name)) {
-            (Claim::Text(required), Some(Value::String(text))) => text == required,
-            (Claim::Text(required), Some(Value::Array(values))) => {
-                values.iter().any(|value| value.as_str() == Some(required))
-            }
-            (Claim::Truth(required), Some(Value::Bool(actual))) => actual == required,
-            _ => false,
-        };
-        !self.claims.is_empty() && self.claims.iter().all(matches)
-    }
+/// Returns whether `claims` has all the `required` claims. With `split_scopes`, the top-level
+/// claims `scope` and `scp` are space-separated lists (RFC 8693, section 4.2).
+pub(super) fn has_claims(
+    claims: &Map<String, Value>,
+    required: &BTreeMap<String, Claim>,
+    split_scopes: bool,
+) -> bool {
+    let matches = |(name, required): (&String, &Claim)| match (required, claims.get(name)) {
+        (Claim::Text(required), Some(Value::String(text))) => {
+            let is_list = split_scopes && matches!(name.as_str(), "scope" | "scp");
+            text == required || is_list && text.split(' ').any(|scope| scope == required)
+        }
+        (Claim::Text(required), Some(Value::Array(values))) => {
+            values.iter().any(|value| value.as_str() == Some(required))
+        }
+        (Claim::Truth(required), Some(Value::Bool(actual))) => actual == required,
+        (Claim::Nested(required), Some(Value::Object(inner))) => has_claims(inner, required, false),
+        _ => false,
+    };
+    !required.is_empty() && required.iter().all(matches)
+}
 
+impl OidcIdentity {
     /// Returns a canonical string for the principals fingerprint.
     pub(super) fn canonical(&self) -> String {
         format!("issuer={:?} claims={:?}", self.issuer, self.claims)

@@ -389,3 +389,33 @@ fn issuer_urls_require_https_or_loopback() {
         assert!(!issuer("http://localhost:1").allows_endpoint(bad), "{bad}");
     }
 }
+
+#[tokio::test]
+async fn nested_claims_and_single_scopes_match() {
+    let roles = Claim::Nested([("roles".to_owned(), text("mailer"))].into());
+    let store = store(&[
+        ("nested", &[("realm", roles)]),
+        ("dotted", &[("realm.roles", text("mailer"))]),
+        ("reader", &[("scope", text("read"))]),
+        ("auditor", &[("scope", text("audit"))]),
+        ("writer", &[("scope", text("read write"))]),
+        ("entra", &[("scp", text("read"))]),
+    ]);
+    for (name, value, expected) in [
+        ("realm", json!({ "roles": ["a", "mailer"] }), Some("nested")),
+        ("realm", json!({ "roles": ["a"] }), None),
+        ("realm", json!("mailer"), None),
+        ("realm.roles", json!("mailer"), Some("dotted")),
+        ("realm.roles", json!("a mailer"), None),
+        ("scope", json!("email read profile"), Some("reader")),
+        ("scope", json!("email read.all"), None),
+        ("scope", json!("read write"), Some("writer")),
+        ("scope", json!("read audit"), None),
+        ("scp", json!("email read"), Some("entra")),
+    ] {
+        let claims = with(claims("ada"), name, value);
+        let caller = authenticate(&store, &signed(&header(), &claims)).ok();
+        let principal = caller.as_ref().map(|caller| caller.principal().as_str());
+        assert_eq!(principal, expected, "{claims}");
+    }
+}

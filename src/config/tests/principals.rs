@@ -286,3 +286,24 @@ fn missing_issuer_url_is_reported_with_its_expected_form() {
         assert!(error.contains("the issuer's https URL"), "{error}");
     });
 }
+
+#[test]
+fn nested_claims_are_validated() {
+    let many: Vec<_> = (0..16).map(|index| format!("a.b{index} = 'c'")).collect();
+    for (claims, is_valid) in [
+        ("a.b.c = 'd', 'a.b' = true", true),
+        ("sub = '1', a = {}", false),
+        ("a.b = '*'", false),
+        (&many.join(", "), true),
+        (&format!("sub = '1', {}", many.join(", ")), false),
+    ] {
+        let config = format!(
+            "[[issuer]]\nurl = 'https://a.example'\naudience = 'refrain'\n\
+             [[principal]]\nname = 'ada'\nissuer = 'https://a.example'\nclaims = {{ {claims} }}\n\
+             [[principal.grant]]\npermissions = ['check']\n"
+        );
+        with_file(&config, |file| {
+            assert_eq!(load(&["--config", file], &[]).is_ok(), is_valid, "{claims}");
+        });
+    }
+}

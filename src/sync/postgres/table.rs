@@ -6,7 +6,7 @@
 
 use std::{cell::RefCell, pin::pin, rc::Rc, time::SystemTime};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use async_stream::try_stream;
 use futures::TryStreamExt as _;
 use refrain_client::Client;
@@ -81,16 +81,17 @@ impl<'a> Table<'a> {
         Ok(table)
     }
 
-    /// Becomes the table's only writer. Returns `false` if there is another one.
+    /// Becomes the table's only writer. Returns `false` if there is another one, and fails if the
+    /// lock is stranded.
     pub async fn lock(&mut self) -> Result<bool> {
-        let client = &self.connection.client;
         bounded(async {
+            let client = &self.connection.client;
             let lock = "SELECT pg_try_advisory_lock($1, $2::text::regclass::oid::int)";
             let row = client
                 .query_one(lock, &[&LOCK_CLASS, &self.decisions])
                 .await;
             if !row.map_err(describe)?.try_get::<_, bool>(0)? {
-                return Ok(false);
+                return self.check_lock_holder().await.map(|()| false);
             }
             let claim = format!(
                 "UPDATE {} SET writer = gen_random_uuid(), fresh_until = least(fresh_until, \
@@ -104,6 +105,33 @@ impl<'a> Table<'a> {
             Ok(true)
         })
         .await
+    }
+
+    /// Fails if the decisions are stale and the lock's holder is not a working connector, which
+    /// uses its session continually, even during its first run.
+    async fn check_lock_holder(&self) -> Result<()> {
+        let query = format!(
+            "SELECT pid, concat_ws(', ', 'role ' || usename, 'client ' || host(client_addr), \
+             'application ' || nullif(application_name, '')) \
+             FROM pg_locks JOIN pg_stat_activity USING (pid) \
+             WHERE locktype = 'advisory' AND granted AND datname = current_database() \
+             AND (classid, objid, objsubid) = ({LOCK_CLASS}, $1::text::regclass::oid, 2) \
+             AND (application_name = 'refrain sync' \
+             AND state_change > now() - interval '10 seconds') IS NOT TRUE \
+             AND (SELECT fresh_until < now() FROM {}) LIMIT 1",
+            self.status
+        );
+        let client = &self.connection.client;
+        let row = client.query_opt(&query, &[&self.decisions]).await;
+        let Some(row) = row.map_err(describe)? else {
+            return Ok(());
+        };
+        let (pid, session): (i32, &str) = (row.try_get(0)?, row.try_get(1)?);
+        bail!(
+            "the decisions are stale, and the session with PID {pid} ({session}) holds the \
+             connector's lock; a pooler in transaction mode may have stranded it. Use a direct \
+             connection or session pooling, then run `SELECT pg_terminate_backend({pid})`"
+        )
     }
 
     /// Returns the reader of the audience. It writes only if this table is locked.

@@ -61,7 +61,7 @@ async fn fetch_checkpoint(
         .map_err(|_| Failure::other("the checkpoint is not valid UTF-8"))?;
     let (checkpoint, key) = Checkpoint::verify(&signed, keys).map_err(|error| {
         let host = &log.server.host;
-        Failure::other(format!("cannot verify the checkpoint from {host}: {error}"))
+        super::unverified(format!("the checkpoint from {host}"), error)
     })?;
     Ok((signed, checkpoint, key))
 }
@@ -69,7 +69,7 @@ async fn fetch_checkpoint(
 fn read_checkpoint(path: &Path, keys: &VerifierKeys) -> Result<Checkpoint, Failure> {
     let text = std::fs::read_to_string(path).map_err(Failure::file("read", path))?;
     let (checkpoint, _) = Checkpoint::verify(&text, keys)
-        .map_err(|error| Failure::other(format!("cannot verify {}: {error}", path.display())))?;
+        .map_err(|error| super::unverified(path.display(), error))?;
     Ok(checkpoint)
 }
 

@@ -7,7 +7,7 @@ mod receipt;
 use std::{fs::read_to_string, path::PathBuf};
 
 use clap::Args;
-use refrain::proof::{KnownKey, VerifierKey, VerifierKeys};
+use refrain::proof::{KnownKey, NoteInvalid, VerifierKey, VerifierKeys};
 
 use crate::cli::shared::{ClientArgs, CommandResult, Failure, Output, exit};
 
@@ -111,4 +111,21 @@ impl VerifyArgs {
             (None, None) => Err(Failure::usage("specify a receipt file or --log URL")),
         }
     }
+}
+
+/// Returns the failure for `subject`, with advice if the trusted keys may merely be outdated.
+fn unverified(subject: impl std::fmt::Display, error: impl std::fmt::Display) -> Failure {
+    let failure = Failure::other(format!("cannot verify {subject}: {error}"));
+    // The errors of receipts and dossiers retain only the text of their cause.
+    if !error
+        .to_string()
+        .contains(&NoteInvalid::SignedByNobodyKnown.to_string())
+    {
+        return failure;
+    }
+    failure.advise(
+        "your keys may be outdated, because new nodes, key rotations and restores add keys; save \
+         the output of `refrain journal keys` from a node that you trust to a new file, and retry \
+         with it",
+    )
 }

@@ -17,10 +17,9 @@ use crate::cli::shared::{CommandResult, Failure, Good, Output, group_digits, plu
 const UNPACKED_BYTES_MAX: u64 = 256 << 20;
 
 pub fn verify(path: &Path, keys: &VerifierKeys, output: &Output) -> CommandResult {
-    let file_name = path.display();
     let bytes = std::fs::read(path).map_err(Failure::file("read", path))?;
     let verified = signed_file::verify(&bytes, keys, UNPACKED_BYTES_MAX)
-        .map_err(|error| Failure::other(format!("cannot verify {file_name}: {error}")))?;
+        .map_err(|error| super::unverified(path.display(), error))?;
     let VerifiedReceipt {
         event,
         checkpoint,

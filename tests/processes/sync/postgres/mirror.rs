@@ -251,3 +251,29 @@ async fn file_audience_is_mirrored_over_verified_tls() {
     run(&other.cert, 1, "invalid peer certificate");
     run(&server.cert, 0, "(1 invalid); wrote 1 allowed");
 }
+
+#[tokio::test]
+async fn stranded_lock_is_reported_with_its_holder() {
+    let Some(database) = Database::start() else {
+        return;
+    };
+    let cluster = Cluster::start(1, &[]).await;
+    let mut connector = set_up(&database, &cluster.nodes, "");
+    let mut holder = database.session("postgres");
+    let table = "'refrain.people_decisions'::regclass::oid::int";
+    holder.run(&format!(
+        "SELECT pg_advisory_lock(x'72656672'::int, {table})"
+    ));
+    let pid = holder.run("SELECT pg_backend_pid()");
+    let advice = format!("SELECT pg_terminate_backend({})", pid.trim());
+    connector.start();
+    connector.until_logged(&advice).await;
+    eventually("the status names the holder", || async {
+        let status = connector.run(&["status"]);
+        let is_named = String::from_utf8_lossy(&status.stdout).contains(&advice);
+        (is_named && !status.status.success()).then_some(())
+    })
+    .await;
+    database.sql("postgres", &advice);
+    until_visible(&database, "1 2 3").await;
+}
